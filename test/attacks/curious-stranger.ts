@@ -12,7 +12,7 @@ import { encodeRollCall } from '../../packages/network/src/liveness/roll-call-st
 import { sealAnnouncement } from '../../packages/network/src/overlay/announcement-envelope.js'
 import { createNode } from '../../packages/network/src/overlay/libp2p-node.js'
 import { announcementTopicName, headTopicName } from '../../packages/network/src/overlay/topics.js'
-import { SyncMessageStream } from '../../packages/network/src/sync/frames.js'
+import { SyncMessageStream } from '../../packages/network/src/sync/message-stream.js'
 import {
   encodeSyncMessage,
   syncProtocol,

@@ -19,8 +19,8 @@ import {
   type TrustState,
   verifyTrustDocument
 } from '@instar/signer'
-import { signDocument } from '../../packages/signer/dist/authoring/bodies.js'
-import type { JsonObject } from '../../packages/signer/dist/metadata/canonical.js'
+import { signDocument } from '../../packages/signer/dist/authoring/document-bodies.js'
+import type { JsonObject } from '../../packages/signer/dist/metadata/canonical-json.js'
 import { deriveBytes, deriveKeyPair } from './keys.js'
 
 export const nowMs = Date.parse('2030-01-01T00:00:00Z')

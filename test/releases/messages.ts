@@ -10,9 +10,9 @@ import { decodeMessageContainer } from '../../packages/network/dist/overlay/cont
 import { readHeadMessage } from '../../packages/network/dist/overlay/head-message.js'
 import { decodeSyncMessage } from '../../packages/network/dist/sync/messages.js'
 import { decodeRollCall } from '../../packages/network/dist/liveness/roll-call-streams.js'
-import { parseConnectionLabel } from '../../packages/gateway/dist/members/label.js'
+import { parseConnectionLabel } from '../../packages/gateway/dist/members/connection-label.js'
 import { decodeCallHeader } from '../../packages/rpc/dist/call/call-header.js'
-import { decodeCallError } from '../../packages/rpc/dist/call/failure.js'
+import { decodeCallError } from '../../packages/rpc/dist/call/call-error-codec.js'
 import { parseHello } from '../../packages/rpc/dist/hello/hello.js'
 
 const readers = {

@@ -5,7 +5,7 @@ import { type Descriptor, type Json, sha256Hex, toCanonicalJson } from '@instar/
 import { readControlAccess } from '@instar/node/control'
 import { loadKeystore, nextVersionFields, type TrustState } from '@instar/signer'
 import { createControlClient } from '../../packages/cli/src/control/control-client.js'
-import { fetchVerifiedTrust } from '../../packages/cli/src/trust/read-trust.js'
+import { fetchVerifiedTrust } from '../../packages/cli/src/trust/fetch-trust.js'
 
 /**
  * Creates an author that signs with the keys in `home`, and publishes through a peer in that folder. The caller must renew the timestamp

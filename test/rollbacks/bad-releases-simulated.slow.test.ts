@@ -16,7 +16,7 @@ import { certifiedAdmission, createAnnouncement, receiveAnnouncement } from '../
 import { classUpgrade, createVersionLog, descriptor, repairDescriptor } from '../../packages/core/test/descriptors.js'
 import { phaseOf } from '../../packages/core/test/one-peer.js'
 import { Simulation, type SimulatedPeer, type SimulationOptions } from '../../packages/core/test/simulation.js'
-import { listRollOutProblems } from '../../packages/node/src/operator/status/held-back.js'
+import { listRollOutProblems } from '../../packages/node/src/operator/status/roll-out-problems.js'
 import { buildWhyReport } from '../../packages/node/src/operator/status/why.js'
 import { localPeer, otherPeer, runSchedule } from '../../packages/scheduler/test/facts.js'
 import { inWaves } from '../../packages/scheduler/src/strategies/waves.js'

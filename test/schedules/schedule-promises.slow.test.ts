@@ -13,7 +13,7 @@ import {
 import { classUpgrade, createVersionLog, descriptor, repairDescriptor } from '../../packages/core/test/descriptors.js'
 import { phaseOf } from '../../packages/core/test/one-peer.js'
 import { Simulation, type SimulatedPeer } from '../../packages/core/test/simulation.js'
-import { listRollOutProblems } from '../../packages/node/src/operator/status/held-back.js'
+import { listRollOutProblems } from '../../packages/node/src/operator/status/roll-out-problems.js'
 import { buildWhyReport } from '../../packages/node/src/operator/status/why.js'
 import { budget } from '../property-budget.js'
 

@@ -17,7 +17,7 @@ import {
 import { isInsideFolder } from '@instar/disk'
 import { createModuleBundle, type BuildBundleInit, type BuiltBundle } from './build-bundle.js'
 import { HtmlPage } from './html-page.js'
-import { computeNativeSha256 } from './manifest-of.js'
+import { computeNativeSha256 } from './file-hashes.js'
 import { compilePageScripts, isScriptSource } from './page-scripts.js'
 import { isEnvironmentFile } from './program-files.js'
 import { createProjectFileValidator } from './project-files.js'

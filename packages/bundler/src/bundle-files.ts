@@ -1,7 +1,7 @@
 import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { InstarError, parseBundleManifest, type BundleManifest } from '@instar/core'
-import { computeNativeSha256, hashFile } from './manifest-of.js'
+import { computeNativeSha256, hashFile } from './file-hashes.js'
 
 export interface Bundle {
   /** The id of the bundle, which is the hash of its manifest. */

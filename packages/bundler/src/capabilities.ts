@@ -4,7 +4,7 @@
 // only as a member of a field named `ctx` or `context`.
 
 import type { HostCapability } from '@instar/core'
-import type { ModuleMetadata } from './module-facts.js'
+import type { ModuleMetadata } from './module-metadata.js'
 import { extractAuthorCode } from './source-map.js'
 
 /**

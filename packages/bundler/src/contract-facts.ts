@@ -6,8 +6,8 @@ import {
   serialiseContractTypes,
   type ContractTypes
 } from '@instar/simulator-runtime/derive'
-import { describeGrpcMethodChange, type GrpcMethodSummary, summarizeGrpcMethod } from './grpc-facts.js'
-import { computeNativeSha256 } from './manifest-of.js'
+import { describeGrpcMethodChange, type GrpcMethodSummary, summarizeGrpcMethod } from './grpc-compatibility.js'
+import { computeNativeSha256 } from './file-hashes.js'
 
 /** A serializable summary of a contract: its name and its methods. */
 export interface ContractSummary {

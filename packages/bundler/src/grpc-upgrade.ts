@@ -1,6 +1,6 @@
 import type { Contract, Method, SimulationDefinition, UpgradeDefinition } from '@instar/simulator-runtime'
 import { findMatchingGrpcMethod, isGrpcPassThrough, isGrpcStream } from '@instar/simulator-runtime/grpc'
-import { describeGrpcMethodChange, summarizeGrpcMethod } from './grpc-facts.js'
+import { describeGrpcMethodChange, summarizeGrpcMethod } from './grpc-compatibility.js'
 
 /**
  * Checks that each gRPC method which an upgrade removes or changes is translated or disallowed. A new method needs that only if the upgrade

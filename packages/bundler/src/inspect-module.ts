@@ -4,7 +4,7 @@ import { fileURLToPath } from 'node:url'
 import { InstarError } from '@instar/core'
 import { forkConfined } from '@instar/simulator-runtime/confinement'
 import { addDetectedCapabilities } from './capabilities.js'
-import type { InspectReply, ModuleMetadata } from './module-facts.js'
+import type { InspectReply, ModuleMetadata } from './module-metadata.js'
 
 const ownPackage = fileURLToPath(new URL('..', import.meta.url))
 /**

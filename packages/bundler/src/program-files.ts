@@ -13,9 +13,9 @@ import {
 } from '@instar/core'
 import { isInsideFolder } from '@instar/disk'
 import { withReleaseFolder } from './archive.js'
-import { BuildPathScanner } from './build-folder-search.js'
+import { BuildPathScanner } from './build-path-scanner.js'
 import type { Bundle } from './bundle-files.js'
-import { computeNativeSha256, hashFile } from './manifest-of.js'
+import { computeNativeSha256, hashFile } from './file-hashes.js'
 import { createProjectFileValidator, isReadableByOthers } from './project-files.js'
 
 /** The bundle with a program's files for one platform. The files stay in `source`, because they can be too large for memory. */

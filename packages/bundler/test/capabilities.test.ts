@@ -5,7 +5,7 @@ import { defineClass, defineContract, defineUpgrade } from '@instar/simulator-ru
 import { expect, it, onTestFinished } from 'vitest'
 import { buildBundle } from '../src/build-bundle.js'
 import { addDetectedCapabilities } from '../src/capabilities.js'
-import { extractModuleMetadata, type ModuleMetadata } from '../src/module-facts.js'
+import { extractModuleMetadata, type ModuleMetadata } from '../src/module-metadata.js'
 
 const twin = { past: 'twin' } as ModuleMetadata
 

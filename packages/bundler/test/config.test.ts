@@ -1,7 +1,7 @@
 import { defineClass, defineContract } from '@instar/simulator-runtime'
 import { expect, it } from 'vitest'
 import { z } from 'zod'
-import { extractModuleMetadata } from '../src/module-facts.js'
+import { extractModuleMetadata } from '../src/module-metadata.js'
 
 it.each([
   ['must allow unknown names', z.strictObject({ KEY: z.string() })],

@@ -9,7 +9,7 @@ import { describe, expect, it, onTestFinished } from 'vitest'
 import { buildBundle } from '../src/build-bundle.js'
 import { compareContracts, summarizeContract } from '../src/contract-facts.js'
 import { inspectModule } from '../src/inspect-module.js'
-import { extractModuleMetadata } from '../src/module-facts.js'
+import { extractModuleMetadata } from '../src/module-metadata.js'
 
 const first = `syntax = "proto3"; package shop;
 service Prices { rpc Get(Article) returns (Price); rpc Watch(Article) returns (stream Tick); }

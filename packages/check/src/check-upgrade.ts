@@ -2,15 +2,15 @@ import { rm, mkdtemp } from 'node:fs/promises'
 import { availableParallelism, tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { assertNodeVersion, omitUndefined } from '@instar/core'
-import type { ArgumentsByMethod } from './arguments/pools.js'
+import type { ArgumentsByMethod } from './arguments/call-pools.js'
 import type { CallsSpecification } from './calls-specification.js'
 import { emptyCheckCoverage, mergeCoverage } from './coverage/gaps.js'
-import { fromTestPath, InProcessHistoryChecker, type GeneratedTest, type HistoryChecker } from './examiner.js'
+import { fromTestPath, InProcessHistoryChecker, type GeneratedTest, type HistoryChecker } from './history-checker.js'
 import type { NetworkSpecification } from './network-specification.js'
 import { determinismAdvice, type CheckCounts, type CheckFailure, type CheckReport } from './report.js'
 import type { Specification } from './specification.js'
 import { prepareCheckedVersions, type VersionDefinitions } from './versions.js'
-import { toModuleUrls, WorkerHistoryChecker, type SpecificationSummary } from './workers/worker-examiner.js'
+import { toModuleUrls, WorkerHistoryChecker, type SpecificationSummary } from './workers/worker-history-checker.js'
 
 /** Limits on the work of a check. A history is a generated sequence of calls and events, such as upgrades. */
 export interface CheckBudget {

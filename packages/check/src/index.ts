@@ -14,7 +14,7 @@ export {
 export { defineCalls, type CallsInit, type CallsSpecification } from './calls-specification.js'
 export { checkUpgrade, type CheckBudget, type CheckUpgradeInit } from './check-upgrade.js'
 export { describeGaps, type CheckGap } from './coverage/gaps.js'
-export type { FlawKind } from './flaw.js'
+export type { FlawKind } from './violation.js'
 export { assertPassed, describeReport, type CheckCounts, type CheckFailure, type CheckReport } from './report.js'
 export {
   defineNetwork,

@@ -1,6 +1,6 @@
 import { describeForbiddenActions } from '@instar/simulator-runtime/confinement'
 import { describeGaps, type CheckGap } from './coverage/gaps.js'
-import type { CheckViolation } from './flaw.js'
+import type { CheckViolation } from './violation.js'
 
 /** A mistake that a check has found, and how to reproduce it. */
 export interface CheckFailure extends CheckViolation {

@@ -2,7 +2,7 @@ import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, it, onTestFinished } from 'vitest'
-import { SourceWatcher } from '../src/dev/sources.js'
+import { SourceWatcher } from '../src/dev/source-watcher.js'
 
 it('notices a missing import that appears in a new folder', { timeout: 60_000 }, async () => {
   const folder = await mkdtemp(join(tmpdir(), 'instar-'))

@@ -1,7 +1,7 @@
 import type { RollOut } from '@instar/node/control'
 import { expect, test } from 'vitest'
 import { sampleRollOut, sampleStatus } from '../../node/test/operator/control/fake-peer-control.js'
-import { createRollOutPoller } from '../src/trust/roll-out-watch.js'
+import { createRollOutPoller } from '../src/trust/roll-out-poller.js'
 
 test.each<[string, boolean, number, number, Partial<RollOut>]>([
   ['in a small network', true, 3, 303, {}],

@@ -35,7 +35,7 @@ import {
   type StubTransport
 } from '@instar/simulator-runtime/codec'
 import { createTokenProof } from '@instar/rpc/token'
-import { ClientAddressBook } from './address-book.js'
+import { ClientAddressBook } from './client-address-book.js'
 import { defaultTimeouts, resolveTicket, type ClientTimeouts, type ConnectOptions } from './connect-options.js'
 import { createDialler, type Dialler } from './dialler.js'
 

@@ -1,7 +1,7 @@
-export { useAndClose } from './primitives/closing.js'
+export { useAndClose } from './primitives/use-and-close.js'
 export { finiteOrUndefined, omitUndefined } from './primitives/defined.js'
 export { InFlightMap } from './primitives/in-flight-map.js'
-export { setAndEvictOldest } from './primitives/set-newest.js'
+export { setAndEvictOldest } from './primitives/set-and-evict-oldest.js'
 export { unlessAborted } from './primitives/unless-aborted.js'
 export {
   type Announcement,
@@ -27,7 +27,7 @@ export {
   type Reason,
   reasonCodeOf
 } from './reason.js'
-export { extractErrorLine } from './explaining-line.js'
+export { extractErrorLine } from './error-line.js'
 export { peerNamePattern, toPeerName, validateLabels, validatePeerName, type Labels } from './descriptor/labels.js'
 export {
   type AnnouncedRun,
@@ -137,7 +137,7 @@ export {
   formatSize,
   shortenPeerId,
   stripFullStop
-} from './words.js'
+} from './format.js'
 export {
   defaultReadyTimeoutMs,
   defaultStopTimeoutMs,
@@ -216,14 +216,14 @@ export {
   listProgramChangeWarnings,
   withKeptVolumes
 } from './descriptor/volumes.js'
-export { findRemovedFeature } from './descriptor/removed.js'
-export { serviceTraitsOf } from './traits.js'
+export { findRemovedFeature } from './descriptor/removed-features.js'
+export { serviceTraitsOf } from './service-traits.js'
 export {
   describeClassUpgrade,
   describeInstarUpdate,
   describeStateStorage,
   type UpgradeDescription
-} from './descriptor/upgrade-words.js'
+} from './descriptor/upgrade-description.js'
 export {
   errorCodeOf,
   errorCodes,
@@ -248,7 +248,7 @@ export {
   type ScheduleInputs,
   type WaitKind
 } from './state/schedule-inputs.js'
-export { listApplicableGates } from './lifecycle/gates-in-force.js'
+export { listApplicableGates } from './lifecycle/applicable-gates.js'
 export { listPeersAwaitedBySchedule } from './lifecycle/schedule/schedule-inputs.js'
 export {
   type CalledContract,
@@ -300,7 +300,7 @@ export {
   findGroupWithoutFreeSlot,
   formatGroupName
 } from './gates/limit-gate.js'
-export { buildSlotView } from './hosting/standing.js'
+export { buildSlotView } from './hosting/availability.js'
 export { listLimitedGroups, type LimitedGroup } from './roster/slots.js'
 export { evaluateHealthGate, listPausingInconclusivePeers, listPeersWithAlarmingFailures } from './gates/health-gate.js'
 export { formatShortPeerIds, gateNames, type GateState } from './state/gate.js'
@@ -315,7 +315,7 @@ export { areBothVersionsDown } from './hosting/supervise.js'
 export { describeUpgradeDeadline, listOverdueVersions } from './gates/overdue.js'
 export { listPeerWaits, selectStuckPeerWaits, type PeerWait } from './gates/peer-waits.js'
 export { isJournalEntry, type JournalEntry, type OperatorCommand } from './state/journal-entries.js'
-export { blockingPeerShare, findFirstDivergentVersion, isAdmittedPeer } from './gates/count.js'
+export { blockingPeerShare, findFirstDivergentVersion, isAdmittedPeer } from './gates/peer-queries.js'
 export { evaluateDowntimeGate, lacksScheduleApproval } from './gates/schedule-gate.js'
 export {
   findUnapprovedFirstVersion,
@@ -341,8 +341,8 @@ export {
   findApprovalBlocker,
   findOperatorCommandBlocker,
   findRetirementBlocker
-} from './problems/obstacles.js'
-export { isRevertHalt, revertHaltReasonPrefix } from './old-texts.js'
+} from './problems/command-blockers.js'
+export { isRevertHalt, revertHaltReasonPrefix } from './legacy-messages.js'
 export { listAnnouncedProblems, listLocalProblems } from './problems/problems.js'
 export type { OperatorCommandKind, Remedy } from './problems/advice.js'
 export {
@@ -388,7 +388,7 @@ export {
   findInconclusiveReason,
   findMonitoredVersion,
   findUntestedVersion
-} from './hosting/judged-version.js'
+} from './hosting/monitored-version.js'
 export {
   dataLossKinds,
   describeCountedData,
@@ -401,7 +401,7 @@ export {
   type DataCountRequest,
   type DataLoss
 } from './health/data-count.js'
-export { findLastDataCount, listDeclaredDrops } from './state/counts.js'
+export { findLastDataCount, listDeclaredDrops } from './state/data-counts.js'
 export {
   describeOmittedRoutes,
   findReplayBlocker,
@@ -421,7 +421,7 @@ export {
   type RehearsalCoverage
 } from './health/coverage.js'
 export { findRunningVersionCoverage } from './state/running-coverage.js'
-export type { CallStats, FailedCall, FailedOutgoingCall, ProbeOutcome } from './health/judge.js'
+export type { CallStats, FailedCall, FailedOutgoingCall, ProbeOutcome } from './health/evaluate-health.js'
 export type {
   CoreEvent,
   DatabaseCheckOutcome,
@@ -460,7 +460,7 @@ export {
   type RollbackTestPlans,
   type RollbackTestResult,
   type StateRehearsalSummary
-} from './state/rehearsed-state.js'
+} from './state/rehearsal-summary.js'
 export { buildRehearsalPlans, type RehearsedPlans } from './lifecycle/introduce/rehearse-state.js'
 export { step } from './lifecycle/step.js'
 export { buildTrialReport, type TrialReport } from './lifecycle/trial/trial-report.js'
@@ -487,7 +487,7 @@ export {
   type RosterEntry,
   silenceDurationMs
 } from './roster/entry.js'
-export { findEarlyStartPlan } from './lifecycle/serve-first.js'
+export { findEarlyStartPlan } from './lifecycle/early-start.js'
 export { admittedPeersMax, unadmittedPeersMax, type Roster } from './roster/roster.js'
 export { computeRollOutPosition, toPositionedPeer } from './roster/roll-out-position.js'
 export { countMatchingPrefix, takeFirst } from './roster/sorted-list.js'
@@ -496,7 +496,7 @@ export {
   findContractIdAtVersion,
   listVersionsWithContract,
   type CalledClass
-} from './version-log/same-contract.js'
+} from './version-log/contract-ids.js'
 export {
   declaresCallsToClass,
   isSameClass,
@@ -505,7 +505,7 @@ export {
   validateMemberCalls,
   type CalledProgram
 } from './version-log/member-endpoints.js'
-export { validateDescriptorHistory } from './version-log/flaw-in-history.js'
+export { validateDescriptorHistory } from './version-log/validate-descriptor-history.js'
 export {
   appendVersion,
   chainIdPrefixLength,
@@ -562,10 +562,10 @@ export {
   listPendingUpdates,
   listPublishedUpdates,
   versionInUse
-} from './hosting/releases.js'
+} from './hosting/instar-releases.js'
 export { type LauncherReport, type UpdateTask } from './state/update.js'
-export { createVersionProgress } from './state/turn.js'
-export { findRollOutSettings, isNotYetInstalled } from './state/terms.js'
+export { createVersionProgress } from './state/step-context.js'
+export { findRollOutSettings, isNotYetInstalled } from './state/roll-out-settings.js'
 
 export { channelPattern, stableChannel } from './descriptor/channel-name.js'
 export { baseVersionInChannel, channelsOf, listParentVersions, validateChannels } from './descriptor/source-versions.js'
@@ -608,7 +608,7 @@ export {
   recordedStepName,
   sortSteps,
   type MigrationSteps
-} from './descriptor/steps.js'
+} from './descriptor/migration-steps.js'
 export {
   declaresEnvFiles,
   envFilesVariable,
@@ -618,5 +618,9 @@ export {
   type ProgramEnvFields,
   receivesImportedEnvValue
 } from './descriptor/env-files.js'
-export { migrationStepsAtVersion, planMigrationSteps, type MigrationStepPlan } from './version-log/steps.js'
-export { listAppliedMigrationSteps, listExtraMigrationSteps, planPeerMigrationSteps } from './state/step-record.js'
+export { migrationStepsAtVersion, planMigrationSteps, type MigrationStepPlan } from './version-log/migration-steps.js'
+export {
+  listAppliedMigrationSteps,
+  listExtraMigrationSteps,
+  planPeerMigrationSteps
+} from './state/applied-migration-steps.js'

@@ -4,8 +4,8 @@
 
 import type { ErrorCode, InstarError } from './errors.js'
 import { formatRaiseTimeoutHint } from './time-limits.js'
-import { stripFullStop } from './words.js'
-import { isLegacyHaltCause } from './old-texts.js'
+import { stripFullStop } from './format.js'
+import { isLegacyHaltCause } from './legacy-messages.js'
 
 /**
  * Matches the name of a program's process, which is also its host name. This is a regular expression and not a schema, because scheduling

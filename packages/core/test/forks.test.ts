@@ -14,7 +14,7 @@ import {
   type Phase,
   type VersionLog
 } from '../src/index.js'
-import { listMatchingPeers } from '../src/gates/count.js'
+import { listMatchingPeers } from '../src/gates/peer-queries.js'
 import { classUpgrade, createVersionLog, descriptor, twinUpgrade } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'

@@ -1,6 +1,11 @@
 import { expect, it } from 'vitest'
 import { resolveHealthPolicy } from '../src/health/policy.js'
-import { createTrialMonitor, evaluateHealth, findTrialCommitBlocker, type TrialMonitor } from '../src/health/judge.js'
+import {
+  createTrialMonitor,
+  evaluateHealth,
+  findTrialCommitBlocker,
+  type TrialMonitor
+} from '../src/health/evaluate-health.js'
 import { Simulation } from './simulation.js'
 
 const policy = resolveHealthPolicy(undefined)

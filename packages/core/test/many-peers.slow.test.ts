@@ -1,7 +1,7 @@
 import { expect, it, vi } from 'vitest'
 import { admittedPeersMax, fullTextOf, type Phase } from '../src/index.js'
 import { buildSchedulePeerInputs } from '../src/lifecycle/schedule/schedule-peers.js'
-import { refreshPeerQueryCache } from '../src/gates/count.js'
+import { refreshPeerQueryCache } from '../src/gates/peer-queries.js'
 import { certifiedAdmission, createAnnouncement, receiveAnnouncement } from './claims.js'
 import { createVersionLog } from './descriptors.js'
 import { phaseOf } from './one-peer.js'

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest'
 import { step } from '../src/index.js'
 import { runLifecycleRules, type LifecycleRule } from '../src/lifecycle/run-rules.js'
-import { createStepContext, setPhase } from '../src/state/turn.js'
+import { createStepContext, setPhase } from '../src/state/step-context.js'
 import { classUpgrade, createVersionLog, twinUpgrade } from './descriptors.js'
 import { phaseOf, simulateOnePeer } from './one-peer.js'
 import { Simulation } from './simulation.js'

@@ -9,7 +9,7 @@ import {
   type HostPlan,
   type Program
 } from '../src/index.js'
-import { committedInstarRelease } from '../src/hosting/releases.js'
+import { committedInstarRelease } from '../src/hosting/instar-releases.js'
 import { Cluster, replicatedProgramFields } from './cluster.js'
 import { classUpgrade, descriptor, repairDescriptor } from './descriptors.js'
 import { crashHost, phaseOf } from './one-peer.js'

@@ -19,7 +19,7 @@ export {
 } from './free-space.js'
 export { isInsideFolder } from './is-inside.js'
 export { assertNotRootInUserDirectory, pathExists, toPathError } from './path-errors.js'
-export { removeDirectory, symlinkSafeFs } from './no-links.js'
+export { removeDirectory, symlinkSafeFs } from './symlink-safe-fs.js'
 export { ScratchFolder, scratchSuffix } from './scratch-folder.js'
 export { fileDescriptorsMax } from './file-descriptors.js'
 export { fileHelper, type FileHelper, setFileHelper } from './file-helper.js'

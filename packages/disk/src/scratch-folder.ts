@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto'
 import { join } from 'node:path'
 import { withDiskErrors } from './disk-errors.js'
-import { symlinkSafeFs } from './no-links.js'
+import { symlinkSafeFs } from './symlink-safe-fs.js'
 
 /** The suffix of every temporary folder's name. The authors' code may write anywhere inside such a folder. */
 export const scratchSuffix = '.instar-scratch'

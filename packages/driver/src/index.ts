@@ -1,6 +1,6 @@
 export type { CallPort, Driver, HostCallHeader, IsolatedHost, ProbeEffect, ServedPlan, ServiceExit } from './driver.js'
-export { CallHealthMonitor, type OutgoingCallCounts } from './health-watch.js'
-export { CallRateMonitor } from './load-watch.js'
+export { CallHealthMonitor, type OutgoingCallCounts } from './health-monitor.js'
+export { CallRateMonitor } from './load-monitor.js'
 export { callProbeMethod, toFailedProbeOutcome } from './probe.js'
 export {
   hasSuccessStatus,
@@ -8,7 +8,7 @@ export {
   type ReplayResponse as ReadAnswer,
   type ReplayTarget,
   type SampledRead
-} from './replay/answer.js'
+} from './replay/response-summary.js'
 export { type ReadBaseline } from './replay/differences.js'
 export {
   addLeftOutRoutes,

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { CallStatsWindow } from '../src/health-watch.js'
+import { CallStatsWindow } from '../src/health-monitor.js'
 
 it('drops an error only after ten more minutes and a thousand more calls', () => {
   const window = new CallStatsWindow(0)

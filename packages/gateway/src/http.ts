@@ -2,7 +2,7 @@
 
 export { GrpcConnection, rejectGrpcConnection } from './grpc/grpc-connection.js'
 export type { AssetSet, ServedAssets } from './http/assets.js'
-export { IdempotencyKeyStore } from './http/key-store.js'
+export { IdempotencyKeyStore } from './http/idempotency-key-store.js'
 export { defaultHttpLimits } from './http/limits.js'
 export { HttpListener, type HttpListenerInit } from './http/listener.js'
 export { createHttpConnectionRejecter } from './http/member-requests.js'

@@ -13,7 +13,7 @@ import type { ProgramGate, ProgramLease } from '@instar/program'
 import { joinSockets, resetSocket } from '@instar/program/sockets'
 import type { Logger } from 'pino'
 import * as z from 'zod'
-import { limitConnections, type ServerConnectionLimiter } from './http/bound-connections.js'
+import { limitConnections, type ServerConnectionLimiter } from './http/connection-limiter.js'
 import { isLoopbackHost, parseListenAddress, startListening } from './http/listen-address.js'
 import type { MemberConnection } from './member-connection.js'
 

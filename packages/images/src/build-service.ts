@@ -20,7 +20,7 @@ import {
 import { writeImageBundle } from './image-bundle.js'
 import { resolveProcessSettings, type ImageOverrides, type ImageProcessSettings } from './image-process.js'
 import { readImage, type UnpackedImage } from './read-image.js'
-import type { ImageBuildContext } from './workplace.js'
+import type { ImageBuildContext } from './build-context.js'
 
 type ImageFields = NonNullable<Program['image']>
 /** The mounts of an image, by their path inside the image. */

@@ -6,7 +6,7 @@ import { assignNetworks, type ServiceNetworks } from './compose-networks.js'
 import { findDockerCompose, type ComposeService, type MergedComposeFile } from './compose-tool.js'
 import { ComposeVariables, mapJsonStrings } from './compose-variables.js'
 import { envFileSchema, loadEnvFileNames } from './env-file.js'
-import type { ImageBuildContext } from './workplace.js'
+import type { ImageBuildContext } from './build-context.js'
 
 const mountSchema = z.object({
   type: z.string(),

@@ -8,9 +8,9 @@ import { invariant } from '@instar/core'
 import { isInsideFolder, resolveRealPath } from '@instar/disk'
 import { toVolumeName, type ImageMounts, type ImageService } from './build-service.js'
 import type { ComposeFile, ComposeMount, ResolvedComposeService } from './compose-file.js'
-import { chooseVolumeRoots, isInVolumeRoot } from './compose-trees.js'
+import { chooseVolumeRoots, isInVolumeRoot } from './compose-volume-roots.js'
 import { createTreeFolder, ensureTreeFolder, setTreeNode, type TreeFileContent, type TreeFolder } from './file-tree.js'
-import type { ImageBuildContext } from './workplace.js'
+import type { ImageBuildContext } from './build-context.js'
 
 interface MountsInit {
   /** The folder of the compose file. */

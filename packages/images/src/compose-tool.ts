@@ -7,7 +7,7 @@ import { join } from 'node:path'
 import { omitUndefined } from '@instar/core'
 import * as z from 'zod'
 import { parseImageDocument } from './image-documents.js'
-import { type ImageBuildContext, runExternalTool } from './workplace.js'
+import { type ImageBuildContext, runExternalTool } from './build-context.js'
 
 const fields = z.record(z.string(), z.unknown())
 const mergedSchema = z.looseObject({

@@ -3,7 +3,7 @@
 
 import { closeSync, openSync, writeFileSync } from 'node:fs'
 import { splitTarPath, streamTarEntries, type TarEntry } from './tar-file.js'
-import type { ImageBuildContext } from './workplace.js'
+import type { ImageBuildContext } from './build-context.js'
 
 /** The user and the group of an entry. Default: root. */
 interface Owned {

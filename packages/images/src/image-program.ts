@@ -10,7 +10,7 @@ import {
 } from '@instar/core'
 import { ImageServiceBuilder } from './build-service.js'
 import { assignEndpointNames, chooseMainPort, guessEndpointKind, type ImagePort } from './image-ports.js'
-import type { ImageBuildContext } from './workplace.js'
+import type { ImageBuildContext } from './build-context.js'
 
 /** The author's options that override the settings of an image or a compose file. */
 export type AuthorOverrides = NonNullable<Program['chosen']>

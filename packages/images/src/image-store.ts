@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { computeOciDigest } from './image-documents.js'
 import { applyLayer, createTreeFolder, findTreeFile } from './file-tree.js'
 import { streamTarEntries } from './tar-file.js'
-import { type ImageBuildContext, runExternalTool } from './workplace.js'
+import { type ImageBuildContext, runExternalTool } from './build-context.js'
 
 /** A source of images: an OCI layout, an archive or a registry. The data that it returns is not verified yet. */
 export interface ImageStore {

@@ -23,7 +23,7 @@ import {
   type ImageStore,
   type LocalImageStore
 } from './image-store.js'
-import type { ImageBuildContext } from './workplace.js'
+import type { ImageBuildContext } from './build-context.js'
 
 /** An image whose layers are verified and applied. */
 export interface UnpackedImage {

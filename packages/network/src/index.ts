@@ -12,7 +12,7 @@ export { isBundleStillPropagating, listBundleSources } from './bundles/bundle-so
 export { LivenessTracker } from './liveness/liveness.js'
 export { LookupService } from './lookup/lookup-service.js'
 export { peerIdOfAddress } from './overlay/address-book.js'
-export { assertUsableAddresses, isValidBootstrapAddress } from './overlay/address-forms.js'
+export { assertUsableAddresses, isValidBootstrapAddress } from './overlay/address-validation.js'
 export {
   openAnnouncement,
   readStoredAnnouncement,
@@ -21,13 +21,13 @@ export {
 } from './overlay/announcement-envelope.js'
 export { Announcements } from './overlay/announcements.js'
 export type { BannedPeer } from './overlay/ban-list.js'
-export type { PeerConnectivity } from './overlay/contacts.js'
+export type { PeerConnectivity } from './overlay/connectivity.js'
 export { HeadTopic } from './overlay/head-topic.js'
 export { Overlay } from './overlay/overlay.js'
-export { DuplicatePeerGuard } from './overlay/own-run.js'
-export { type RejectionCount, RejectionCounter } from './overlay/refusals.js'
-export { pullFromAllNeighbours } from './sync/catch-up.js'
-export { HistoryMismatchDetector } from './sync/history-watch.js'
+export { DuplicatePeerGuard } from './overlay/duplicate-peer-guard.js'
+export { type RejectionCount, RejectionCounter } from './overlay/rejection-counter.js'
+export { pullFromAllNeighbours } from './sync/pull-from-neighbours.js'
+export { HistoryMismatchDetector } from './sync/history-mismatch-detector.js'
 export { syncProtocol, type PeerSupportDetails, type SharedFailureOutput } from './sync/messages.js'
 export { describeClockDifference, NeighbourClocks } from './sync/neighbour-clocks.js'
 export { UnreadableDataTracker } from './sync/unreadable-data.js'

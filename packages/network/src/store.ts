@@ -20,4 +20,4 @@ export {
 } from './store/data-directory.js'
 export { readOrCreateIdentityKey } from './store/identity.js'
 export { PeerDatabase } from './store/store.js'
-export { assertSupportedDataFormat, toPeerStartError, writeReleaseMarker } from './store/release-mark.js'
+export { assertSupportedDataFormat, toPeerStartError, writeReleaseMarker } from './store/release-marker.js'

@@ -28,7 +28,7 @@ export type {
 export type { RehearsalReport } from './engine/state-rehearsals.js'
 export type { PeerControl } from './operator/control/peer-control.js'
 export { isTimeZone } from './operator/schema/policy-schema.js'
-export type { PolicyRuleName, PolicyRuleStatus } from './operator/settings/shown-policy.js'
+export type { PolicyRuleName, PolicyRuleStatus } from './operator/settings/policy-rules.js'
 export type {
   DeadLetterRetryResponse,
   DeadLetterSummary,
@@ -58,7 +58,7 @@ export {
   describeVersionProgress,
   formatTrialCounts,
   untestedVersionText
-} from './operator/status/status-words.js'
+} from './operator/status/format-status.js'
 export type { TimerSummary, TimerTarget } from './operator/schema/timers.js'
 export { createTokenSecret, deriveTokenPublicKey } from '@instar/rpc/token'
 export type { ControlEvent } from './operator/schema/events.js'

@@ -1,5 +1,5 @@
 /** The exports of `@instar/node/mirror`. They read and write mirrors, without running a peer. */
-export { openStoppedPeer, type MirrorTransferPeer } from './transfer/carried-peer.js'
+export { openStoppedPeer, type MirrorTransferPeer } from './transfer/transfer-peer.js'
 export { openMirror } from './transfer/mirror-fetcher.js'
 export { exportMirror, exportMirrorAsTar } from './transfer/export-mirror.js'
 export { importMirror, type MirrorImportResult } from './transfer/import-mirror.js'

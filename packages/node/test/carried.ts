@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { computeBundleId, encodeBundleManifest } from '@instar/core'
 import { dataPaths } from '@instar/disk'
 import { BundleStore } from '@instar/network/store'
-import { openStoppedPeer, type MirrorTransferPeer } from '../src/transfer/carried-peer.js'
+import { openStoppedPeer, type MirrorTransferPeer } from '../src/transfer/transfer-peer.js'
 import { bundleFiles, manifest } from '../../network/test/authors.js'
 import { temporaryDirectory } from '../../network/test/peers.js'
 

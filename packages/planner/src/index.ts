@@ -30,8 +30,8 @@ export {
   computeReleasePosition,
   listReleaseParents,
   resolveChannelNames
-} from './draft/place-on-path.js'
-export { planChannelUpgradePaths, type ChannelUpgradePath } from './draft/place-on-path.js'
+} from './draft/release-position.js'
+export { planChannelUpgradePaths, type ChannelUpgradePath } from './draft/release-position.js'
 export { OpenQuestionsError } from './draft/questions.js'
 export { chooseRollbackMode } from './draft/rollback-mode.js'
 export {
@@ -40,7 +40,7 @@ export {
   isForkError,
   listPendingPeers,
   type RollOutBlocker
-} from './roll-out/obstacle.js'
+} from './roll-out/roll-out-blocker.js'
 export {
   assertPublishable,
   describeNeededInstarUpdates,

@@ -15,7 +15,7 @@ import * as owners from './files/owners.js'
 import { listFilesWrittenToRoot } from './files/roots.js'
 import { loadFingerprints, saveFingerprints } from './files/snapshot-base.js'
 import { writeClaim } from './files/stamp.js'
-import { IpcChannel, type IpcMessage } from './helper/channel.js'
+import { IpcChannel, type IpcMessage } from './helper/ipc-channel.js'
 
 const copies = new Map<string, DirectoryCopy>()
 

@@ -1,4 +1,4 @@
-export { runProgramCheck } from './processes/ask-checks.js'
+export { runProgramCheck } from './processes/program-checks.js'
 export { ContainerFileOwnership } from './files/containers.js'
 export { hasShiftedOwnerIds, moveOwnersToList, shiftOwnerIds } from './files/owners.js'
 export type { ExecRequest, RunningExec } from './exec.js'
@@ -7,7 +7,7 @@ export {
   extractProcessName,
   listOperatorMounts,
   validateOperatorMount
-} from './launch/own-settings.js'
+} from './launch/operator-settings.js'
 export { ProcessHistory } from './launch/process-history.js'
 export { DatabaseWatch } from './network/database-watch.js'
 export { extractEndpointName, resolveEndpointSettings } from './network/endpoint-binding.js'

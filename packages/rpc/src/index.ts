@@ -17,7 +17,7 @@ export {
   relayAddressOf,
   sortByReachability
 } from './connection/addresses.js'
-export { createConnectionModules } from './connection/connection-parts.js'
+export { createConnectionModules } from './connection/connection-modules.js'
 export {
   Connector,
   DialFailure,
@@ -52,7 +52,7 @@ export {
 export { ChannelPool } from './caller/channel-pool.js'
 export type { RequestId } from './caller/session.js'
 export { signalWithTimeout, waitAtMost } from './channel/with-timeout.js'
-export { enableBufferGc, maybeRunBufferGc, setHeapGrowth } from './transport/buffer-garbage.js'
+export { enableBufferGc, maybeRunBufferGc, setHeapGrowth } from './transport/buffer-gc.js'
 export type { FrameTransport, TransportEvents } from './transport/frame-transport.js'
 export { createTransportPair } from './transport/in-memory.js'
 export { Libp2pTransport } from './transport/libp2p-stream.js'

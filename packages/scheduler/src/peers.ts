@@ -1,6 +1,6 @@
 import type { Labels, PeerCountRow, ScheduleInputs } from '@instar/core'
 import { hasLabels } from '@instar/core/for-schedules'
-import { standingOf, type UpgradeStanding } from './standing.js'
+import { standingOf, type UpgradeStanding } from './upgrade-status.js'
 
 /**
  * The other admitted peers that a schedule can count: by default, all peers with this peer's class.

@@ -21,7 +21,7 @@ export {
   type CertificateInit
 } from './admission/issue.js'
 export { invitationLifetimeMaxMs } from './admission/terms.js'
-export { describeProposal } from './authoring/describe.js'
+export { describeProposal } from './authoring/describe-proposal.js'
 export {
   buildNextGroupConfiguration,
   findAdmissionOverflow,
@@ -37,7 +37,7 @@ export {
   refreshTimestamp,
   type OnlineKeys,
   type TimestampRenewal
-} from './authoring/online.js'
+} from './authoring/online-signing.js'
 export { encodeProposal, parseProposal } from './authoring/proposal-file.js'
 export type { DiscardedProposal, Proposal, ProposalKind, ProposalOf } from './authoring/proposal.js'
 export { createProposal, proposedDocumentNumber, rebaseProposal, type ProposalInit } from './authoring/propose.js'
@@ -49,7 +49,7 @@ export {
   signProposal,
   type FinishedProposals
 } from './authoring/sign.js'
-export { describeStrategy } from './authoring/strategy-words.js'
+export { describeStrategy } from './authoring/describe-strategy.js'
 export type { KeyProtection } from './keys/key-file.js'
 export {
   addKeysToKeystore,
@@ -65,7 +65,7 @@ export { encodeExportedKey, parseExportedKey, type ExportedKey } from './keys/ex
 export { assertOwnerOnlyAccess, readPassphraseFile } from './keys/private-file.js'
 export { importPublicKey, signatureSchemes, type PublicKey, type SignatureScheme } from './metadata/public-key.js'
 export { createKeyPair, importKeyPair, type KeyPair, type Signer } from './keys/signer.js'
-export { assertUsablePassphrase, type PassphraseSource } from './keys/unlocking.js'
+export { assertUsablePassphrase, type PassphraseSource } from './keys/key-decrypter.js'
 export { admissionPagesInstarRange } from './metadata/admission-page.js'
 export type { AdmissionMetadata, GroupConfiguration, PeerExclusion } from './metadata/admission.js'
 export { delegatedRoles, documentBytesMax, metadataRoles, type MetadataRole } from './metadata/document.js'
@@ -73,7 +73,7 @@ export { verifyEd25519 } from './metadata/ed25519.js'
 export type { DocumentLifetimes } from './metadata/expiry.js'
 export type { HaltOrder } from './metadata/halt.js'
 export { admissionWithListedPages, mayBeMissingRevocations, missingAdmissionPages } from './trust/admission-pages.js'
-export { effectiveHaltOrders } from './trust/halt-register.js'
+export { effectiveHaltOrders } from './trust/halt-selection.js'
 export { exportTufRepository } from './trust/repository.js'
 export { explainTrust } from './trust/explain.js'
 export {
@@ -83,7 +83,7 @@ export {
   summariseTrustHeads,
   type TrustHeads
 } from './trust/heads.js'
-export { listDocumentsToStore, restoreTrust, type TrustedDocument } from './trust/documents.js'
+export { listDocumentsToStore, restoreTrust, type TrustedDocument } from './trust/stored-documents.js'
 export {
   authorizedKeyIds,
   effectiveAdmissionRules,
@@ -98,7 +98,7 @@ export {
   listUnresolvedForks,
   signatureThresholdOf,
   trustFreshUntilMs
-} from './trust/reading.js'
+} from './trust/trust-queries.js'
 export {
   createEmptyTrustState,
   type DocumentInfo,

@@ -1,5 +1,5 @@
 import { beforeAll, describe, expect, test } from 'vitest'
-import { signDocument } from '../src/authoring/bodies.js'
+import { signDocument } from '../src/authoring/document-bodies.js'
 import {
   createKeyPair,
   createProposal,

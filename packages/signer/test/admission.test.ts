@@ -2,7 +2,7 @@ import fc from 'fast-check'
 import { beforeAll, describe, expect, it } from 'vitest'
 import { propertyRuns } from '../../../test/property-budget.js'
 import { revokedTargetPath } from '../src/metadata/admission.js'
-import { encodeCanonicalJson } from '../src/metadata/canonical.js'
+import { encodeCanonicalJson } from '../src/metadata/canonical-json.js'
 import {
   acceptInvitation,
   addCertificateSignature,

@@ -1,6 +1,6 @@
 import { descriptorHash, encodeDescriptor, InstarError, parseDescriptor, type Descriptor } from '@instar/core'
 import { beforeAll, describe, expect, it } from 'vitest'
-import { nextNumberForSigner } from '../src/authoring/online.js'
+import { nextNumberForSigner } from '../src/authoring/online-signing.js'
 import {
   createEmptyTrustState,
   createKeyPair,

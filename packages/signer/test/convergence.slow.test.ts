@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { beforeAll, describe, expect, it } from 'vitest'
-import { signDocument } from '../src/authoring/bodies.js'
+import { signDocument } from '../src/authoring/document-bodies.js'
 import {
   createEmptyTrustState,
   isTrustBehindPeer,

@@ -22,7 +22,7 @@ import {
   type TrustState,
   verifyTrustDocument
 } from '../src/index.js'
-import { signDocument } from '../src/authoring/bodies.js'
+import { signDocument } from '../src/authoring/document-bodies.js'
 import { excludedTargetPath, groupTargetPath, revokedTargetPath } from '../src/metadata/admission.js'
 import {
   applyDocuments,

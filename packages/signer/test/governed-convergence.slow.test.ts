@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { beforeAll, describe, expect, it } from 'vitest'
 import { propertyRuns } from '../../../test/property-budget.js'
-import { signDocument } from '../src/authoring/bodies.js'
+import { signDocument } from '../src/authoring/document-bodies.js'
 import {
   createEmptyTrustState,
   createKeyPair,

@@ -18,8 +18,8 @@ import {
   formatTufTime,
   signDocument,
   type SnapshotDocumentNumbers
-} from '../src/authoring/bodies.js'
-import type { JsonObject } from '../src/metadata/canonical.js'
+} from '../src/authoring/document-bodies.js'
+import type { JsonObject } from '../src/metadata/canonical-json.js'
 import {
   isDelegatedRole,
   metadataRoles,

@@ -1,6 +1,6 @@
 import { InstarError } from '@instar/core'
 import { beforeAll, describe, expect, it } from 'vitest'
-import type { JsonObject } from '../src/metadata/canonical.js'
+import type { JsonObject } from '../src/metadata/canonical-json.js'
 import type { MetadataRole, TopLevelRole } from '../src/metadata/document.js'
 import {
   buildNextGroupConfiguration,

@@ -1,7 +1,7 @@
 import { createPublicKey, generateKeyPairSync } from 'node:crypto'
 import type { Json } from '@instar/core'
 import { describe, expect, it } from 'vitest'
-import { hashCanonicalJson, type JsonObject } from '../src/metadata/canonical.js'
+import { hashCanonicalJson, type JsonObject } from '../src/metadata/canonical-json.js'
 import {
   createPublicKeyFromText,
   isValidSignature,

@@ -1,6 +1,6 @@
 import { beforeAll, describe, expect, it } from 'vitest'
-import { signDocument } from '../src/authoring/bodies.js'
-import type { JsonObject } from '../src/metadata/canonical.js'
+import { signDocument } from '../src/authoring/document-bodies.js'
+import type { JsonObject } from '../src/metadata/canonical-json.js'
 import {
   createEmptyTrustState,
   explainTrust,

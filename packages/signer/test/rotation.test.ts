@@ -1,5 +1,5 @@
 import { beforeEach, describe, expect, it } from 'vitest'
-import { documentNumberLimit } from '../src/metadata/numbers.js'
+import { documentNumberLimit } from '../src/metadata/document-numbers.js'
 import {
   authorizedKeyIds,
   createEmptyTrustState,

@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { computeFaultTolerance, smallestFaultTolerantQuorum } from '../src/metadata/tolerance.js'
+import { computeFaultTolerance, smallestFaultTolerantQuorum } from '../src/metadata/fault-tolerance.js'
 import { listUnresolvedForks } from '../src/index.js'
 import {
   applyDocuments,
@@ -10,7 +10,7 @@ import {
   signersByRole,
   signTargets
 } from './network-kit.js'
-import { signDocument } from '../src/authoring/bodies.js'
+import { signDocument } from '../src/authoring/document-bodies.js'
 
 /**
  * Checks by brute force whether two conflicting documents can both reach the threshold. Each honest key holder signs at most one document,

@@ -13,7 +13,7 @@ export type {
   StateOpenProgress,
   TwinBuildProgress
 } from './host-types.js'
-export { isUnawaitedCallError } from './call/open-calls.js'
+export { isUnawaitedCallError } from './call/pending-flow-calls.js'
 export { encodeMembers, type MemberWithGroups } from './members.js'
 export { HostRuntime, type StateCopyOptions } from './host-runtime.js'
 export type { CopiedState, StateCopyProgress, StateSampleLimits } from './rehearse/copy-state.js'
@@ -34,11 +34,11 @@ export type {
   DeadLetterStats
 } from './outbox/dead-letter-queue.js'
 export { markRestoredCallsAsMaybeRun } from './outbox/restored-calls.js'
-export { collectProgramConfigs, ConfigResolver } from './code/configs.js'
-export { classifyOutgoingCallError, exceptionChannel } from './code/failures.js'
+export { collectProgramConfigs, ConfigResolver } from './code/config-resolver.js'
+export { classifyOutgoingCallError, exceptionChannel } from './code/call-errors.js'
 export { addFailedStepToError } from './code/load-code.js'
 export { planStateVersionChanges, type StateVersionChange } from './open/changes.js'
-export { useRetainedStateForRollback } from './open/kept-states.js'
+export { useRetainedStateForRollback } from './open/retained-states.js'
 export {
   createInitialMetaRecord,
   finaliseMetaRecord,
@@ -46,9 +46,9 @@ export {
   readValidatedMetaRecord,
   writeMetaRecord,
   type MetaRecordContext
-} from './open/record.js'
+} from './open/meta-record.js'
 export { restoreRetainedState } from './open/restore-state.js'
-export { toRollbackRehearsalError } from './rehearse/run-back.js'
+export { toRollbackRehearsalError } from './rehearse/rehearse-rollback.js'
 export {
   createDamagedStateFileError,
   findMachineFault,
@@ -57,7 +57,7 @@ export {
   toStateDatabaseError
 } from './state/database.js'
 export { readStateMeta, type StoredMetaRecord, writeStateMarkerFile } from './state/meta.js'
-export { backgroundPauseFactorMax, BackgroundThrottle } from './state/pace.js'
+export { backgroundPauseFactorMax, BackgroundThrottle } from './state/background-throttle.js'
 export {
   exportStateToAsideFolder,
   listSetAsideData,
@@ -67,8 +67,8 @@ export {
   unmarkUniqueWrites,
   type SetAsideData
 } from './state/set-aside.js'
-export { listOldStatesWithSizes } from './state/size-of-state.js'
-export { collectReferencedKeySpaces } from './state/spaces.js'
+export { listOldStatesWithSizes } from './state/state-sizes.js'
+export { collectReferencedKeySpaces } from './state/key-spaces.js'
 export { callGrpcUnary, http2SessionMegabytesMax, requestGrpcHealth, startGrpcSession } from './call/grpc-client.js'
-export { resetSubscriptionHistory } from './watch/history.js'
+export { resetSubscriptionHistory } from './watch/history-ids.js'
 export type { WatchedQueryResult } from './watch/watched-queries.js'

@@ -3,18 +3,23 @@
 export type { ArgumentsOf } from './contract/contract.js'
 export { LazyStateEntry, splitSublevelKey } from './build/state-mapping.js'
 export type { FacadeCode } from './code/facade.js'
-export { authorErrorToCallError, createOutOfContractError, isCallError, isDeliberateFailure } from './code/failures.js'
+export {
+  authorErrorToCallError,
+  createOutOfContractError,
+  isCallError,
+  isDeliberateFailure
+} from './code/call-errors.js'
 export { createSeededRandom } from './call/context.js'
 export { assertDeclaresHeaders, normaliseHeaderName, StagedHeaders } from './call/headers.js'
 export { RandomStream, toTestSeed } from './call/random-stream.js'
 export { validateWithSchema } from './code/validate.js'
-export { ConfigResolver } from './code/configs.js'
+export { ConfigResolver } from './code/config-resolver.js'
 export type { SimulationObjectFailure } from './host-types.js'
 export { openStateDatabase } from './state/database.js'
 export { readMetaRecord } from './state/meta.js'
-export { stripKeySpacePrefix, toKeySpacePrefix } from './state/spaces.js'
+export { stripKeySpacePrefix, toKeySpacePrefix } from './state/key-spaces.js'
 export type { StateAccess } from './state/access.js'
-export { type ByteKey, byteKeyToBuffer, mergeLayerEntries, WriteLayer } from './state/layer.js'
+export { type ByteKey, byteKeyToBuffer, mergeLayerEntries, WriteLayer } from './state/write-layer.js'
 export { PrefixedStateView, toDecodedStateValue, toPrefixUpperBound } from './state/view.js'
 export { mergeExampleConfigs } from './testing/example-config.js'
 export {
@@ -25,7 +30,7 @@ export {
 } from './testing/test-plans.js'
 export type { BinaryLevelDatabase } from '@instar/disk/level'
 export { encodeMembers, MembershipSnapshot, placeholderPeerId, type ClassMembers } from './members.js'
-export { allowUnawaited, isUnawaitedCallError } from './call/open-calls.js'
+export { allowUnawaited, isUnawaitedCallError } from './call/pending-flow-calls.js'
 export { createContractStub, wrapPeerCallError } from './call/peer-calls.js'
 export { inspectValidator } from './definition/derive/shapes/inspect.js'
 export { isOptionalShape, listUnionOptions, type ValidatorShape } from './definition/derive/shapes/shape.js'

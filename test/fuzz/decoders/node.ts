@@ -8,8 +8,8 @@ import { parseWatchedQueries } from '../../../packages/gateway/dist/http/fetch-p
 import { parseAuditLine } from '../../../packages/network/dist/store/audit-line.js'
 import { parseFaults } from '../../../packages/node/dist/engine/faults.js'
 import { parseRequestHead } from '../../../packages/gateway/dist/http/request-head.js'
-import { encodeConnectionLabel, parseConnectionLabel } from '../../../packages/gateway/dist/members/label.js'
-import { parseWatchdogReport } from '../../../packages/host/dist/protocol/watch-report.js'
+import { encodeConnectionLabel, parseConnectionLabel } from '../../../packages/gateway/dist/members/connection-label.js'
+import { parseWatchdogReport } from '../../../packages/host/dist/protocol/watchdog-report.js'
 import {
   completeEnvelope,
   openAnnouncement,

@@ -10,7 +10,7 @@ import {
   readGrpcMessage,
   toGrpcBody
 } from '@instar/simulator-runtime/codec'
-import { parseResponseBody } from '../../../packages/driver/dist/replay/answer.js'
+import { parseResponseBody } from '../../../packages/driver/dist/replay/response-summary.js'
 import { parseCounterLine } from '../../../packages/program/dist/count/counter-output.js'
 import {
   parseDatabaseNames,
@@ -22,7 +22,7 @@ import {
   encodeDeadLetter,
   toUnreadableDeadLetter
 } from '../../../packages/simulator-runtime/dist/outbox/dead-letter.js'
-import { decodeOutboxCall, encodeOutboxCall } from '../../../packages/simulator-runtime/dist/outbox/send.js'
+import { decodeOutboxCall, encodeOutboxCall } from '../../../packages/simulator-runtime/dist/outbox/outbox-call.js'
 import { decodeTimer, encodeTimer } from '../../../packages/simulator-runtime/dist/timers/timer.js'
 import type { Decoder } from '../decoder.js'
 import { deriveBytes } from '../keys.js'

@@ -27,7 +27,7 @@ import { encodeKeyFile, parseKeyFile, type PrivateKeySection } from '../../../pa
 import { parseLedger } from '../../../packages/signer/dist/keys/ledger.js'
 import { createAdmissionPage, readAdmissionPage } from '../../../packages/signer/dist/metadata/admission-page.js'
 import { toKeyJson, readKeyJson } from '../../../packages/signer/dist/metadata/public-key.js'
-import { hashCanonicalJson, validateJsonValues } from '../../../packages/signer/dist/metadata/canonical.js'
+import { hashCanonicalJson, validateJsonValues } from '../../../packages/signer/dist/metadata/canonical-json.js'
 import { parseTrustDocumentJson } from '../../../packages/signer/dist/metadata/document.js'
 import { toSeed, type Decoder } from '../decoder.js'
 import { deriveBytes, deriveEcdsaKeyPair, deriveKeyPair } from '../keys.js'

@@ -4,7 +4,7 @@ import { store } from '../fixtures/store.js'
 import { measureSelectedCases } from '../measurement/cases.js'
 import { compareWithBaselines } from '../measurement/measurement.js'
 import type { BenchmarkSuite } from '../suite.js'
-import { fillStoreToSize } from '../switch/fill.js'
+import { fillStoreToSize } from '../switch/fill-store.js'
 
 const runsDefault = 1
 const versions = { full: 50, quick: 5 }

@@ -9,8 +9,8 @@ import {
   type EmulatedNetwork,
   type EmulatedNetworkInit,
   type PeerResourceCost
-} from './played-network.js'
-import { EmulatedRollOut } from './played-roll-out.js'
+} from './emulated-network.js'
+import { EmulatedRollOut } from './emulated-roll-out.js'
 
 export type CallerWorkerRequest = { readonly port: number } | 'stop'
 export type CallerWorkerResult = Readonly<Record<'slowestMs' | 'failedCount', number>>

@@ -5,7 +5,7 @@ import { compareWithBaselines } from '../measurement/measurement.js'
 import { measureSelectedCases } from '../measurement/cases.js'
 import { createSubjectPerBuild, labelAsOtherBuild } from '../other-build.js'
 import type { BenchmarkSuite, BenchmarkSuiteContext } from '../suite.js'
-import { withEmulatedNetwork, type EmulatedNetworkInit } from './played-network.js'
+import { withEmulatedNetwork, type EmulatedNetworkInit } from './emulated-network.js'
 import { crowdStages, recordPeerStatesDuringPatch, type CrowdStage } from './stages.js'
 
 const membersMin = 8

@@ -6,7 +6,7 @@ import type { store } from '../fixtures/store.js'
 import { importFromClone, loadInstarBuild, type InstarBuild } from '../other-build.js'
 import { PeerUsageProbe } from '../probe/probe.js'
 import { readCpuMsWithExitedChildren, readLoopbackBytes, readProcessTreeMemoryMB } from '../processes/usage.js'
-import { VerifiedWriteLoad } from './checked-calls.js'
+import { VerifiedWriteLoad } from './verified-writes.js'
 
 /**
  * The unit of each metric of the fleet benchmark. Processor time, traffic and memory are per peer. `cpu` is the sum of `join cpu` and

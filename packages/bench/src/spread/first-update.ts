@@ -10,7 +10,7 @@ import { instarVersion } from '@instar/core'
 import { compareWithBaselines } from '../measurement/measurement.js'
 import { labelAsOtherBuild, loadInstarBuild, ownCloneDirectory } from '../other-build.js'
 import type { BenchmarkSuiteContext } from '../suite.js'
-import { NamespaceNetwork } from './lines.js'
+import { NamespaceNetwork } from './namespace-network.js'
 
 /** A clone of Instar, and the folder in which its server archive is unpacked. */
 interface InstalledBuild {

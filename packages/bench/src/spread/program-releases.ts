@@ -10,7 +10,7 @@ import { compareWithBaselines } from '../measurement/measurement.js'
 import { createSubjectPerBuild, loadInstarBuild, ownCloneDirectory, type InstarBuild } from '../other-build.js'
 import { readExitedChildrenCpuMs, readProcessTreeCpuMs, watchPeakMemory } from '../processes/usage.js'
 import type { BenchmarkSuiteContext } from '../suite.js'
-import { type NamespaceMachine, NamespaceNetwork } from './lines.js'
+import { type NamespaceMachine, NamespaceNetwork } from './namespace-network.js'
 
 type Sample = Record<string, number>
 

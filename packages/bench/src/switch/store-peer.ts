@@ -5,7 +5,7 @@ import type { LocalNetwork, LocalPeer } from '@instar/local-network'
 import { fixturePath } from '../fixture.js'
 import type { InstarBuild } from '../other-build.js'
 import { store } from '../fixtures/store.js'
-import { fillStoreToSize } from './fill.js'
+import { fillStoreToSize } from './fill-store.js'
 import { FixedRateCaller, type CallCountSnapshot } from './paced-caller.js'
 
 /**

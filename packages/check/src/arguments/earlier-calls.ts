@@ -9,7 +9,7 @@ import {
   type ArgumentList,
   type ArgumentsPredicate,
   type NestedValue
-} from './parts.js'
+} from './nested-values.js'
 
 interface CompletedCall {
   readonly args: ArgumentList

@@ -12,7 +12,7 @@ import {
   withValueAtPath,
   type ArgumentList,
   type ArgumentsPredicate
-} from './parts.js'
+} from './nested-values.js'
 
 /** Returns arguments in which some values are replaced by edge cases that the validator accepts. */
 export type EdgeCaseMutator = (args: ArgumentList, accepts: ArgumentsPredicate) => ArgumentList

@@ -2,10 +2,10 @@
 
 import { messageOf } from '@instar/core'
 import { findLostItemPath, findLostValuePath, formatFirstIssue } from '@instar/simulator-runtime/internal'
-import { isList, isPlainObject, type ArgumentList } from '../arguments/parts.js'
-import { createViolationError, ViolationError } from '../flaw.js'
+import { isList, isPlainObject, type ArgumentList } from '../arguments/nested-values.js'
+import { createViolationError, ViolationError } from '../violation.js'
 import { formatValueDifference, formatValueShort } from '../plain-values.js'
-import type { UpgradeSide } from '../reference/link.js'
+import type { UpgradeSide } from '../reference/specification-runner.js'
 import type { DerivedUpgradeStep } from '../versions.js'
 
 /** The direction of a conversion: `up` goes from the old version to the new one, and `down` goes back. */

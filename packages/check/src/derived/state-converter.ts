@@ -1,6 +1,6 @@
 import { LazyStateEntry, type ByteKey } from '@instar/simulator-runtime/internal'
-import { isPlainObject, listNestedValues } from '../arguments/parts.js'
-import { createViolationError } from '../flaw.js'
+import { isPlainObject, listNestedValues } from '../arguments/nested-values.js'
+import { createViolationError } from '../violation.js'
 import { formatValueShort } from '../plain-values.js'
 import { formatEntryKey, toStoredValue, type StoredEntries } from '../reference/memory-state.js'
 import type { DerivedUpgradeStep } from '../versions.js'

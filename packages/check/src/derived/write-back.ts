@@ -14,9 +14,9 @@ import {
   withValueAtPath,
   type ArgumentList,
   type NestedValue
-} from '../arguments/parts.js'
-import type { MethodCallPool } from '../arguments/pools.js'
-import { createViolationError } from '../flaw.js'
+} from '../arguments/nested-values.js'
+import type { MethodCallPool } from '../arguments/call-pools.js'
+import { createViolationError } from '../violation.js'
 import { areEqualValues, formatValueInFull, formatValueShort } from '../plain-values.js'
 import { pickRandom, type Random } from '../random.js'
 import { formatCheckedCall, type CheckedCall } from '../reference/calls.js'

@@ -7,8 +7,8 @@ import {
   withValueAtPath,
   type ArgumentList,
   type ArgumentsPredicate
-} from '../arguments/parts.js'
-import { listMethodPools, type MethodCallPool, type VersionCallPool } from '../arguments/pools.js'
+} from '../arguments/nested-values.js'
+import { listMethodPools, type MethodCallPool, type VersionCallPool } from '../arguments/call-pools.js'
 import type { WriteBackChecker } from '../derived/write-back.js'
 import { formatValueInFull } from '../plain-values.js'
 import { pickRandom, type Random } from '../random.js'

@@ -6,21 +6,21 @@ import {
   findValidatorLimits,
   type ValidatorLimits
 } from '../arguments/edge-cases.js'
-import { replaceNestedValues } from '../arguments/parts.js'
+import { replaceNestedValues } from '../arguments/nested-values.js'
 import {
   generateCallPools,
   listMethodPools,
   type ArgumentsByMethod,
   type MethodCallPool,
   type VersionCallPool
-} from '../arguments/pools.js'
+} from '../arguments/call-pools.js'
 import { formatValueShort } from '../plain-values.js'
 import { deriveHistorySeed, pickRandom, pickRandomInteger, pickWeighted, type Random } from '../random.js'
 import { ReferenceObject } from '../reference/reference-object.js'
 import { type CheckedVersions, classOfRevision } from '../versions.js'
 import { CallChooser } from './call-chooser.js'
 import { createEdgeCaseClock, createRegularUtcClock, runInTimeZone, type HistoryClock } from './clock.js'
-import { OpeningCalls, type OpeningSequence } from './opening.js'
+import { OpeningCalls, type OpeningSequence } from './opening-calls.js'
 import {
   isLifecycleEvent,
   testCallerNames,

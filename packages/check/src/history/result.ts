@@ -1,5 +1,5 @@
 import type { CheckCoverage } from '../coverage/gaps.js'
-import type { CheckViolation } from '../flaw.js'
+import type { CheckViolation } from '../violation.js'
 import type { TestHistory } from './steps.js'
 
 export interface TranscriptLine {

@@ -1,19 +1,19 @@
 import { mkdir, rm } from 'node:fs/promises'
 import type { ReverseDefinition } from '@instar/simulator-runtime'
 import { isStatePreservingVersion } from '@instar/simulator-runtime/internal'
-import type { VersionCallPool } from '../arguments/pools.js'
+import type { VersionCallPool } from '../arguments/call-pools.js'
 import { CoverageRecorder } from '../coverage/coverage-recorder.js'
 import { emptyCheckCoverage } from '../coverage/gaps.js'
-import { DerivedUpgradeOracle } from '../derived/derived-oracle.js'
-import { createViolationError, ViolationError } from '../flaw.js'
-import type { SampleCallSource } from '../reference/equivalents.js'
+import { DerivedUpgradeOracle } from '../derived/derived-upgrade-oracle.js'
+import { createViolationError, ViolationError } from '../violation.js'
+import type { SampleCallSource } from '../reference/equivalent-calls.js'
 import {
   isErrorResponse,
   ReferenceObject,
   type CallResponse,
   type RequestConditions
 } from '../reference/reference-object.js'
-import { ReferenceModel, type RoundTrippedState } from '../reference/reference.js'
+import { ReferenceModel, type RoundTrippedState } from '../reference/reference-model.js'
 import {
   classOfRevision,
   contractOfVersion,
@@ -24,8 +24,8 @@ import {
   type CheckedVersions
 } from '../versions.js'
 import { CallChooser } from './call-chooser.js'
-import { applyLifecycleEvent, type CommandId, ObjectUnderTest, type ReferenceModels } from './checked-object.js'
-import { assertShadowRunConsistent, ResponseVerifier } from './judge.js'
+import { applyLifecycleEvent, type CommandId, ObjectUnderTest, type ReferenceModels } from './object-under-test.js'
+import { assertShadowRunConsistent, ResponseVerifier } from './response-verifier.js'
 import type { HistoryResult, TranscriptLine } from './result.js'
 import {
   type CallStep,

@@ -1,6 +1,6 @@
 import { canExtendSimulationChain, type SimulationModel } from '@instar/core'
 import { computeContractRevisions } from '@instar/simulator-runtime/internal'
-import type { ArgumentsPredicate } from '../arguments/parts.js'
+import type { ArgumentsPredicate } from '../arguments/nested-values.js'
 import type { Random } from '../random.js'
 import type { RequestConditions } from '../reference/reference-object.js'
 import { hasLosslessRollback, reverseDefinitionOf, type CheckedVersions, type VersionDefinitions } from '../versions.js'

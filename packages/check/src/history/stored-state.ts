@@ -10,7 +10,7 @@ import {
   toPrefixUpperBound,
   type BinaryLevelDatabase
 } from '@instar/simulator-runtime/internal'
-import { ViolationError, type CheckViolation } from '../flaw.js'
+import { ViolationError, type CheckViolation } from '../violation.js'
 import { areEqualValues, formatValueShort } from '../plain-values.js'
 import {
   formatEntryKey,
@@ -19,7 +19,7 @@ import {
   toStoredValue,
   type StoredEntries
 } from '../reference/memory-state.js'
-import type { ReferenceModel } from '../reference/reference.js'
+import type { ReferenceModel } from '../reference/reference-model.js'
 import { hasCompleteState, revisionOfVersion, type CheckedVersions } from '../versions.js'
 import type { VersionLifecycle } from './steps.js'
 

@@ -15,8 +15,8 @@ import {
   type TestNodeInit
 } from '@instar/simulator-runtime/testing'
 import { CoverageRecorder } from '../coverage/coverage-recorder.js'
-import { ViolationError, type CheckViolation } from '../flaw.js'
-import { reportErrorsAsViolations } from '../history/checked-object.js'
+import { ViolationError, type CheckViolation } from '../violation.js'
+import { reportErrorsAsViolations } from '../history/object-under-test.js'
 import type { HistoryResult } from '../history/result.js'
 import { describeLifecycleEvent, type LifecycleEvent, VersionLifecycle } from '../history/steps.js'
 import type { ClientCall, NetworkClient, NetworkHistory, NetworkSpecification } from '../network-specification.js'
@@ -31,7 +31,7 @@ import {
   type VersionDefinitions
 } from '../versions.js'
 import { introduceEvent, type NetworkEvent, type NetworkScenario, type NetworkStep } from './scenario.js'
-import { atRestCallerName, formatNetworkTranscript, type NetworkTranscriptLine } from './story.js'
+import { atRestCallerName, formatNetworkTranscript, type NetworkTranscriptLine } from './network-transcript.js'
 
 export interface NetworkHistoryRun {
   readonly lineage: CheckedVersions

@@ -2,8 +2,8 @@ import { once } from 'node:events'
 import { messageOf } from '@instar/core'
 import { describeConfinedFailure, lockDown } from '@instar/simulator-runtime/confinement'
 import { isUnawaitedCallError } from '@instar/simulator-runtime/internal'
-import { InProcessHistoryChecker, type HistoryChecker } from '../examiner.js'
-import { OpeningCallsError } from '../history/opening.js'
+import { InProcessHistoryChecker, type HistoryChecker } from '../history-checker.js'
+import { OpeningCallsError } from '../history/opening-calls.js'
 import type { Specification } from '../specification.js'
 import { prepareCheckedVersions, type CheckedVersions, type VersionDefinitions } from '../versions.js'
 import type {
@@ -12,7 +12,7 @@ import type {
   CheckWorkerMessage,
   CheckWorkerReply,
   CheckWorkerRequest
-} from './worker-examiner.js'
+} from './worker-history-checker.js'
 
 /**
  * Restricts this process before it loads the modules of the author. {@link WorkerHistoryChecker} starts this file as the main module of the

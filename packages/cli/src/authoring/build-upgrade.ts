@@ -36,7 +36,7 @@ import {
   fetchVerifiedTrust,
   writeProposal,
   type VerifiedTrust
-} from '../trust/read-trust.js'
+} from '../trust/fetch-trust.js'
 import { assertNoSecrets, buildProgramFolder } from './build-program.js'
 import { buildSchedule, validateScheduleFeasibility } from './build-schedule.js'
 import { copyCheckRecords, describeFailedChecks } from './check-record.js'

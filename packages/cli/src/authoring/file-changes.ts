@@ -22,7 +22,7 @@ import { maybeFetchBundle } from '../control/bundle-copies.js'
 import { withControlClient } from '../control/connect.js'
 import type { CommandOutput, Io } from '../io.js'
 import { type PeerCommandOptions, resolveDataDirectory } from '../options/global.js'
-import { fetchTrustWithOptionalVersions } from '../trust/read-trust.js'
+import { fetchTrustWithOptionalVersions } from '../trust/fetch-trust.js'
 
 const changeKinds = ['added', 'changed', 'removed'] as const
 

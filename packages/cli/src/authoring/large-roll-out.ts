@@ -38,7 +38,7 @@ import {
   type RollOutSimulationInit,
   type WaitDecision
 } from './planned-peer.js'
-import { WaveTracker } from './wave-line.js'
+import { WaveTracker } from './wave-tracker.js'
 
 /** A first-in, first-out queue of peers. */
 interface Queue {

@@ -19,7 +19,7 @@ import { withControlClient } from '../control/connect.js'
 import { CheckFailed } from '../exit-code.js'
 import type { Io } from '../io.js'
 import { type PeerCommandOptions, resolveDataDirectory } from '../options/global.js'
-import { fetchVerifiedTrust, readProposal } from '../trust/read-trust.js'
+import { fetchVerifiedTrust, readProposal } from '../trust/fetch-trust.js'
 import { diffManifests } from './file-changes.js'
 import { buildGeneratedModuleBundle } from './program-folder.js'
 import {

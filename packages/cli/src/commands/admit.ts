@@ -20,7 +20,7 @@ import {
 } from '../signing/certificates.js'
 import { publishAdmissionChange } from '../signing/sign-and-publish.js'
 import { assertClassIsKnown, loadAdmissionKeys } from '../trust/keystore.js'
-import { addOmittedExcludedPeers, fetchVerifiedTrust, predictTrustAfterProposals } from '../trust/read-trust.js'
+import { addOmittedExcludedPeers, fetchVerifiedTrust, predictTrustAfterProposals } from '../trust/fetch-trust.js'
 
 interface Options extends DryRunOptions, KeystoreCommandOptions {
   readonly all?: true

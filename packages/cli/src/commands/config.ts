@@ -7,7 +7,7 @@ import type { Io } from '../io.js'
 import type { ConfirmOptions } from '../options/confirm.js'
 import { loadEnvFileValues, readTextFileOrStdin } from '../options/env-file.js'
 import { addDryRunOption, type PeerCommandOptions } from '../options/global.js'
-import { describeSkippedEnvValues } from '../settings/imports.js'
+import { describeSkippedEnvValues } from '../settings/env-file-import.js'
 import { prepareEnvFileImport } from '../settings/peer-settings.js'
 
 interface Options extends PeerCommandOptions, ConfirmOptions {

@@ -10,7 +10,7 @@ import { selectMembersByCertificate } from '../signing/certificates.js'
 import { addAdmissionOptions, publishAdmissionChange, type SignAndPublishOptions } from '../signing/sign-and-publish.js'
 import { renewMembers } from '../signing/renew.js'
 import { maybeOpenKeystore } from '../trust/keystore.js'
-import { addOmittedExcludedPeers } from '../trust/read-trust.js'
+import { addOmittedExcludedPeers } from '../trust/fetch-trust.js'
 
 export function addMemberCommands(member: CliCommand): void {
   for (const add of [addRevoke, addGone, addGroup]) add(member)

@@ -12,7 +12,7 @@ import {
   type ProposalFactory,
   type SignAndPublishOptions
 } from '../signing/sign-and-publish.js'
-import { addOmittedExcludedPeers, fetchTrustWithOptionalVersions } from '../trust/read-trust.js'
+import { addOmittedExcludedPeers, fetchTrustWithOptionalVersions } from '../trust/fetch-trust.js'
 
 export function addNetworkCommands(network: CliCommand): void {
   for (const add of [addNetworkShow, addNetworkRenew, addNetworkResolve]) add(network)

@@ -40,7 +40,7 @@ import {
 import { addInstallOptions, installOnlyFlags } from '../options/install.js'
 import { runAsPeerUser } from '../options/installed-peer.js'
 import type { OutputLines } from '../output/lines.js'
-import { fetchVerifiedTrust } from '../trust/read-trust.js'
+import { fetchVerifiedTrust } from '../trust/fetch-trust.js'
 import {
   addPeerBackupCommand,
   type RestoreCommandOptions,

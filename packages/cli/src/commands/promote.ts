@@ -5,7 +5,7 @@ import type { CliCommand } from '../command.js'
 import { addReleaseOptions, addRepairOptions, type ReleaseOptions } from '../options/upgrade.js'
 import { parseChannels, parseVersion } from '../options/values.js'
 import { releaseUpgrade } from '../signing/release-upgrade.js'
-import { addTicketOption, runWithLocalOrVisitorPeer, type TicketOptions } from '../signing/visit-network.js'
+import { addTicketOption, runWithLocalOrVisitorPeer, type TicketOptions } from '../signing/visitor-peer.js'
 
 export function addPromoteCommand(program: CliCommand): void {
   const command = program

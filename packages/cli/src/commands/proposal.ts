@@ -24,14 +24,14 @@ import {
   signCertificateFiles
 } from '../signing/certificates.js'
 import { publishProposals, type PublishProposalOptions, type SignedProposalFile } from '../signing/publish-proposals.js'
-import { addTicketOption, runWithLocalOrVisitorPeer, type TicketOptions } from '../signing/visit-network.js'
+import { addTicketOption, runWithLocalOrVisitorPeer, type TicketOptions } from '../signing/visitor-peer.js'
 import {
   discardProposal,
   type DiscardOptions,
   signProposalFile,
   type SignProposalOptions
 } from '../signing/sign-proposal.js'
-import { fetchTrustWithOptionalVersions, predictTrustAfterProposals, readProposal } from '../trust/read-trust.js'
+import { fetchTrustWithOptionalVersions, predictTrustAfterProposals, readProposal } from '../trust/fetch-trust.js'
 
 export function addProposalCommands(proposal: CliCommand): void {
   for (const add of [addProposalShow, addProposalSign, addProposalDiscard, addProposalPublish]) add(proposal)

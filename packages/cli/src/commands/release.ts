@@ -15,7 +15,7 @@ import {
   type UpgradeOptions
 } from '../options/upgrade.js'
 import { releaseUpgrade } from '../signing/release-upgrade.js'
-import { addTicketOption, runWithLocalOrVisitorPeer, type TicketOptions } from '../signing/visit-network.js'
+import { addTicketOption, runWithLocalOrVisitorPeer, type TicketOptions } from '../signing/visitor-peer.js'
 import { parseChannels } from '../options/values.js'
 
 interface SourceOptions extends SourceVersionOptions, ProgramCommandOptions {

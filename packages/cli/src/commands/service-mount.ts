@@ -8,7 +8,7 @@ import {
   maybeLoadProgramReleases,
   type SettingCommandOptions
 } from '../settings/peer-settings.js'
-import { normalizeAbsolutePath } from '../settings/stored-names.js'
+import { normalizeAbsolutePath } from '../settings/setting-keys.js'
 
 interface MountOptions extends SettingCommandOptions {
   readonly process?: string

@@ -9,7 +9,7 @@ import {
   maybeLoadProgramReleases,
   type SettingCommandOptions
 } from '../settings/peer-settings.js'
-import { normalizeAbsolutePath } from '../settings/stored-names.js'
+import { normalizeAbsolutePath } from '../settings/setting-keys.js'
 import {
   listVersionsKeepingVolume,
   listVolumes,

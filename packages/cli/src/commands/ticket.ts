@@ -8,7 +8,7 @@ import { addKeystoreOptions, type KeystoreCommandOptions, keystoreFlags } from '
 import { collectOptionValues, parseChannel, parseDuration } from '../options/values.js'
 import { resolveDefaultClass } from '../signing/certificates.js'
 import { assertClassIsKnown, loadAdmissionKeys } from '../trust/keystore.js'
-import { fetchVerifiedTrust } from '../trust/read-trust.js'
+import { fetchVerifiedTrust } from '../trust/fetch-trust.js'
 
 interface InviteOptions extends KeystoreCommandOptions {
   readonly channel?: string

@@ -11,7 +11,7 @@ import { createCommandOutput } from '../output/output.js'
 import { addAdmissionOptions, publishAdmissionChange, type SignAndPublishOptions } from '../signing/sign-and-publish.js'
 import { assertClassIsKnown } from '../trust/keystore.js'
 import { assertTokenName, createToken, withTokenLifetime } from '../trust/new-token.js'
-import { fetchTrustState, fetchVerifiedTrust } from '../trust/read-trust.js'
+import { fetchTrustState, fetchVerifiedTrust } from '../trust/fetch-trust.js'
 
 interface RenewOptions extends SignAndPublishOptions {
   readonly expires?: number

@@ -21,10 +21,10 @@ import { parseEnvFile, readTextFileOrStdin } from '../options/env-file.js'
 import { submitDocuments } from '../signing/publish-proposals.js'
 import { signProposalWithKeystore } from '../signing/sign-proposal.js'
 import { requireOnlineKeys } from '../trust/keystore.js'
-import { fetchVerifiedTrust } from '../trust/read-trust.js'
+import { fetchVerifiedTrust } from '../trust/fetch-trust.js'
 import { DevPeer, type DevPeerSetup } from './dev-peer.js'
 import { followPeerLog, type PeerOutput } from './follow-log.js'
-import type { BuiltDevModules } from './sources.js'
+import type { BuiltDevModules } from './source-watcher.js'
 
 /** The options of `instar dev`. */
 export interface DevOptions {

@@ -12,7 +12,7 @@ import { splitErrorMessageLines, type OutputLines, type TextStyle } from '../out
 import { DevNetwork, type DevOptions } from './dev-network.js'
 import type { DevPeer } from './dev-peer.js'
 import type { PeerOutput } from './follow-log.js'
-import { SourceWatcher, type BuiltDevModules } from './sources.js'
+import { SourceWatcher, type BuiltDevModules } from './source-watcher.js'
 
 /** One run of `instar dev`. It handles file saves and key presses sequentially, and removes all its processes and files when it ends. */
 export class DevSession {

@@ -21,7 +21,7 @@ import { CheckFailed } from '../exit-code.js'
 import type { Io } from '../io.js'
 import { confirm } from '../options/confirm.js'
 import type { PeerCommandOptions } from '../options/global.js'
-import { fetchTrustWithOptionalVersions } from '../trust/read-trust.js'
+import { fetchTrustWithOptionalVersions } from '../trust/fetch-trust.js'
 
 const pollMs = 500
 /** A problem is printed only after it has lasted this long, because a starting peer reports some problems briefly. */

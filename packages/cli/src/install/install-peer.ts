@@ -26,7 +26,7 @@ import {
   type UnitStartOptions
 } from '../options/installed-peer.js'
 import { listFoldersAdoptedInPlace, maybeAdoptFolders, type AdoptOptions } from '../options/program.js'
-import { describeSkippedEnvValues } from '../settings/imports.js'
+import { describeSkippedEnvValues } from '../settings/env-file-import.js'
 import { prepareEnvFileImport } from '../settings/peer-settings.js'
 import { waitForInstalledService } from './await-service.js'
 import {
@@ -37,7 +37,7 @@ import {
   runSystemTool,
   stageInstarCopy
 } from './machine.js'
-import { renderSystemdUnit } from './unit.js'
+import { renderSystemdUnit } from './systemd-unit.js'
 import {
   allocateSubordinateIds,
   assertOwnerIdsShifted,

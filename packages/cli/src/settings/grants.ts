@@ -16,7 +16,7 @@ import {
   type ProgramRelease,
   type ReleasesForValidation
 } from './releases.js'
-import type { SettingValues } from './stored-names.js'
+import type { SettingValues } from './setting-keys.js'
 
 interface ListedGrant extends ContainerGrant {
   readonly isGranted: boolean

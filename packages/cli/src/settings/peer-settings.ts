@@ -13,8 +13,8 @@ import type { Io } from '../io.js'
 import type { ConfirmOptions } from '../options/confirm.js'
 import { addDryRunOption, type PeerCommandOptions, resolveDataDirectory } from '../options/global.js'
 import { runAsDirectoryOwner, runAsPeerUser } from '../options/installed-peer.js'
-import { fetchTrustState, toVerifiedTrust } from '../trust/read-trust.js'
-import { type EnvFileImportPlan, planEnvFileImport } from './imports.js'
+import { fetchTrustState, toVerifiedTrust } from '../trust/fetch-trust.js'
+import { type EnvFileImportPlan, planEnvFileImport } from './env-file-import.js'
 import { selectProgramReleases, type ProgramRelease, type ReleasesForValidation } from './releases.js'
 
 /** The options of a command that changes a setting. */

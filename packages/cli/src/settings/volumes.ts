@@ -9,7 +9,7 @@ import {
   type ProgramRelease,
   type ReleasesForValidation
 } from './releases.js'
-import { listNamesWithKeyPrefix, toSettingKey, type SettingValues } from './stored-names.js'
+import { listNamesWithKeyPrefix, toSettingKey, type SettingValues } from './setting-keys.js'
 
 interface ListedVolume {
   readonly name: string

@@ -23,7 +23,7 @@ import {
   recordCertificate,
   signAndRecordCertificate
 } from '../trust/keystore.js'
-import { fetchTrustState, predictTrustAfterProposals } from '../trust/read-trust.js'
+import { fetchTrustState, predictTrustAfterProposals } from '../trust/fetch-trust.js'
 import type { SignProposalOptions } from './sign-proposal.js'
 
 export interface CertificateBatch {

@@ -30,9 +30,9 @@ import { type DryRunOptions, type PeerCommandOptions, resolveDataDirectory } fro
 import type { KeystoreCommandOptions } from '../options/keystore.js'
 import type { PropagationWaitOptions } from '../options/proposal.js'
 import { findOnlineKeys, maybeOpenKeystore } from '../trust/keystore.js'
-import { fetchTrustState, fetchTrustWithOptionalVersions, predictTrustAfterProposals } from '../trust/read-trust.js'
-import { checkOutdatedMembers, warnOfOutdatedMembers } from './older-members.js'
-import type { VisitorPeerOptions } from './visit-network.js'
+import { fetchTrustState, fetchTrustWithOptionalVersions, predictTrustAfterProposals } from '../trust/fetch-trust.js'
+import { checkOutdatedMembers, warnOfOutdatedMembers } from './outdated-members.js'
+import type { VisitorPeerOptions } from './visitor-peer.js'
 
 export interface PublishProposalOptions
   extends DryRunOptions, KeystoreCommandOptions, PropagationWaitOptions, IrreversibleOptions, VisitorPeerOptions {

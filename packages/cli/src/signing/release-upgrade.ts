@@ -39,7 +39,7 @@ import type { Io } from '../io.js'
 import { confirmIfIrreversible, confirmSigning } from '../options/confirm.js'
 import type { ReleaseOptions } from '../options/upgrade.js'
 import type { OpenedKeystore } from '../trust/keystore.js'
-import { fetchVerifiedTrust, writeProposal } from '../trust/read-trust.js'
+import { fetchVerifiedTrust, writeProposal } from '../trust/fetch-trust.js'
 import { followRollOut } from '../trust/follow-roll-out.js'
 import {
   publishProposals,
@@ -48,7 +48,7 @@ import {
   type PublicationResult
 } from './publish-proposals.js'
 import { describeMissingSignatures, findAvailableSigners, signProposalWithKeystore } from './sign-proposal.js'
-import type { VisitorPeerOptions } from './visit-network.js'
+import type { VisitorPeerOptions } from './visitor-peer.js'
 
 /** The options of a release, with its opened keystore. */
 export type ReleaseWithKeystoreOptions = ReleaseOptions & VisitorPeerOptions & OpenedKeystore

@@ -12,7 +12,7 @@ import {
   withOpenedKeystore
 } from '../trust/keystore.js'
 import { withTokenLifetime } from '../trust/new-token.js'
-import { fetchTrustState } from '../trust/read-trust.js'
+import { fetchTrustState } from '../trust/fetch-trust.js'
 import {
   formatAdmitteesTable,
   isDueForRenewal,

@@ -16,8 +16,8 @@ import {
   type SigningOptions
 } from '../options/proposal.js'
 import { maybeOpenKeystore } from '../trust/keystore.js'
-import { fetchTrustWithOptionalVersions, predictTrustAfterProposals, writeProposal } from '../trust/read-trust.js'
-import { checkOutdatedMembers, warnOfOutdatedMembers } from './older-members.js'
+import { fetchTrustWithOptionalVersions, predictTrustAfterProposals, writeProposal } from '../trust/fetch-trust.js'
+import { checkOutdatedMembers, warnOfOutdatedMembers } from './outdated-members.js'
 import { fetchNewestTrustState, publishProposals, reportDocumentPropagation } from './publish-proposals.js'
 import { assertFullySigned, findAvailableSigners, signProposalWithKeystore } from './sign-proposal.js'
 

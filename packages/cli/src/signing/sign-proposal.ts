@@ -28,7 +28,7 @@ import {
 import type { DryRunOptions, PeerCommandOptions } from '../options/global.js'
 import type { SigningOptions } from '../options/proposal.js'
 import { findSignersByKeyId, openKeystore } from '../trust/keystore.js'
-import { fetchTrustWithOptionalVersions, readProposal, writeProposal } from '../trust/read-trust.js'
+import { fetchTrustWithOptionalVersions, readProposal, writeProposal } from '../trust/fetch-trust.js'
 import { describeMissedStartTimes, fetchNewestTrustState } from './publish-proposals.js'
 
 export interface SignProposalOptions extends DryRunOptions, SigningOptions, IrreversibleOptions {

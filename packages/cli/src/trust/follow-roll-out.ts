@@ -31,7 +31,7 @@ import type { PeerCommandOptions } from '../options/global.js'
 import { summariseCoverage } from '../output/coverage-text.js'
 import { RollOutProgressPrinter } from '../output/roll-out-progress.js'
 import { formatVersionFailureOutput } from '../output/why-text.js'
-import { createRollOutPoller } from './roll-out-watch.js'
+import { createRollOutPoller } from './roll-out-poller.js'
 
 /** Waits before the next poll of the peer's status. The delay grows with the number of peers. */
 export function waitBeforeNextStatusPoll(status: PeerStatus): Promise<void> {

@@ -1,7 +1,7 @@
 import type { ClientOf, Contract, WatchOptions } from '@instar/simulator-runtime'
 import { callMethodOverHttp, toPeerRequest } from './call-method.js'
 import type { FetchClientOptions } from './options.js'
-import { SharedEventStream } from './shared-stream.js'
+import { SharedEventStream } from './shared-event-stream.js'
 import { FetchTransport } from './transport.js'
 import { watchQuery } from './watch-query.js'
 

@@ -1,6 +1,6 @@
 import type { WatchEvent, WatchOptions } from '@instar/simulator-runtime'
 import { parseTaggedJson, toTaggedJson } from '@instar/simulator-runtime/web'
-import type { QueryWatchState, SharedEventStream } from './shared-stream.js'
+import type { QueryWatchState, SharedEventStream } from './shared-event-stream.js'
 import { encodeArgumentsOrThrow } from './transport.js'
 
 /**

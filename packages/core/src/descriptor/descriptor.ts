@@ -1,4 +1,4 @@
-import { serviceTraitsOf } from '../traits.js'
+import { serviceTraitsOf } from '../service-traits.js'
 import * as z from 'zod'
 import { parseBoundedJson, toCanonicalJson, type Json } from '../codec/json.js'
 import { sha256Hex } from '../codec/hash.js'
@@ -22,7 +22,7 @@ import { listProcessBundles, programSchema, validateReplicatedUpgrade } from './
 import { hostCapabilities, isReleaseAtLeast, runtimeRequirementPattern } from './runtime.js'
 import { flattenStrategy, listSchedulingFunctions, requiredSoakMs, scheduleSchema } from './schedule.js'
 import { validateChannels, validateSourceVersions } from './source-versions.js'
-import { migrationStepsSchema } from './steps.js'
+import { migrationStepsSchema } from './migration-steps.js'
 
 /** The size limit of a descriptor. */
 export const descriptorBytesMax = 64 * 1024

@@ -5,7 +5,7 @@ export { omitUndefined } from '../primitives/defined.js'
 export { formatShortPeerIds } from '../state/gate.js'
 export { formatNextWindowOpening, isWindowOpenAt } from '../descriptor/maintenance-window.js'
 export { toLocalTime } from '../descriptor/local-time.js'
-export { formatCount } from '../words.js'
+export { formatCount } from '../format.js'
 export {
   buildUpgradeWaveOrder,
   computeWaveWait,

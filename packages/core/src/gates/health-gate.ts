@@ -1,8 +1,8 @@
 import { describePhase, isFailurePhase, type Phase } from '../phase.js'
-import { hasFailedWidely } from '../health/judge.js'
+import { hasFailedWidely } from '../health/evaluate-health.js'
 import type { Now } from '../now.js'
 import { isCheckWaivedByOperator, newestKnownVersion, type PeerState, type VersionProgress } from '../state/state.js'
-import { type AdmittedPeerSnapshot, peerIdListFormat, type RosterQuery } from '../roster/tally.js'
+import { type AdmittedPeerSnapshot, peerIdListFormat, type RosterQuery } from '../roster/roster-queries.js'
 import { findAnnouncedPhase } from '../roster/entry.js'
 import {
   failedPeersQuery,
@@ -10,7 +10,7 @@ import {
   findInconclusivePeers,
   listInconclusiveInOwnClass,
   queryRollOutPeers
-} from './count.js'
+} from './peer-queries.js'
 import { resolveTrialHealthPolicy } from '../state/policy.js'
 import {
   findClassUpgrade,

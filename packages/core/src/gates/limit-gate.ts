@@ -1,4 +1,4 @@
-import { buildSlotView, isChangingVersion, isOutOfService, isUpdatingInstar } from '../hosting/standing.js'
+import { buildSlotView, isChangingVersion, isOutOfService, isUpdatingInstar } from '../hosting/availability.js'
 import type { Now } from '../now.js'
 import {
   computeGroupHash,
@@ -13,8 +13,8 @@ import {
 import { createClosedGate, formatShortPeerIds, gateOpenState, type GateState } from '../state/gate.js'
 import { effectivePolicy } from '../state/policy.js'
 import { isCheckWaivedByOperator, type PeerState } from '../state/state.js'
-import type { StepContext } from '../state/turn.js'
-import { formatDuration } from '../words.js'
+import type { StepContext } from '../state/step-context.js'
+import { formatDuration } from '../format.js'
 import { scheduleOf } from './schedule-gate.js'
 import { embedReasonInSentence } from '../reason.js'
 

@@ -10,9 +10,9 @@ import {
   lacksScheduleApproval,
   scheduleOf
 } from './schedule-gate.js'
-import { findInconclusiveReason } from '../hosting/judged-version.js'
+import { findInconclusiveReason } from '../hosting/monitored-version.js'
 import { fullTextOf } from '../reason.js'
-import { findRollOutSettings, isNotYetInstalled } from '../state/terms.js'
+import { findRollOutSettings, isNotYetInstalled } from '../state/roll-out-settings.js'
 
 /** A version whose deadline has passed, and the reason why this peer has not upgraded to it. */
 export interface OverdueVersion {

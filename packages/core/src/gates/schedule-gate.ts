@@ -1,8 +1,8 @@
 import { omitUndefined } from '../primitives/defined.js'
-import { formatDuration, stripFullStop } from '../words.js'
+import { formatDuration, stripFullStop } from '../format.js'
 import { type Schedule, strategyNeedsApproval } from '../descriptor/schedule.js'
 import { isServableBeforeUpgrade } from '../hosting/goal.js'
-import { hasWaitingMemberYielded, isUngroupedReplica } from '../hosting/standing.js'
+import { hasWaitingMemberYielded, isUngroupedReplica } from '../hosting/availability.js'
 import type { Now } from '../now.js'
 import { isFailurePhase, isStoppedPhase } from '../phase.js'
 import { findOperatorStop, findOperatorStopForService } from '../state/stop.js'
@@ -16,9 +16,9 @@ import {
   isServingVersion,
   type RosterEntry
 } from '../roster/entry.js'
-import { findBlockingClasses } from './count.js'
+import { findBlockingClasses } from './peer-queries.js'
 import { concatSequences } from '../roster/sorted-list.js'
-import { peerIdListFormat } from '../roster/tally.js'
+import { peerIdListFormat } from '../roster/roster-queries.js'
 import { classAtVersion, findClassUpgrade, findInstarUpdate, versionEntryOf } from '../version-log/version-log.js'
 import { createClosedGate, formatShortPeerIds, gateOpenState, type GateState } from '../state/gate.js'
 import { isInMaintenanceWindow, nextWindowOpeningMs } from '../descriptor/maintenance-window.js'
@@ -27,9 +27,9 @@ import { computeRollOutPosition } from '../roster/roll-out-position.js'
 import { detectRestartLoop } from '../health/crashes.js'
 import { hasCheckResultLasted } from '../state/program-check.js'
 import { embedReasonInSentence, fullTextOf, type Reason, type ReasonOrText } from '../reason.js'
-import { findInstallationProgress, findRollOutSettings } from '../state/terms.js'
+import { findInstallationProgress, findRollOutSettings } from '../state/roll-out-settings.js'
 import { isVersionOfOtherChannel, listRepairedVersions } from '../state/upgrade-path.js'
-import { serviceTraitsOf } from '../traits.js'
+import { serviceTraitsOf } from '../service-traits.js'
 
 /**
  * Whether the schedule lets this peer upgrade now (§1). The operator's policy always applies. Normally, all other peers must also serve the

@@ -4,14 +4,14 @@
 // The peer runs the check only when it is about to take such a step. After a failure, `evaluateSettledGate` is closed, and the peer repeats the
 // check until it passes. A job can still begin while the switch is being prepared, so the switch checks once more; see `planSwitchPreconditions`.
 
-import { serviceTraitsOf } from '../traits.js'
-import { isServiceRestarting } from '../hosting/standing.js'
+import { serviceTraitsOf } from '../service-traits.js'
+import { isServiceRestarting } from '../hosting/availability.js'
 import type { HostPlan } from '../host-plan/host-plan.js'
 import type { Now } from '../now.js'
 import type { ProgramCheckOutcome } from '../state/input.js'
 import { nextProgramCheckMonoMs, updateLastProgramCheck } from '../state/program-check.js'
 import type { PeerState, VersionProgress } from '../state/state.js'
-import { allocateEffectId, wakeAtMonotonicTime, type StepContext } from '../state/turn.js'
+import { allocateEffectId, wakeAtMonotonicTime, type StepContext } from '../state/step-context.js'
 import { needsSettledCheck, repairsLocalVersion } from './schedule-gate.js'
 
 /** The reason that is shown while the peer waits for the result of the `settled` check. */

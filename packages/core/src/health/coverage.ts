@@ -2,7 +2,7 @@
 // each statement. The details contain names and numbers that reveal what the peer stores, so it shares them only with `shareOutput`.
 
 import * as z from 'zod'
-import { formatCount } from '../words.js'
+import { formatCount } from '../format.js'
 import { describeCountedData, describeDataLoss, type DataCount } from './data-count.js'
 import { describeOmittedRoutes, type ReplayResult } from './replay.js'
 

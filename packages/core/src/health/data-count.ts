@@ -3,7 +3,7 @@
 
 import * as z from 'zod'
 import type { Reason } from '../reason.js'
-import { formatSize } from '../words.js'
+import { formatSize } from '../format.js'
 
 /** The ways in which a release can lose data, the worst first. Each has the text that other peers see. */
 const lossTexts = {

@@ -1,5 +1,5 @@
 import type { Reason } from '../reason.js'
-import { formatDuration } from '../words.js'
+import { formatDuration } from '../format.js'
 
 // A check ends as passed, failed or inconclusive (docs/concepts/health.md). If it is inconclusive, the peer changes nothing and asks its
 // operator.

@@ -1,8 +1,8 @@
-import { serviceTraitsOf, type ServiceTraitsSource } from '../traits.js'
+import { serviceTraitsOf, type ServiceTraitsSource } from '../service-traits.js'
 import * as z from 'zod'
 import { maybeParseJson } from '../codec/json.js'
 import { omitUndefined } from '../primitives/defined.js'
-import { formatDuration } from '../words.js'
+import { formatDuration } from '../format.js'
 
 const yearMs = 366 * 86_400_000
 const milliseconds = z.int().min(0).max(yearMs)

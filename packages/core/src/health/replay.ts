@@ -4,7 +4,7 @@
 // The reads of a class are its queries. If the class keeps its state, the replay first passes stored entries to `readEntry`.
 
 import type { Reason } from '../reason.js'
-import { formatCount } from '../words.js'
+import { formatCount } from '../format.js'
 
 /**
  * The ways in which the new release's responses can differ from those of the running one, the worst first. Each has the text that other

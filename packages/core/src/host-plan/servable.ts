@@ -1,6 +1,6 @@
 import type { ClassUpgrade } from '../descriptor/descriptor.js'
 import { sourceVersionOf } from '../descriptor/source-versions.js'
-import { findCalledContractId } from '../version-log/same-contract.js'
+import { findCalledContractId } from '../version-log/contract-ids.js'
 import {
   findClassUpgrade,
   findSupersedingVersion,

@@ -5,7 +5,7 @@ import { isExtension, type ClassUpgrade } from '../descriptor/descriptor.js'
 import type { HostPlan } from '../host-plan/host-plan.js'
 import type { PeerState } from '../state/state.js'
 import { isSkippedLocally, listRepairedVersions } from '../state/upgrade-path.js'
-import { findContractIdAtVersion } from '../version-log/same-contract.js'
+import { findContractIdAtVersion } from '../version-log/contract-ids.js'
 import {
   classAtVersion,
   findClassUpgrade,

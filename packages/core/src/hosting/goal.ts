@@ -1,4 +1,4 @@
-import { serviceTraitsOf } from '../traits.js'
+import { serviceTraitsOf } from '../service-traits.js'
 import { isSameJson } from '../codec/json.js'
 import { invariant } from '../errors.js'
 import {
@@ -24,7 +24,7 @@ import {
   lowestServableVersion,
   resolvePastSimulationCode
 } from '../host-plan/servable.js'
-import { findCalledContractId, findContractIdAtVersion } from '../version-log/same-contract.js'
+import { findCalledContractId, findContractIdAtVersion } from '../version-log/contract-ids.js'
 import {
   chainIdPrefixOf,
   classAtVersion,
@@ -42,8 +42,8 @@ import { isSimulationUnloaded } from './probation.js'
 import { isSwitchingOrOnTrial, isSwitchingPhase, type Phase } from '../phase.js'
 import type { HostGoal } from '../state/host-state.js'
 import { planMissingSteps, resolveUpgradeCode, resolveUpgradeStepCode } from './programs.js'
-import { minimumAppliedSteps } from '../descriptor/steps.js'
-import { migrationStepsAtVersion } from '../version-log/steps.js'
+import { minimumAppliedSteps } from '../descriptor/migration-steps.js'
+import { migrationStepsAtVersion } from '../version-log/migration-steps.js'
 import { mayBeMigratingData, type PeerState } from '../state/state.js'
 import { omitUndefined } from '../primitives/defined.js'
 import { listProgramBundles } from '../descriptor/program.js'

@@ -1,8 +1,8 @@
-import { evaluateHealth, trialCrashesMax, type FailedCall } from '../health/judge.js'
+import { evaluateHealth, trialCrashesMax, type FailedCall } from '../health/evaluate-health.js'
 import { isLoadedBeforeUpgrade, isSwitchingPhase } from '../phase.js'
 import type { PeerState, VersionProgress } from '../state/state.js'
 import { resolveTrialHealthPolicy } from '../state/policy.js'
-import { setPhase, type StepContext } from '../state/turn.js'
+import { setPhase, type StepContext } from '../state/step-context.js'
 import type { Reason } from '../reason.js'
 
 // Monitors the simulation object of a new version, from its loading until the upgrade. The health rules are the same as in the trial. If

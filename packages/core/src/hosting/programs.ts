@@ -26,7 +26,7 @@ import type { PeerState } from '../state/state.js'
 import { findOwnMigration, listIncludedMigrations } from '../version-log/channels.js'
 import { findExtendedCode } from './extensions.js'
 import { repairLacksUpgrade } from '../version-log/layout.js'
-import { planPeerMigrationSteps } from '../state/step-record.js'
+import { planPeerMigrationSteps } from '../state/applied-migration-steps.js'
 
 /** Returns the code of a class upgrade for a host plan. Omits the external program if this peer may not or cannot run it. */
 export function resolveUpgradeCode(

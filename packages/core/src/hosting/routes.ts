@@ -8,7 +8,7 @@ import { newestKnownVersion, type PeerState } from '../state/state.js'
 import { omitUndefined } from '../primitives/defined.js'
 import { publicTextOf } from '../reason.js'
 import { findSupersederInOwnChannel, isSkippedLocally, isVersionOfOtherChannel } from '../state/upgrade-path.js'
-import { findContractIdAtVersion } from '../version-log/same-contract.js'
+import { findContractIdAtVersion } from '../version-log/contract-ids.js'
 
 /** How the peer handles calls at one version (R2, R3). */
 export interface VersionRoute {

@@ -3,7 +3,7 @@ import type { HostGoal } from '../state/host-state.js'
 import { isStoppedPhase, isSwitchingPhase, type Phase } from '../phase.js'
 import type { PeerState } from '../state/state.js'
 import { detectRestartLoop, isStableSinceLastCrash, restartLoopCrashesMin } from '../health/crashes.js'
-import { setPhase, wakeAtMonotonicTime, type StepContext } from '../state/turn.js'
+import { setPhase, wakeAtMonotonicTime, type StepContext } from '../state/step-context.js'
 import type { Reason } from '../reason.js'
 
 /** Resets the crash count after the host has run long enough without a crash. */

@@ -16,30 +16,30 @@ import { omitUndefined } from '../primitives/defined.js'
 import { findWaitNeedingPerson, isUpgradeBlockedLocally } from '../problems/problems.js'
 import type { Now } from '../now.js'
 import { effectivePolicy, resolveTrialHealthPolicy } from '../state/policy.js'
-import { buildResumeFields } from '../gates/count.js'
+import { buildResumeFields } from '../gates/peer-queries.js'
 import type { Phase } from '../phase.js'
 import { servedVersionRange } from '../hosting/routes.js'
 import { hasJoined, type PeerState } from '../state/state.js'
 import { describeCrashLoop, detectCrashLoop } from '../health/crashes.js'
-import type { StepContext } from '../state/turn.js'
+import type { StepContext } from '../state/step-context.js'
 import {
   findFailureAfterCommit,
   findInconclusiveReason,
   findUntestedVersion,
   hasRehearsalDataLoss,
   shouldAnnounceAsCaught
-} from '../hosting/judged-version.js'
+} from '../hosting/monitored-version.js'
 import { describeLastReplayDifferences } from '../state/replays.js'
 import { findRunningVersionCoverage } from '../state/running-coverage.js'
 import { toCoverageLetters } from '../health/coverage.js'
 import { areBothVersionsDown } from '../hosting/supervise.js'
 import { buildAnnouncedUpdates } from './progress/update-progress.js'
 import { embedReasonInSentence, fullTextOf, publicTextOf } from '../reason.js'
-import { encodeAcceptedSteps } from '../state/step-record.js'
+import { encodeAcceptedSteps } from '../state/applied-migration-steps.js'
 import { noServiceClassName } from '../roster/entry.js'
 import { buildChannelField, findSupersederInOwnChannel, isVersionOfOtherChannel } from '../state/upgrade-path.js'
 import { createSkipReason } from '../state/skips.js'
-import { explainReplayOrCountFailure } from '../state/rehearsed-state.js'
+import { explainReplayOrCountFailure } from '../state/rehearsal-summary.js'
 
 type Versions = Announcement['versions']
 

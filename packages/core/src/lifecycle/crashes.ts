@@ -8,7 +8,7 @@ import { recordHostCrash } from '../hosting/supervise.js'
 import { recordObjectCrash } from '../health/crashes.js'
 import { endFirstStart } from './trial/first-start.js'
 import { beginRollback, recordTrialCrash, restartStablePeriod } from './trial/trial.js'
-import { setPhase, type StepContext } from '../state/turn.js'
+import { setPhase, type StepContext } from '../state/step-context.js'
 import {
   classAtVersion,
   findClassUpgrade,

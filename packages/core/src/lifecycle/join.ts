@@ -1,5 +1,5 @@
-import { blockingPeerShare, findFirstDivergentVersion, listMatchingPeers } from '../gates/count.js'
-import { classKey } from '../roster/tally.js'
+import { blockingPeerShare, findFirstDivergentVersion, listMatchingPeers } from '../gates/peer-queries.js'
+import { classKey } from '../roster/roster-queries.js'
 import { hasService, noServiceClassName, type RosterEntry } from '../roster/entry.js'
 import type { SortedList } from '../roster/sorted-list.js'
 import {
@@ -13,12 +13,12 @@ import {
   type ClassLineage,
   type VersionLog
 } from '../version-log/version-log.js'
-import { findCalledContractId, findContractIdAtVersion } from '../version-log/same-contract.js'
+import { findCalledContractId, findContractIdAtVersion } from '../version-log/contract-ids.js'
 import { trackNewVersions } from '../state/history.js'
 import type { Now } from '../now.js'
 import { findHaltOrFork, findOperatorStopForService, needsOperatorConsent } from '../state/stop.js'
 import { hasJoined, newestKnownVersion, type PeerState } from '../state/state.js'
-import { wakeAtMonotonicTime, type StepContext } from '../state/turn.js'
+import { wakeAtMonotonicTime, type StepContext } from '../state/step-context.js'
 import { isOffUpgradePath, isVersionOfOtherChannel, selectChannelToJoin } from '../state/upgrade-path.js'
 import { channelOf } from '../version-log/channels.js'
 

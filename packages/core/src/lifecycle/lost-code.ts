@@ -7,7 +7,7 @@ import { currentAndPendingUpgrades, listRequiredBundles, needsUnrunnableVersion 
 import { isInRestartLoop } from '../hosting/supervise.js'
 import { isFailurePhase, isStoppedPhase, isSwitchingPhase } from '../phase.js'
 import type { PeerState } from '../state/state.js'
-import { initialRetryState, type StepContext } from '../state/turn.js'
+import { initialRetryState, type StepContext } from '../state/step-context.js'
 import { ensureBundle } from './introduce/bundles.js'
 import { isStuckRollingBack } from './trial/trial.js'
 

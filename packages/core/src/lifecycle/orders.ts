@@ -1,7 +1,7 @@
 import { baseVersionInChannel } from '../descriptor/source-versions.js'
 import { chainIdPrefixOf, findClassUpgrade, findInstarUpdate, versionEntryOf } from '../version-log/version-log.js'
 import type { JournalEntry, OperatorCommand } from '../state/journal-entries.js'
-import { buildResumeFields } from '../gates/count.js'
+import { buildResumeFields } from '../gates/peer-queries.js'
 import { areBothVersionsDown, resetCrashCounts } from '../hosting/supervise.js'
 import { detectCrashLoop } from '../health/crashes.js'
 import type { Now } from '../now.js'
@@ -35,12 +35,18 @@ import {
   operatorRollbackReason,
   restartTrialChecks
 } from './trial/trial.js'
-import { findFailureAfterCommit, findInconclusiveReason, isCaughtByRehearsal } from '../hosting/judged-version.js'
-import { createPeerWaitTimes, createVersionProgress, progressOf, setPhase, type StepContext } from '../state/turn.js'
+import { findFailureAfterCommit, findInconclusiveReason, isCaughtByRehearsal } from '../hosting/monitored-version.js'
+import {
+  createPeerWaitTimes,
+  createVersionProgress,
+  progressOf,
+  setPhase,
+  type StepContext
+} from '../state/step-context.js'
 import { omitUndefined } from '../primitives/defined.js'
-import { approveDataLosses } from '../state/counts.js'
+import { approveDataLosses } from '../state/data-counts.js'
 import { acceptReplayDifferences } from '../state/replays.js'
-import { findInstallationProgress, isNotYetInstalled } from '../state/terms.js'
+import { findInstallationProgress, isNotYetInstalled } from '../state/roll-out-settings.js'
 import { ensureUpdateProgress, resumeUpdate, toUpdateEntry } from './progress/update-progress.js'
 import { areVersionSkipsFrozen, createSkipReason, planVersionSkips } from '../state/skips.js'
 import { evaluatePolicyGate, lacksScheduleApproval } from '../gates/schedule-gate.js'

@@ -3,7 +3,7 @@ import { isLive, silentSinceMonoMs, type RosterEntry } from '../roster/entry.js'
 import { isSameJson } from '../codec/json.js'
 import type { CoreEvent } from '../state/input.js'
 import { canRunLifecycleRules } from '../state/state.js'
-import { wakeAtWallClockTime, type StepContext } from '../state/turn.js'
+import { wakeAtWallClockTime, type StepContext } from '../state/step-context.js'
 
 /** Stores the announcement of another peer, if it is newer than the known one. */
 export function receiveAnnouncement(

@@ -1,5 +1,5 @@
 import type { PeerState } from '../state/state.js'
-import { wakeAtMonotonicTime, type StepContext } from '../state/turn.js'
+import { wakeAtMonotonicTime, type StepContext } from '../state/step-context.js'
 
 /** A lifecycle rule. It is idempotent: a second run on the same state changes nothing, and only repeats its request for a wake-up. */
 export type LifecycleRule = (turn: StepContext) => void

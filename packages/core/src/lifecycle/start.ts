@@ -9,7 +9,7 @@ import {
 import { restoreUpdates, toUpdateEntry } from './progress/update-progress.js'
 import { recordRollback, recordUpgradeTo } from './upgrade/record-upgrade.js'
 import { refreshPeerLineage, resolveJournalHistory, rollbackTargetOf } from '../state/history.js'
-import { createTrialMonitor } from '../health/judge.js'
+import { createTrialMonitor } from '../health/evaluate-health.js'
 import { type CoreEvent, type StoredStateVersion } from '../state/input.js'
 import type { Now } from '../now.js'
 import { discardCommandsBeforeJoin } from './join.js'
@@ -19,7 +19,7 @@ import { applyResumeEntry, storeOperatorCommand } from './orders.js'
 import { isSwitchingPhase } from '../phase.js'
 import { replayUnusedTime, toUnusedTimeEntry } from './retire/retire.js'
 import { approvalCommands, type PeerState, type VersionProgress } from '../state/state.js'
-import { serviceTraitsOf } from '../traits.js'
+import { serviceTraitsOf } from '../service-traits.js'
 import {
   assumeFirstStartInterrupted,
   closeUpgradeAttempt,
@@ -40,7 +40,7 @@ import {
   resetRehearsal,
   setPhase,
   type StepContext
-} from '../state/turn.js'
+} from '../state/step-context.js'
 import { fromStoredReason, fullTextOf, toStoredReason } from '../reason.js'
 import { noServiceClassName } from '../roster/entry.js'
 import { omitUndefined } from '../primitives/defined.js'

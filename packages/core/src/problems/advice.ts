@@ -7,7 +7,7 @@ import { comparePhases, describePhase, type Phase } from '../phase.js'
 import { fullTextOf, type ReasonOrText } from '../reason.js'
 import { formatShortPeerIds } from '../state/gate.js'
 import { findInstarUpdate, type VersionLog } from '../version-log/version-log.js'
-import { shortenPeerId, stripFullStop } from '../words.js'
+import { shortenPeerId, stripFullStop } from '../format.js'
 import { omitUndefined } from '../primitives/defined.js'
 import { isRevertibleToSnapshot } from '../version-log/layout.js'
 

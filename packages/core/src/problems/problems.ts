@@ -14,7 +14,7 @@ import {
   isSwitchBlockedLocally
 } from '../gates/schedule-gate.js'
 import { describeCrashLoop, detectCrashLoop } from '../health/crashes.js'
-import { hasErrorsWithoutVerdict } from '../health/judge.js'
+import { hasErrorsWithoutVerdict } from '../health/evaluate-health.js'
 import { hasAbandonedRollback, nextUpgradeVersion } from '../hosting/goal.js'
 import {
   findFailureAfterCommit,
@@ -22,7 +22,7 @@ import {
   hasRehearsalDataLoss,
   isCaughtByRehearsal,
   shouldAnnounceAsCaught
-} from '../hosting/judged-version.js'
+} from '../hosting/monitored-version.js'
 import { findRetirementFault, findSimulationFault } from '../hosting/past-failures.js'
 import { findUnavailableBundle, findUnrunnableVersion, listRequiredBundles } from '../hosting/programs.js'
 import type { Now } from '../now.js'
@@ -31,10 +31,10 @@ import { reasonCodeOf } from '../reason.js'
 import { isLive } from '../roster/entry.js'
 import { isCheckWaivedByOperator, type PeerState, type VersionProgress } from '../state/state.js'
 import { resolveTrialHealthPolicy } from '../state/policy.js'
-import { planPeerMigrationSteps } from '../state/step-record.js'
+import { planPeerMigrationSteps } from '../state/applied-migration-steps.js'
 import { findHaltOrFork, findReasonNotToLoadCode } from '../state/stop.js'
-import { findRollOutSettings, isNotYetInstalled } from '../state/terms.js'
-import { serviceTraitsOf } from '../traits.js'
+import { findRollOutSettings, isNotYetInstalled } from '../state/roll-out-settings.js'
+import { serviceTraitsOf } from '../service-traits.js'
 import { classAtVersion, findClassUpgrade, findInstarUpdate, versionEntryOf } from '../version-log/version-log.js'
 import { isLocalBlockerCode, isWaitCode, type Problem, type ProblemCode } from './advice.js'
 

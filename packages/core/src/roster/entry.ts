@@ -77,7 +77,7 @@ export function silentSinceMonoMs({ silentMonoMs = Infinity }: RosterEntry): num
   return silentMonoMs
 }
 
-/** Returns the admitted peers, sorted by id. This scans all peers, so code that runs often should use the queries of gates/count.ts instead. */
+/** Returns the admitted peers, sorted by id. This scans all peers, so code that runs often should use the queries of gates/peer-queries.ts instead. */
 export function listAdmittedPeers(
   context: AdmissionContext & { readonly roster: { values(): Iterable<RosterEntry> } },
   now: Now

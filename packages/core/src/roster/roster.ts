@@ -9,10 +9,15 @@ import {
   type PeerAdmission,
   type RosterEntry
 } from './entry.js'
-import { isSameRosterQueryContext, listSilenceTimeoutsMs, RosterQueryCache, type RosterQueryContext } from './tally.js'
+import {
+  isSameRosterQueryContext,
+  listSilenceTimeoutsMs,
+  RosterQueryCache,
+  type RosterQueryContext
+} from './roster-queries.js'
 import { SortedList } from './sorted-list.js'
 
-// The roster holds this peer's records of all other peers. Lifecycle rules do not scan it. They run queries (count.ts), whose results the
+// The roster holds this peer's records of all other peers. Lifecycle rules do not scan it. They run queries (peer-queries.ts), whose results the
 // roster caches and updates incrementally (decision 17). Three things can change a result:
 //
 // - A peer's entry changes. The roster recounts only that peer.

@@ -7,7 +7,7 @@ import type { HostPlan } from '../host-plan/host-plan.js'
 import type { CodeRef } from '../descriptor/fields.js'
 import type { JournalEntry } from './journal-entries.js'
 import type { SwitchPurpose } from './host-state.js'
-import type { RollbackTestPlans } from './rehearsed-state.js'
+import type { RollbackTestPlans } from './rehearsal-summary.js'
 import type { UpdateTask } from './update.js'
 
 /**

@@ -1,6 +1,6 @@
 import { type Sequence, takeFirst } from '../roster/sorted-list.js'
 import type { WaitKind } from './schedule-inputs.js'
-import { shortenPeerId } from '../words.js'
+import { shortenPeerId } from '../format.js'
 import { publicTextOf, type ReasonOrText } from '../reason.js'
 
 /** A gate is a check that can block an upgrade. An upgrade can begin only while all four gates are open (§1). */

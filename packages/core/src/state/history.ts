@@ -16,10 +16,16 @@ import {
 } from '../version-log/version-log.js'
 import { isSwitchingPhase, type Phase } from '../phase.js'
 import type { PeerState, VersionProgress } from './state.js'
-import { createPeerWaitTimes, createVersionProgress, resetRehearsal, setPhase, type StepContext } from './turn.js'
+import {
+  createPeerWaitTimes,
+  createVersionProgress,
+  resetRehearsal,
+  setPhase,
+  type StepContext
+} from './step-context.js'
 import { omitUndefined } from '../primitives/defined.js'
 import { buildChannelField, isSkippedLocally, usesChannels } from './upgrade-path.js'
-import { findRemovedFeature, type RemovedFeature } from '../descriptor/removed.js'
+import { findRemovedFeature, type RemovedFeature } from '../descriptor/removed-features.js'
 
 // A peer keeps two version histories, because authors can fork a version by signing two descriptors for it (§6). `log` is the peer's own
 // history, which always contains the running version. `trusted` is the network's history. They differ if the root key holders reject a

@@ -1,6 +1,6 @@
-import type { CallStats } from '../health/judge.js'
+import type { CallStats } from '../health/evaluate-health.js'
 import type { PastFailure, Phase } from '../phase.js'
-import type { StateRehearsalSummary } from './rehearsed-state.js'
+import type { StateRehearsalSummary } from './rehearsal-summary.js'
 import type { PolicyOverrides } from '../config.js'
 import type { ClassLineage } from '../version-log/version-log.js'
 import type { InconclusiveRehearsalKind, InconclusiveTrial, ResponseStats } from '../health/inconclusive.js'

@@ -1,6 +1,6 @@
 import { defaultPolicy, type LocalPolicy, type PolicyField, type PolicyOverrides } from '../config.js'
 import type { PeerState } from './state.js'
-import type { StepContext } from './turn.js'
+import type { StepContext } from './step-context.js'
 import { resolveHealthPolicy, type HealthPolicy } from '../health/policy.js'
 import { findClassUpgrade } from '../version-log/version-log.js'
 

@@ -1,12 +1,12 @@
 import { noReplayReasons } from '../health/coverage.js'
 import { describeReplayDifferences, findReplayBlocker, type ReplayResult } from '../health/replay.js'
 import type { Reason } from '../reason.js'
-import { serviceTraitsOf } from '../traits.js'
+import { serviceTraitsOf } from '../service-traits.js'
 import { chainIdPrefixOf, classAtVersion, findClassUpgrade, versionEntryOf } from '../version-log/version-log.js'
 import { resolveTrialHealthPolicy } from './policy.js'
-import type { StateRehearsalSummary } from './rehearsed-state.js'
+import type { StateRehearsalSummary } from './rehearsal-summary.js'
 import type { PeerState, VersionProgress } from './state.js'
-import type { StepContext } from './turn.js'
+import type { StepContext } from './step-context.js'
 
 /** Returns why the rehearsal of a version must not replay recent reads, or undefined if it may replay them. */
 export function findReasonToSkipReplay(state: Readonly<PeerState>, version: number): string | undefined {

@@ -1,6 +1,6 @@
 import { buildRehearsalCoverage, noReplayReasons, type RehearsalCoverage } from '../health/coverage.js'
 import { classAtVersion } from '../version-log/version-log.js'
-import { findLastDataCount } from './counts.js'
+import { findLastDataCount } from './data-counts.js'
 import { findLastReplay, findReasonToSkipReplay } from './replays.js'
 import type { PeerState } from './state.js'
 

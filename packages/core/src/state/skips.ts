@@ -5,13 +5,13 @@
 // begins.
 
 import { canFollowSkippedVersions, isSkippableWhenBad } from '../descriptor/descriptor.js'
-import { explainReplayOrCountFailure } from './rehearsed-state.js'
+import { explainReplayOrCountFailure } from './rehearsal-summary.js'
 import { isFailurePhase, isSwitchingPhase } from '../phase.js'
 import type { Reason } from '../reason.js'
 import { findClassUpgrade } from '../version-log/version-log.js'
 import { isCheckWaivedByOperator, type PeerState, type VersionProgress } from './state.js'
 import { findHaltOrFork, findOperatorStopForService, lacksUpgradeToRepair } from './stop.js'
-import { planPeerMigrationSteps } from './step-record.js'
+import { planPeerMigrationSteps } from './applied-migration-steps.js'
 import { findSupersederInOwnChannel, isVersionOfOtherChannel } from './upgrade-path.js'
 
 /**

@@ -1,4 +1,4 @@
-import { stripFullStop } from '../words.js'
+import { stripFullStop } from '../format.js'
 import {
   chainIdPrefixOf,
   classAtVersion,

@@ -1,5 +1,5 @@
 import type { ResponseStats } from '../health/inconclusive.js'
-import type { CallStats } from '../health/judge.js'
+import type { CallStats } from '../health/evaluate-health.js'
 import type { Phase } from '../phase.js'
 import type { Reason, StoredReason } from '../reason.js'
 

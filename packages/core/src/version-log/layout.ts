@@ -1,4 +1,4 @@
-import { serviceTraitsOf } from '../traits.js'
+import { serviceTraitsOf } from '../service-traits.js'
 import { isExtension, upgradeSharesState, type ClassUpgrade } from '../descriptor/descriptor.js'
 import { sourceVersionOf } from '../descriptor/source-versions.js'
 import {

@@ -5,7 +5,7 @@
 import { type ClassUpgrade, listCalledContracts } from '../descriptor/descriptor.js'
 import { findMembersPlaceholders } from '../descriptor/member-placeholders.js'
 import { endpointsOf, isDirectEndpoint, mainEndpointName, type Endpoint } from '../descriptor/program.js'
-import { findCalledContractId, listVersionsWithContract, type CalledClass } from './same-contract.js'
+import { findCalledContractId, listVersionsWithContract, type CalledClass } from './contract-ids.js'
 import { classAtVersion, classNameAtVersion, findLineage, versionEntryOf, type VersionLog } from './version-log.js'
 
 /** A class that a program calls. */

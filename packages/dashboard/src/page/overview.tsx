@@ -1,4 +1,4 @@
-import { formatCount } from '@instar/core/words'
+import { formatCount } from '@instar/core/format'
 import type { RollOut, RollOutPeer } from '@instar/node/control'
 import { useNetwork } from './api.js'
 import {

@@ -1,4 +1,4 @@
-import { formatCount, formatDuration, formatSize } from '@instar/core/words'
+import { formatCount, formatDuration, formatSize } from '@instar/core/format'
 import type { NeighbourStatus, PeerPage, PeerStatus, WhyReport } from '@instar/node/control'
 import { useMemo, useState } from 'preact/hooks'
 import { requestControlApi, useFullRollOut, useNetwork, usePolledMemberList, usePolling } from './api.js'

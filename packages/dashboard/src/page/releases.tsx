@@ -1,4 +1,4 @@
-import { formatCount, formatDuration } from '@instar/core/words'
+import { formatCount, formatDuration } from '@instar/core/format'
 import type { RollOut, RollOutHistory, RollOutPeer, TimelineStepKind } from '@instar/node/control'
 import { useFullRollOut, useNetwork, usePolling } from './api.js'
 import {

@@ -1,7 +1,7 @@
 import { copyFile, link, mkdir, readdir, rm } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import { ignoreMissingFile, InstarError } from '@instar/core'
-import { withPinnedEntry } from '../no-links.js'
+import { withPinnedEntry } from '../symlink-safe-fs.js'
 import { loadDatabaseFile } from './manifest.js'
 
 const attemptsMax = 20

@@ -2,7 +2,7 @@ import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { ignoreMissingFile, type InstarError } from '@instar/core'
 import { LevelRecordReader, readLogRecords } from './log.js'
-import { withPinnedEntry } from '../no-links.js'
+import { withPinnedEntry } from '../symlink-safe-fs.js'
 
 export interface LevelManifest {
   /**

@@ -8,7 +8,7 @@ import {
   type ReplayDifference,
   type ReplayDifferenceKind
 } from '@instar/core'
-import { hasSuccessStatus, type ResponseSummary, type SampledRead } from './answer.js'
+import { hasSuccessStatus, type ResponseSummary, type SampledRead } from './response-summary.js'
 
 /** A sampled request to which the running release has responded successfully twice, with those responses. */
 export interface ReadBaseline {

@@ -2,8 +2,8 @@
 // redirect with a login page, or serve its empty application shell to all callers. So content counts as exposed only if the anonymous
 // caller gets the same phrases that were private before.
 
-import { hasSuccessStatus, type ResponseSummary } from './answer.js'
-import { checksumHasDigitFlag } from './content.js'
+import { hasSuccessStatus, type ResponseSummary } from './response-summary.js'
+import { checksumHasDigitFlag } from './content-digest.js'
 import { isPrivateRead, type ReadBaseline } from './differences.js'
 
 /**

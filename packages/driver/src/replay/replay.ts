@@ -17,7 +17,7 @@ import {
   type ResponseSummary,
   type SampledRead,
   type SendSampledRead
-} from './answer.js'
+} from './response-summary.js'
 import {
   areCredentialsStillAccepted,
   findWorstDifference,

@@ -3,7 +3,7 @@ import { toCallerName, toVisibleCallerName, type CallError, type Token } from '@
 import type { CallOutcome, Cancellation } from '@instar/rpc'
 import type { MemberConnection } from '../member-connection.js'
 import { findAllowedOrigin } from './access.js'
-import { resolveQuotaAccount } from './bound-connections.js'
+import { resolveQuotaAccount } from './connection-limiter.js'
 import { isCrossOrigin } from './cross-site-request.js'
 import { selfCheckHeaderValue } from './headers.js'
 import { isLoopback } from './listen-address.js'

@@ -11,7 +11,7 @@ import type { Rpc } from '../rpc/rpc.js'
 import type { AdmittedRequest } from './admitted-request.js'
 import { assertIntendedMethod, assertServiceIsClass } from './fetch-protocol.js'
 import type { ServedAssets } from './assets.js'
-import type { IdempotencyKeyStore } from './key-store.js'
+import type { IdempotencyKeyStore } from './idempotency-key-store.js'
 import type { HttpLimits } from './limits.js'
 import { HttpRejection } from './problem.js'
 import {

@@ -25,7 +25,7 @@ import { classifyHttpStatus } from './member-requests.js'
 import { buildServiceOpenApi, openApiPath } from './openapi.js'
 import { HttpPipe } from './pipe.js'
 import type { BufferedResponse } from './problem.js'
-import { ProgramConnectionPool } from './program-connections.js'
+import { ProgramConnectionPool } from './program-connection-pool.js'
 import { chooseServedVersion, createCallHeader, createNoRouteError, type RequestTarget } from './route-request.js'
 
 const idempotentVerbs = new Set([...safeVerbs, 'PUT', 'DELETE'])

@@ -2,7 +2,7 @@ import { createHash, hash } from 'node:crypto'
 import { CallError, InFlightMap, messageOf } from '@instar/core'
 import type { Logger } from 'pino'
 import type { AdmittedHttpExchange } from './exchange.js'
-import type { IdempotencyKeyRecord, IdempotencyKeyStore } from './key-store.js'
+import type { IdempotencyKeyRecord, IdempotencyKeyStore } from './idempotency-key-store.js'
 import type { HttpLimits } from './limits.js'
 import { HttpRejection, type BufferedResponse } from './problem.js'
 

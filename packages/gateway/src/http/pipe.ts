@@ -6,7 +6,7 @@ import type { AdmittedHttpExchange } from './exchange.js'
 import { findHeaderValue, neverForwardedHeaders, omitHeaders } from './headers.js'
 import type { HttpLimits } from './limits.js'
 import type { BufferedResponse } from './problem.js'
-import { copyIfInReadBuffer, freeSentChunk, type ProgramConnectionPool } from './program-connections.js'
+import { copyIfInReadBuffer, freeSentChunk, type ProgramConnectionPool } from './program-connection-pool.js'
 
 export interface HttpPipeInit {
   readonly exchange: AdmittedHttpExchange

@@ -15,7 +15,7 @@ import {
 } from '@instar/core'
 import { Tunnel, type FrameTransport, type TunnelSocket, type TunnelSocketHandler } from '@instar/rpc'
 import type { MemberProtocol, MemberServer } from '../member-connection.js'
-import { parseConnectionLabel, type ConnectionLabel, type ProxiedKind } from './label.js'
+import { parseConnectionLabel, type ConnectionLabel, type ProxiedKind } from './connection-label.js'
 
 export interface IncomingConnectionsInit {
   readonly self: string

@@ -28,7 +28,7 @@ import type { ListenAddress } from '../http/listen-address.js'
 import type { AdmittedMember } from '../member-watch.js'
 import { MemberAddresses, type MemberEndpoint } from './addresses.js'
 import { IncomingConnections, type IncomingConnectionsInit } from './incoming.js'
-import { encodeConnectionLabel, type ProxiedKind } from './label.js'
+import { encodeConnectionLabel, type ProxiedKind } from './connection-label.js'
 import { OutgoingConnections, type MemberDestination } from './outgoing.js'
 
 export interface MemberCallsInit extends Omit<IncomingConnectionsInit, 'self'> {

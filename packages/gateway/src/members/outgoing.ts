@@ -2,9 +2,9 @@ import { Server, type Socket } from 'node:net'
 import { CallError, messageOf, shortenPeerId } from '@instar/core'
 import { joinSockets, resetSocket } from '@instar/program/sockets'
 import { Tunnel, TunnelSocket, type FrameTransport } from '@instar/rpc'
-import { limitConnections } from '../http/bound-connections.js'
+import { limitConnections } from '../http/connection-limiter.js'
 import type { MemberProtocol } from '../member-connection.js'
-import type { ProxiedKind } from './label.js'
+import type { ProxiedKind } from './connection-label.js'
 
 export interface OutgoingConnectionsInit {
   /** Opens a stream to a member, which may be this peer. */

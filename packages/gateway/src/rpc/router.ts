@@ -14,7 +14,7 @@ import type { CallPort } from '@instar/driver'
 import type { CallHeader, Cancellation } from '@instar/rpc'
 import { committedMethodName, contractMethodName, encodeValue } from '@instar/simulator-runtime/codec'
 import type { FacadeDescription } from '@instar/simulator-runtime/host'
-import { hopsMax, type CallStatistics } from './call-record.js'
+import { hopsMax, type CallStatistics } from './call-statistics.js'
 import { assertCallInScope } from '../access/scope.js'
 
 export interface RouterInit {

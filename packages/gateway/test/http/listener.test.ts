@@ -6,7 +6,7 @@ import { Readable } from 'node:stream'
 import { text } from 'node:stream/consumers'
 import { CallError } from '@instar/core'
 import { expect, test } from 'vitest'
-import { resolveQuotaAccount } from '../../src/http/bound-connections.js'
+import { resolveQuotaAccount } from '../../src/http/connection-limiter.js'
 import { startListener } from '../http-listener.js'
 
 const mirror: RequestListener = (request, response) => void request.pipe(response)

@@ -17,7 +17,7 @@ import {
 } from '../../../core/test/descriptors.js'
 import type { MemberConnection } from '../../src/member-connection.js'
 import { IncomingConnections } from '../../src/members/incoming.js'
-import { encodeConnectionLabel } from '../../src/members/label.js'
+import { encodeConnectionLabel } from '../../src/members/connection-label.js'
 import { Simulation } from '../../../core/test/simulation.js'
 
 const program: Program = {

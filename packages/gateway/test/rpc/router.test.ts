@@ -1,7 +1,7 @@
 import { CallError, callErrorCodes, type CallErrorCode, type RoutingTable } from '@instar/core'
 import type { HostCallHeader } from '@instar/driver'
 import { describe, expect, it } from 'vitest'
-import { CallStatistics } from '../../src/rpc/call-record.js'
+import { CallStatistics } from '../../src/rpc/call-statistics.js'
 import { createRouter, type Router } from '../../src/rpc/router.js'
 
 const routes: RoutingTable = {

@@ -43,8 +43,8 @@ import {
 import { createHostRequestHandler, type MessageFromHost } from '../protocol/host-requests.js'
 import { listenForDebugger } from './debugger.js'
 import { measureOwnMemoryBytes } from '../watchdog/own-memory.js'
-import { runInCallContext } from '../protocol/watch-report.js'
-import { Watchdog } from '../watchdog/watch.js'
+import { runInCallContext } from '../protocol/watchdog-report.js'
+import { Watchdog } from '../watchdog/watchdog.js'
 
 /**
  * The main module of a host process, which runs the service's code (§10). The process loads the code, opens the state, and then serves

@@ -1,6 +1,6 @@
 import { type CallError, type CallErrorCode, omitUndefined, setAndEvictOldest } from '@instar/core'
 import type { FacadeDescription, SimulationObjectFailure } from '@instar/simulator-runtime/host'
-import { toDisplayedVersion, type HostExitDiagnosis } from './host-ending.js'
+import { toDisplayedVersion, type HostExitDiagnosis } from './host-exit-diagnosis.js'
 import type { HostCallHeader } from '@instar/driver'
 import type { HostProcess } from './host-process.js'
 

@@ -24,7 +24,7 @@ import {
   reportPipeFd,
   type WatchdogLimits,
   type WatchdogReport
-} from '../protocol/watch-report.js'
+} from '../protocol/watchdog-report.js'
 import type { HostRecord } from './host-record.js'
 
 /** The options that a `HostManager` and its host processes have in common. */

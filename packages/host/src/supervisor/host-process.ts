@@ -28,7 +28,7 @@ import { createRedactor, type Redact } from '@instar/sandbox'
 import { HostChild, hostCloseTimeoutMs, type HostProcessInit } from './host-child.js'
 import { moduleKey, type HostMetrics } from '../protocol/host-protocol.js'
 import { fromHostFailure, HostRequestClient } from '../protocol/host-requests.js'
-import { describeHostExit, type HostProcessExit } from '../protocol/watch-report.js'
+import { describeHostExit, type HostProcessExit } from '../protocol/watchdog-report.js'
 import type { SwitchOptions } from '@instar/driver'
 
 /**

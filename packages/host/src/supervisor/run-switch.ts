@@ -4,7 +4,7 @@ import { backgroundPauseFactorMax } from '@instar/simulator-runtime/host'
 import type { Logger } from 'pino'
 import type { CallGate } from './call-gate.js'
 import type { HostProcess } from './host-process.js'
-import { describeHostExit } from '../protocol/watch-report.js'
+import { describeHostExit } from '../protocol/watchdog-report.js'
 
 /**
  * The maximum number of times that the state is flushed before a host switch. Without a limit, constant writes would delay the switch

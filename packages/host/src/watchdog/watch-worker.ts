@@ -14,7 +14,7 @@ import {
   type StackSnapshot,
   type WatchdogInit,
   type WatchdogReport
-} from '../protocol/watch-report.js'
+} from '../protocol/watchdog-report.js'
 
 /**
  * The watchdog of a host process. It has its own thread, because the main thread may be stuck in a loop. It kills the process in three

@@ -1,6 +1,6 @@
 import { toCallerName, toTimerCaller } from '@instar/core'
 import { expect, it } from 'vitest'
-import { MethodBans } from '../../src/supervisor/host-exits.js'
+import { MethodBans } from '../../src/supervisor/host-exit-handler.js'
 
 const call = {
   version: 1,

@@ -25,7 +25,7 @@ import {
 import type { PrivateKey } from '@libp2p/interface'
 import pLimit from 'p-limit'
 import type { TrustService } from '../trust/trust-service.js'
-import { CertificateQueue } from './mailbox.js'
+import { CertificateQueue } from './certificate-queue.js'
 import { OwnCertificates, type OwnCertificate, type OwnCertificatesInit } from './own-certificates.js'
 import { AdmissionChecker, type AdmissionSubject } from './admission-checker.js'
 

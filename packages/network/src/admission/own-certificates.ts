@@ -9,7 +9,7 @@ import {
   type TrustState
 } from '@instar/signer'
 import { ownCertificatesKey } from '../store/data-directory.js'
-import { readStoredCertificates, type CertificateQueueInit } from './mailbox.js'
+import { readStoredCertificates, type CertificateQueueInit } from './certificate-queue.js'
 
 /** A certificate for this peer. */
 export interface OwnCertificate {

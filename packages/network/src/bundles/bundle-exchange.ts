@@ -2,8 +2,8 @@ import { InstarError, messageOf, omitUndefined } from '@instar/core'
 import pLimit from 'p-limit'
 import { bundleLimits } from '../overlay/limits.js'
 import type { Overlay } from '../overlay/overlay.js'
-import type { RejectionCounter } from '../overlay/refusals.js'
-import { BandwidthLimiter } from '../overlay/slow-lines.js'
+import type { RejectionCounter } from '../overlay/rejection-counter.js'
+import { BandwidthLimiter } from '../overlay/bulk-transfer.js'
 import { type BundleCopyStatus, bundleProtocol } from './bundle-messages.js'
 import { BundleServer } from './bundle-server.js'
 import type { BundleStore } from './bundle-store.js'
@@ -15,7 +15,7 @@ import {
   defaultBundleFetchLimits
 } from './download.js'
 import { BundleProvider } from './provider.js'
-import { ProviderRanking } from './provider-record.js'
+import { ProviderRanking } from './provider-ranking.js'
 
 export interface BundleExchangeInit {
   readonly store: BundleStore

@@ -3,8 +3,8 @@ import type { Connection, Stream } from '@libp2p/interface'
 import { CallerQuotas, Channel } from '@instar/rpc'
 import pLimit from 'p-limit'
 import { bundleLimits } from '../overlay/limits.js'
-import type { RejectionCounter } from '../overlay/refusals.js'
-import { type BandwidthLimiter, BulkTransport } from '../overlay/slow-lines.js'
+import type { RejectionCounter } from '../overlay/rejection-counter.js'
+import { type BandwidthLimiter, BulkTransport } from '../overlay/bulk-transfer.js'
 import {
   bundleFrameBytesMax,
   bundleRequestSchema,
@@ -13,7 +13,7 @@ import {
 } from './bundle-messages.js'
 import type { BundleStore } from './bundle-store.js'
 import type { ServableBundle } from './deltas.js'
-import { OfferSelector } from './offers.js'
+import { OfferSelector } from './offer-selector.js'
 import { bundleMessageBytesMax, compressZstd, decodeBundleMessage, encodeChunkRuns } from './piece.js'
 
 export interface BundleServerInit {

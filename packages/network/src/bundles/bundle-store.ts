@@ -13,7 +13,7 @@ import {
 import { syncPath, withDiskErrors } from '@instar/disk'
 import { hashBundleBytes, readFileRange, resolveBundleFilePath } from './bundle-folder.js'
 import { createBundleDeltas, type ServableBundle } from './deltas.js'
-import { findSimilarFiles, type LocalCopies, type LocalCopy } from './lay-out-files.js'
+import { findSimilarFiles, type LocalCopies, type LocalCopy } from './prepare-download.js'
 import { PartialBundle } from './partial-bundle.js'
 import { readFileIfExists, StoredBundle } from './stored-bundle.js'
 

@@ -5,14 +5,14 @@
 
 import { setTimeout as wait } from 'node:timers/promises'
 import { omitUndefined } from '@instar/core'
-import type { BandwidthLimiter } from '../overlay/slow-lines.js'
+import type { BandwidthLimiter } from '../overlay/bulk-transfer.js'
 import { hashBundleBytes, sumChunkBytes } from './bundle-folder.js'
 import type { BundleCopyStatus, PieceOffer } from './bundle-messages.js'
 import type { BundleStore } from './bundle-store.js'
 import type { PartialBundle } from './partial-bundle.js'
 import { decodePiece, freeLargeBuffer, supportsZstdDictionaries, unpackPiece } from './piece.js'
 import type { BundleProvider } from './provider.js'
-import type { ProviderRanking } from './provider-record.js'
+import type { ProviderRanking } from './provider-ranking.js'
 
 export interface BundleFetchOptions {
   /** Returns the ids of peers that may have the bundle. */

@@ -39,7 +39,7 @@ import {
   resolveBundleFilePath,
   type VerifiedFiles
 } from './bundle-folder.js'
-import { breakHardLinks } from './lay-out-files.js'
+import { breakHardLinks } from './prepare-download.js'
 import { freeLargeBuffer } from './piece.js'
 
 type FileEntry = Extract<ImageEntry, { kind: 'file' }>

@@ -19,7 +19,7 @@ import {
   prepareDownloadFolder,
   type DownloadLayout,
   type LocalCopies
-} from './lay-out-files.js'
+} from './prepare-download.js'
 
 export interface PartialBundleInit {
   readonly manifest: BundleManifest

@@ -2,7 +2,7 @@ import { CallError, manifestBytesMax } from '@instar/core'
 import { Channel, Libp2pTransport } from '@instar/rpc'
 import type { Stream } from '@libp2p/interface'
 import type { Overlay } from '../overlay/overlay.js'
-import { withStallTimeout } from '../overlay/slow-lines.js'
+import { withStallTimeout } from '../overlay/bulk-transfer.js'
 import { hashBundleBytes } from './bundle-folder.js'
 import {
   bundleCopyStatusSchema,

@@ -13,7 +13,7 @@ import {
 } from './bundle-folder.js'
 import { DeltaStore, type ServableBundle } from './deltas.js'
 import { buildImageRoot, imageRootPath } from './image-root.js'
-import { breakHardLinks, type LocalCopy } from './lay-out-files.js'
+import { breakHardLinks, type LocalCopy } from './prepare-download.js'
 
 interface ManifestIndex {
   readonly manifest: BundleManifest

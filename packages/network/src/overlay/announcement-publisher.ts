@@ -13,7 +13,7 @@ import type { Logger } from 'pino'
 import { sealAnnouncement, shortenEnvelope } from './announcement-envelope.js'
 import { classifyAnnouncementChange, computeAnnouncementDelayMs, isGateRelevantChange } from './announcement-delay.js'
 import { AnnouncementRateLimiter, type AnnouncementRates } from './announcement-pace.js'
-import type { DuplicatePeerGuard } from './own-run.js'
+import type { DuplicatePeerGuard } from './duplicate-peer-guard.js'
 
 export interface AnnouncementPublisherInit {
   readonly network: string

@@ -18,7 +18,7 @@ import {
 } from './announcement-envelope.js'
 import type { GossipPriority } from './gossip-link.js'
 import type { GossipTopic, ReceivedGossip } from './gossip.js'
-import type { ReceivedAnnouncement } from './heard-announcement.js'
+import type { ReceivedAnnouncement } from './received-announcement.js'
 import type { Overlay } from './overlay.js'
 import { announcementTopicName } from './topics.js'
 

@@ -37,7 +37,7 @@ import {
 } from './announcement-envelope.js'
 import { AnnouncementRateLimiter, defaultRates, type AnnouncementRates } from './announcement-pace.js'
 import { AnnouncementTopic } from './announcement-topic.js'
-import { ReceivedAnnouncement } from './heard-announcement.js'
+import { ReceivedAnnouncement } from './received-announcement.js'
 import type { Overlay } from './overlay.js'
 import { AnnouncementPublisher, type AnnouncementPublisherInit } from './announcement-publisher.js'
 import { loadStoredRoster } from './stored-roster.js'

@@ -6,7 +6,7 @@ import type { Multiaddr } from '@multiformats/multiaddr'
 import { BanList } from './ban-list.js'
 import { HandshakeLimiter, type OpenConnection, selectConnectionsToClose } from './excess-connections.js'
 import { connectionLimits } from './limits.js'
-import type { RejectionCounter } from './refusals.js'
+import type { RejectionCounter } from './rejection-counter.js'
 
 export interface ConnectionLimiterInit {
   /** Whether all peers run on one machine. In that case, the per-machine limits would treat them all as a single source. */

@@ -5,7 +5,7 @@ import { ValidationQueue } from './validation-queue.js'
 import { setGossipPriority, type GossipPriority } from './gossip-link.js'
 import { markGossipUnseen } from './libp2p-node.js'
 import { gossipLimits } from './limits.js'
-import type { RejectionCounter } from './refusals.js'
+import type { RejectionCounter } from './rejection-counter.js'
 
 export interface GossipTopicInit {
   readonly topic: string

@@ -25,7 +25,7 @@ import {
   installGossipLinks
 } from './gossip-link.js'
 import { connectionLimits, gossipLimits } from './limits.js'
-import { withGossipRateLimit } from './paced-streams.js'
+import { withGossipRateLimit } from './gossip-rate-limit.js'
 
 export interface Libp2pNodeInit {
   readonly identity: PrivateKey

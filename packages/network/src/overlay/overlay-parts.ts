@@ -5,7 +5,7 @@ import type { PeerDatabase } from '../store/store.js'
 import { ConnectionLimiter } from './connection-limiter.js'
 import { createNode, type Libp2pNode, type Libp2pNodeInit } from './libp2p-node.js'
 import type { connectionLimits, pingLimits, relayLimits } from './limits.js'
-import { RejectionCounter } from './refusals.js'
+import { RejectionCounter } from './rejection-counter.js'
 import { announcementTopicName, headTopicName } from './topics.js'
 
 export interface OverlayInit {

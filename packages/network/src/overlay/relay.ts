@@ -18,7 +18,7 @@ import { multiaddr } from '@multiformats/multiaddr'
 import { toString } from 'uint8arrays'
 import { identifyRemoteMachine } from './connection-limiter.js'
 import type { relayLimits } from './limits.js'
-import type { RejectionCounter } from './refusals.js'
+import type { RejectionCounter } from './rejection-counter.js'
 import {
   decodeRelayMessage,
   encodeRelayMessage,

@@ -4,7 +4,7 @@ import { omitUndefined } from '@instar/core'
 import { AppendOnlyFile, replaceFileAtomically, syncPath, withDiskErrors } from '@instar/disk'
 import { auditFileName, listAuditFiles, readAuditFile, type AuditFile } from './audit-files.js'
 import { encodeAuditLine, initialAuditHash, type AuditEntry, type AuditHead } from './audit-line.js'
-import { AuditRejectionLimiter } from './audit-refusals.js'
+import { AuditRejectionLimiter } from './audit-rejection-limiter.js'
 import type { PeerDatabase } from './store.js'
 
 export interface AuditLogInit {

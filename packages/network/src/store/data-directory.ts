@@ -14,7 +14,7 @@ import {
 import type { PrivateKey } from '@libp2p/interface'
 import { AuditLog } from './audit-log.js'
 import { readOrCreateIdentityKey } from './identity.js'
-import { assertSupportedDataFormat, writeReleaseMarker } from './release-mark.js'
+import { assertSupportedDataFormat, writeReleaseMarker } from './release-marker.js'
 import { PeerDatabase } from './store.js'
 
 /** An open data directory, locked by this process. */

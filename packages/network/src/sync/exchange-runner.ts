@@ -6,8 +6,8 @@ import type { Logger } from 'pino'
 import { signalWithTimeout } from '@instar/rpc'
 import type { LivenessTracker } from '../liveness/liveness.js'
 import { syncLimits } from '../overlay/limits.js'
-import type { RejectionCounter } from '../overlay/refusals.js'
-import { SharedAddressTracker } from './address-news.js'
+import type { RejectionCounter } from '../overlay/rejection-counter.js'
+import { SharedAddressTracker } from './shared-address-tracker.js'
 import { FalseClaimBackoff } from './false-claim-backoff.js'
 import {
   initiateSyncExchange,
@@ -17,11 +17,11 @@ import {
   type SyncExchangeInit,
   type SyncPullResult
 } from './exchange.js'
-import { SyncFollowUpScheduler } from './follow-ups.js'
-import { PeerIsNewer, PeerLied, PeerStalled, SyncMessageStream } from './frames.js'
+import { SyncFollowUpScheduler } from './follow-up-scheduler.js'
+import { PeerIsNewer, PeerLied, PeerStalled, SyncMessageStream } from './message-stream.js'
 import { syncProtocol, type PeerSupportDetails } from './messages.js'
 import { RosterExchange } from './roster-exchange.js'
-import { InboundSyncLimiter } from './serving.js'
+import { InboundSyncLimiter } from './inbound-sync-limiter.js'
 
 export interface SyncExchangeRunnerInit extends Omit<
   SyncExchangeInit,

@@ -7,9 +7,9 @@ import { syncLimits } from '../overlay/limits.js'
 import type { Overlay } from '../overlay/overlay.js'
 import { filterHeadsForStrangers, isMembersOnlyDocument, isVisibleToStrangers } from '../trust/members-only.js'
 import type { TrustService } from '../trust/trust-service.js'
-import type { SharedAddressTracker } from './address-news.js'
+import type { SharedAddressTracker } from './shared-address-tracker.js'
 import { toRosterStamp } from './compare-rosters.js'
-import { PeerLied, type SyncMessageStream } from './frames.js'
+import { PeerLied, type SyncMessageStream } from './message-stream.js'
 import {
   peersPerHelloMax,
   takeFirstDocumentPage,

@@ -12,8 +12,8 @@ import {
   mayBeTruncatedResponse
 } from './compare-rosters.js'
 import { computeRosterBucketCount, RosterDigests } from './digest.js'
-import type { SyncFollowUpScheduler } from './follow-ups.js'
-import { PeerLied } from './frames.js'
+import type { SyncFollowUpScheduler } from './follow-up-scheduler.js'
+import { PeerLied } from './message-stream.js'
 import type { RosterCompareRequest, RosterDifferences } from './messages.js'
 
 interface RosterExchangeInit {

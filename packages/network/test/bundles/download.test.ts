@@ -9,7 +9,7 @@ import { BundleStore } from '../../src/bundles/bundle-store.js'
 import { BundleDownload } from '../../src/bundles/download.js'
 import { packPiece } from '../../src/bundles/piece.js'
 import type { BundleProvider } from '../../src/bundles/provider.js'
-import { ProviderRanking } from '../../src/bundles/provider-record.js'
+import { ProviderRanking } from '../../src/bundles/provider-ranking.js'
 
 function programOf(...paths: string[]): [Uint8Array, Map<string, Uint8Array>] {
   const files = paths.map(path => ({ path, bytes: path.length, sha256: sha256Hex(path), chunks: [sha256Hex(path)] }))

@@ -11,7 +11,7 @@ import { decodeMessageContainer, encodeMessageContainer, type MessageContainer }
 import { createNode, type Libp2pNode } from '../../src/overlay/libp2p-node.js'
 import { headTopicName } from '../../src/overlay/topics.js'
 import { openNetworkPrivacy } from '../../src/overlay/privacy.js'
-import { pullFromAllNeighbours } from '../../src/sync/catch-up.js'
+import { pullFromAllNeighbours } from '../../src/sync/pull-from-neighbours.js'
 import { decodeSyncMessage, encodeSyncMessage, syncProtocol } from '../../src/sync/messages.js'
 
 afterEach(stopPeers)

@@ -21,7 +21,7 @@ import {
 } from '@instar/program'
 import { Launcher } from '@instar/sandbox'
 import { monoMs, wallMs } from '../clock.js'
-import { listDeclaredConfigNames } from '../operator/settings/own-values.js'
+import { listDeclaredConfigNames } from '../operator/settings/operator-values.js'
 import type { PeerFoundation } from './foundation.js'
 
 type SharedDriverInit = Pick<ProgramDriverInit, 'tables' | 'scratch' | 'dataProblem' | 'onExit'> & {

@@ -9,10 +9,10 @@ import type { GenesisSeed } from '../storage/genesis-seed.js'
 import { ServiceConfigFile } from '../operator/settings/config-file.js'
 import type { Journal } from '../storage/journal.js'
 import { monoMs, sampleClocks, wallMs } from '../clock.js'
-import { toCoreConfig } from './facts.js'
+import { toCoreConfig } from './core-config.js'
 import type { PeerConfiguration, PeerOptions } from '../operator/settings/options.js'
 import { PeerEvents } from '../engine/peer-events.js'
-import { withStablePort } from './lasting-port.js'
+import { withStablePort } from './stable-port.js'
 
 export interface PeerPartsInit extends SandboxAvailability {
   /** The known folders with signing keys. */

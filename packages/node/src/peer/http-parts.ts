@@ -15,7 +15,7 @@ import { debugCallTimeoutMs } from '@instar/host'
 import { monoMs } from '../clock.js'
 import type { PeerFoundation } from './foundation.js'
 import type { NetworkParts } from './network-parts.js'
-import type { ServiceParts } from './object-parts.js'
+import type { ServiceParts } from './service-parts.js'
 
 type HttpParts = PeerFoundation &
   NetworkParts &

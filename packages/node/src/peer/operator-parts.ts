@@ -11,7 +11,7 @@ import { wallMs } from '../clock.js'
 import type { PeerFoundation } from './foundation.js'
 import { createClusterGate } from './member-parts.js'
 import type { NetworkParts } from './network-parts.js'
-import type { ServiceParts } from './object-parts.js'
+import type { ServiceParts } from './service-parts.js'
 import { Notifier } from '../operator/notify/notifier.js'
 
 /** Creates the parts for operators: the control API, the metrics and the listeners for callers. */

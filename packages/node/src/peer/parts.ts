@@ -1,6 +1,6 @@
 import { createPeerFoundation, type PeerPartsInit } from './foundation.js'
 import { createNetworkParts } from './network-parts.js'
-import { createServiceParts } from './object-parts.js'
+import { createServiceParts } from './service-parts.js'
 import { createOperatorParts } from './operator-parts.js'
 import { InstarUpdater } from './updater.js'
 

@@ -8,7 +8,11 @@ import type { Member } from '@instar/simulator-runtime'
 import { TypedEventEmitter, type EventHandler } from '@libp2p/interface'
 import type { Engine } from '../engine/engine.js'
 import type { PeerEvents } from '../engine/peer-events.js'
-import { collectReleaseNotifications, type OperatorNotification, type ReportedEvents } from '../operator/notify/news.js'
+import {
+  collectReleaseNotifications,
+  type OperatorNotification,
+  type ReportedEvents
+} from '../operator/notify/notifications.js'
 
 /** The `detail` of an event about a version. */
 export interface VersionChange {

@@ -34,7 +34,7 @@ import { createOwnServiceStub, type OwnObjectOptions } from './own-object.js'
 import { createPeerParts, type PeerParts } from './parts.js'
 import { PeerEventTarget } from './peer-event-target.js'
 import { assertPeerClassUnchanged } from './same-class.js'
-import { awaitEarlyServiceStart, maybeServeBeforeRosterLoad, smallRosterMembersMax } from './serve-first.js'
+import { awaitEarlyServiceStart, maybeServeBeforeRosterLoad, smallRosterMembersMax } from './early-start.js'
 import { listSandboxWarnings } from '../operator/status/upgrade-warnings.js'
 
 /** Clients can wait for the process to exit. If it is still alive this long after the peer has stopped, their responses are completed anyway. */

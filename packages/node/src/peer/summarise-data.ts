@@ -7,7 +7,7 @@ import { toJournalEntries } from '../engine/engine.js'
 import { ServiceConfigFile } from '../operator/settings/config-file.js'
 import { resolvePeerConfig } from '../operator/settings/options.js'
 import { Journal } from '../storage/journal.js'
-import { toCoreConfig } from './facts.js'
+import { toCoreConfig } from './core-config.js'
 
 /**
  * Opens the configuration, the store and the journal of a stopped peer, and starts nothing. Returns one line with the running version and

@@ -29,9 +29,9 @@ import { BundleStore, writeReleaseMarker } from '@instar/network/store'
 import { copyStoreAndAuditLog } from '../backup/copy-peer.js'
 import { findInstallationProblem } from '../installation.js'
 import { encodeDeliveredRelease, loadDeliveredRelease, loadTextOrEmpty } from '../storage/launcher-files.js'
-import { findBrokenListener, type ListenerCheckParts } from './listener-trial.js'
+import { findBrokenListener, type ListenerCheckParts } from './check-listeners.js'
 import { thisPlatform } from './machine.js'
-import type { ServiceParts } from './object-parts.js'
+import type { ServiceParts } from './service-parts.js'
 import { summarisePeerData } from './summarise-data.js'
 
 type InstarUpdaterInit = ListenerCheckParts & Pick<ServiceParts, 'bundles' | 'health'>

@@ -8,11 +8,11 @@ import {
   verifyTrustDocument
 } from '@instar/signer'
 import * as z from 'zod'
-import { exportedAnnouncementsMax } from '../operator/control/carried-announcements.js'
+import { exportedAnnouncementsMax } from '../operator/control/exported-announcements.js'
 import { toDocumentVerdict } from '../operator/control/trust-documents.js'
 import type { DocumentVerdict } from '../operator/schema/control-types.js'
-import { collectBundleIds } from './bundles-of.js'
-import type { MirrorTransferPeer } from './carried-peer.js'
+import { collectBundleIds } from './bundle-ids.js'
+import type { MirrorTransferPeer } from './transfer-peer.js'
 import { createMirrorFileError, type MirrorFetcher } from './mirror-fetcher.js'
 import { readTufRepository } from './read-repository.js'
 

@@ -21,7 +21,7 @@ import {
   type VersionLog
 } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
-import { listReleaseParents, type ReleasePosition } from './place-on-path.js'
+import { listReleaseParents, type ReleasePosition } from './release-position.js'
 import {
   describeFailureOrInconclusive,
   describePeerInconclusive,

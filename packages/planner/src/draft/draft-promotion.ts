@@ -20,7 +20,7 @@ import {
   listNamedBaseVersions,
   listReleaseParents,
   type ReleasePosition
-} from './place-on-path.js'
+} from './release-position.js'
 import { draftUpgrade, type ReleaseDraft } from './draft-upgrade.js'
 import { findAmbiguousSourceVersions, type ModuleWithSourceVersion } from './superseding.js'
 import {

@@ -32,7 +32,7 @@ import {
   listNamedBaseVersions,
   listReleaseParents,
   type ReleasePosition
-} from './place-on-path.js'
+} from './release-position.js'
 import {
   checkUpgradePaths,
   findImpliedSourceVersions,

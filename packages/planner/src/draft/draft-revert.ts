@@ -19,7 +19,7 @@ import {
 } from '@instar/core'
 import { draftUpgrade, type ReleaseDraft } from './draft-upgrade.js'
 import { classCodeIdentity, type ModuleWithSourceVersion } from './superseding.js'
-import { computeReleasePosition, type ReleasePosition } from './place-on-path.js'
+import { computeReleasePosition, type ReleasePosition } from './release-position.js'
 import {
   findLastServiceVersion,
   isPeerRollingBack,

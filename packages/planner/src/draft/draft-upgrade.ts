@@ -51,7 +51,7 @@ import {
   listVersionsWithoutUpgrade,
   type ModuleWithSourceVersion
 } from './superseding.js'
-import { listReleaseParents } from './place-on-path.js'
+import { listReleaseParents } from './release-position.js'
 import { isLocalPeerServing, listLiveServiceMembers, listServiceMembers } from '../roll-out/roll-out.js'
 import {
   createBadInputError,

@@ -27,7 +27,7 @@ import {
   type PlannerContext,
   type SourceVersionOptions
 } from './inputs.js'
-import { listNamedBaseVersions, listReleaseParents, type ReleasePosition } from './place-on-path.js'
+import { listNamedBaseVersions, listReleaseParents, type ReleasePosition } from './release-position.js'
 import type { ReleaseQuestion } from './questions.js'
 import { assertStepOrder } from './step-order.js'
 

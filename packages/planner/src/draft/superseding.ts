@@ -26,7 +26,7 @@ import {
   type VersionLog
 } from '@instar/core'
 import type { ClassChange } from './class-change.js'
-import { listDefaultSourceVersions, type ReleasePosition } from './place-on-path.js'
+import { listDefaultSourceVersions, type ReleasePosition } from './release-position.js'
 import { type BuiltClass, createBadInputError } from './inputs.js'
 
 // Peers can upgrade to a repair from several versions, which are its source versions (§4). Each module is written for the state of one

@@ -9,7 +9,7 @@ import {
   listRepairQuestions
 } from '../../src/draft/channel-checks.js'
 import type { SourceVersionOptions } from '../../src/draft/inputs.js'
-import { computeReleasePosition } from '../../src/draft/place-on-path.js'
+import { computeReleasePosition } from '../../src/draft/release-position.js'
 import {
   beta,
   betaPeerAt,

@@ -3,7 +3,7 @@ import { defaultRuntimeRequirement, InstarError, routelessBundleId } from '@inst
 import { describe, expect, it } from 'vitest'
 import { draftUpgrade, type DraftUpgradeInit, listTwinWarnings } from '../../src/draft/draft-upgrade.js'
 import { stripUpgradeCode } from '../../src/draft/inputs.js'
-import { computeReleasePosition } from '../../src/draft/place-on-path.js'
+import { computeReleasePosition } from '../../src/draft/release-position.js'
 import type { ModuleWithSourceVersion } from '../../src/draft/superseding.js'
 import {
   beta,

@@ -1,7 +1,7 @@
 import type { MigrationSteps } from '@instar/core'
 import { describe, expect, it } from 'vitest'
 import { allOtherStepsKey, type SourceVersionOptions } from '../../src/draft/inputs.js'
-import { computeReleasePosition } from '../../src/draft/place-on-path.js'
+import { computeReleasePosition } from '../../src/draft/release-position.js'
 import {
   draftMigrationSteps,
   type DraftStepsInit,

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import type { ClassChange } from '../../src/draft/class-change.js'
-import { computeReleasePosition } from '../../src/draft/place-on-path.js'
+import { computeReleasePosition } from '../../src/draft/release-position.js'
 import {
   assertNotOlderCode,
   assertTransformInStableChannel,

@@ -1,6 +1,6 @@
 // Saves and restores a PostgreSQL database with the machine's pg_dump, pg_restore and psql. A restore first empties the database, because
 // `pg_restore --clean` leaves newer tables behind, and doubles the rows of a table that it cannot drop. The database itself is never
-// dropped, so its user needs no right to create databases. postgresql-rights.ts restores its privileges and settings.
+// dropped, so its user needs no right to create databases. postgresql-privileges.ts restores its privileges and settings.
 //
 // PostgreSQL writes some dumps that it cannot restore (findings/postgresql-dumps-a-check-that-it-cannot-restore.sh). So emptying and
 // restoring are one transaction. pg_restore cannot join a transaction, so it passes its statements to psql.
@@ -13,7 +13,7 @@ import {
   buildDatabasePropertiesScript,
   resetBuiltInPrivilegesSql,
   resetDefaultPrivilegesSql
-} from './postgresql-rights.js'
+} from './postgresql-privileges.js'
 
 /** The operations that the peer can run on one database. Each method throws if its command fails. */
 export interface DatabaseTools {

@@ -4,7 +4,7 @@ import { InstarError } from '@instar/core'
 import { fileHelper, setFileHelper, type FileHelper } from '@instar/disk'
 import { assertSpawned, ensureUserNamespacePrefix, systemPath } from '@instar/sandbox'
 import { maskInheritedFileDescriptors } from '@instar/simulator-runtime/confinement'
-import { IpcChannel, type IpcMessage } from './channel.js'
+import { IpcChannel, type IpcMessage } from './ipc-channel.js'
 
 /**
  * Enables the helper process through which the peer accesses the files of containers. Returns the command prefix that enters their user

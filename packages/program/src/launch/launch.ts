@@ -21,7 +21,7 @@ import {
 import { buildCommandLine, buildDatabaseValues } from './command-line.js'
 import type { ProgramJob } from './environment.js'
 import { findProcessLabel } from './job.js'
-import { collectOperatorVariables, findMachineTimeZone } from './own-settings.js'
+import { collectOperatorVariables, findMachineTimeZone } from './operator-settings.js'
 import { assertMountsUsable, buildProgramView } from './program-view.js'
 
 interface LaunchOptions extends Pick<LaunchCommand, 'source' | 'group' | 'afterwards' | 'inside' | 'terminal'> {

@@ -9,7 +9,7 @@ import { dataFolderOf, findFolderBinding, snapshotsFolderName } from '../files/b
 import { isDataFolderUnused, isFolderUnreadable } from '../files/directories.js'
 import type { FolderVolumes, VolumeMount } from '../files/folder-volumes.js'
 import { computeRootVolumeName } from '../files/roots.js'
-import { findMachineTimeZone, listOperatorMounts, validateOperatorMount } from './own-settings.js'
+import { findMachineTimeZone, listOperatorMounts, validateOperatorMount } from './operator-settings.js'
 
 const previousPath = '/instar/previous'
 

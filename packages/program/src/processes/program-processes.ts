@@ -21,7 +21,7 @@ import { describeProcessExit, type ProcessExit, type RunningCommand, type Termin
 import type { ProgramJob } from '../launch/environment.js'
 import { findProcessLabel, reportFailureOutput } from '../launch/job.js'
 import { launchProgramCommand } from '../launch/launch.js'
-import { serializeProcessConfig } from '../launch/own-settings.js'
+import { serializeProcessConfig } from '../launch/operator-settings.js'
 import { assertPortsFree, innerPortOf, type BoundEndpoint } from '../network/ports.js'
 import { openProgramNetwork, type ProgramNetwork } from '../network/program-network.js'
 import { buildProcessSpecs, type ProcessObservation, type ProcessSpec } from '../supervisor/process-specs.js'

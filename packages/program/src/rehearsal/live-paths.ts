@@ -8,7 +8,7 @@ import { messageOf, type ProgramPlan } from '@instar/core'
 import { findIsolationFailure, systemPath } from '@instar/sandbox'
 import type { ProgramJob } from '../launch/environment.js'
 import { awaitCommandExit } from '../launch/job.js'
-import { listOperatorMounts } from '../launch/own-settings.js'
+import { listOperatorMounts } from '../launch/operator-settings.js'
 
 /** How likely it is that a release failed in a rehearsal because it needs one of the machine's sockets or named pipes. */
 export type SocketNeedEstimate = 'likely' | 'possible' | 'none'

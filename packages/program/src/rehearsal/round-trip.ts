@@ -33,7 +33,7 @@ import {
   type SampledRead
 } from '@instar/driver'
 import { decodeValue, encodeValue } from '@instar/simulator-runtime/codec'
-import { compareQueryResults, formatJsonExcerpt, isObjectOrArray, type QueryOutcome } from './answers.js'
+import { compareQueryResults, formatJsonExcerpt, isObjectOrArray, type QueryOutcome } from './query-results.js'
 
 /** The failure message of a rollback test in which no query result could be compared. */
 export const nothingComparedMessage = 'no query returned data that could be compared'

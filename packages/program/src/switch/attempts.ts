@@ -25,7 +25,7 @@ import { snapshotStoreOf } from '../files/binding.js'
 import type { OccupantRequest } from '../files/data-folder.js'
 import type { ProgramEnvironment, ProgramJob } from '../launch/environment.js'
 import { listPartDirectories } from '../launch/job.js'
-import { listOperatorMounts } from '../launch/own-settings.js'
+import { listOperatorMounts } from '../launch/operator-settings.js'
 
 interface JobAccess extends Pick<ProgramJob, 'program' | 'values'> {
   readonly launcher: Pick<ProgramJob['launcher'], 'sandbox'>

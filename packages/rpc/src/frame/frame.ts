@@ -13,7 +13,7 @@ export const frameKind = {
   call: 2,
   /** The encoded result of a call. */
   reply: 3,
-  /** A call error, see `call/failure.ts`. */
+  /** A call error, see `call/call-error-codec.ts`. */
   failure: 4,
   /** Cancels a call, because the caller has stopped waiting for the response. */
   cancel: 5,

@@ -2,7 +2,7 @@ import type { Stream } from '@libp2p/interface'
 import { messageOf } from '@instar/core'
 import { Uint8ArrayList } from 'uint8arraylist'
 import { yamuxLimits } from '../connection/limits.js'
-import { maybeRunBufferGc, type TransportPriority } from './buffer-garbage.js'
+import { maybeRunBufferGc, type TransportPriority } from './buffer-gc.js'
 import type { FrameTransport, TransportEvents } from './frame-transport.js'
 
 /**

@@ -1,6 +1,6 @@
 import type { Socket } from 'node:net'
 import { offerBufferOwnership } from '../frame/free-buffers.js'
-import { maybeRunBufferGc } from './buffer-garbage.js'
+import { maybeRunBufferGc } from './buffer-gc.js'
 import type { FrameTransport, TransportEvents } from './frame-transport.js'
 
 /** Uses a connected TCP or unix socket as a transport. */

@@ -6,7 +6,7 @@
 // connection. So a caller whose connection is refused knows that its request has not run.
 
 import { CallError, isCallErrorCode, messageOf } from '@instar/core'
-import { decodeCallError, encodeCallError } from '../call/failure.js'
+import { decodeCallError, encodeCallError } from '../call/call-error-codec.js'
 import { SendQueue } from '../channel/send-queue.js'
 import { FrameDecoder, type RpcFrame } from '../frame/frame.js'
 import type { FrameTransport } from '../transport/frame-transport.js'

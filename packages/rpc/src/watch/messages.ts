@@ -2,7 +2,7 @@
 
 import { isUtf8 } from 'node:buffer'
 import { accept, CallError, reject, type Verdict } from '@instar/core'
-import { decodeCallError, encodeCallError } from '../call/failure.js'
+import { decodeCallError, encodeCallError } from '../call/call-error-codec.js'
 
 /** Opens a subscription. The body is an {@link SubscribeBody}, and the reply has the first update. */
 export const watchMethod = '$watch'

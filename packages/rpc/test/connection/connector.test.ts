@@ -2,7 +2,7 @@ import { once } from 'node:events'
 import { createServer, type AddressInfo } from 'node:net'
 import { createLibp2p } from 'libp2p'
 import { expect, onTestFinished, test } from 'vitest'
-import { createConnectionModules } from '../../src/connection/connection-parts.js'
+import { createConnectionModules } from '../../src/connection/connection-modules.js'
 import { Connector } from '../../src/connection/connector.js'
 
 async function startNode() {

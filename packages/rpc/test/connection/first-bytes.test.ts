@@ -1,7 +1,7 @@
 import type { Stream, StreamMuxer } from '@libp2p/interface'
 import { createLibp2p } from 'libp2p'
 import { expect, test } from 'vitest'
-import { createConnectionModules } from '../../src/connection/connection-parts.js'
+import { createConnectionModules } from '../../src/connection/connection-modules.js'
 import { limitInitialStreamBytes } from '../../src/connection/frame-guard.js'
 import { yamuxLimits } from '../../src/connection/limits.js'
 

@@ -4,7 +4,7 @@ import { tcp } from '@libp2p/tcp'
 import fc from 'fast-check'
 import { createLibp2p } from 'libp2p'
 import { afterEach, describe, expect, test, vi } from 'vitest'
-import { createConnectionModules } from '../../src/connection/connection-parts.js'
+import { createConnectionModules } from '../../src/connection/connection-modules.js'
 import { createFrameInspector } from '../../src/connection/frame-guard.js'
 import { yamuxLimits } from '../../src/connection/limits.js'
 

@@ -2,7 +2,7 @@ import type { RemotePeerAttributes, RollOutStage, WaveOrder, WavePeer, WaveStatu
 import { computeWaveWait, toWavePeer, unreadyPeerGraceMs } from '@instar/core/for-schedules'
 import { go } from '../decision.js'
 import type { ScheduleFacts, ScheduleFunction } from '../facts.js'
-import { standingOf } from '../standing.js'
+import { standingOf } from '../upgrade-status.js'
 
 /** Upgrades the peers wave by wave, in the given order. A peer counts as `passed` once it has committed the version. */
 export function inWaves(order: WaveOrder): ScheduleFunction {

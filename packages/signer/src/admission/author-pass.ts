@@ -3,7 +3,7 @@
 
 import type { Signer } from '../keys/signer.js'
 import { isValidSignature } from '../metadata/public-key.js'
-import { findAuthorizedKey } from '../trust/reading.js'
+import { findAuthorizedKey } from '../trust/trust-queries.js'
 import type { TrustState } from '../trust/state.js'
 
 /** Signs a pass that lets one peer download code without being a member. @throws InstarError KeyLocked, SignerFailed */

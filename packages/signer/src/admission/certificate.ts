@@ -1,8 +1,8 @@
 import { accept, ignore, peerIdSchema, reject, toIsoTime, type Verdict } from '@instar/core'
 import * as z from 'zod'
 import { isValidSignature } from '../metadata/public-key.js'
-import { jsonField, type JsonObject } from '../metadata/canonical.js'
-import { effectiveAdmissionRules } from '../trust/reading.js'
+import { jsonField, type JsonObject } from '../metadata/canonical-json.js'
+import { effectiveAdmissionRules } from '../trust/trust-queries.js'
 import type { TrustState } from '../trust/state.js'
 import {
   parseBoundedCertificate,
@@ -17,7 +17,7 @@ import {
   loadCachedInvitationTerms,
   readCachedInvitation,
   verifyCachedInvitation
-} from './shared-invitations.js'
+} from './invitation-cache.js'
 import {
   admissionTermsFields,
   clockToleranceMs,

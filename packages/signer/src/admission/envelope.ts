@@ -8,17 +8,17 @@ import {
   type Json,
   type Verdict
 } from '@instar/core'
-import { sortSignatures } from '../authoring/bodies.js'
+import { sortSignatures } from '../authoring/document-bodies.js'
 import {
   encodeCanonicalJson,
   isJsonObject,
   jsonField,
   type JsonObject,
   validateJsonValues
-} from '../metadata/canonical.js'
+} from '../metadata/canonical-json.js'
 import { parseSignatures, type Signature } from '../metadata/document.js'
 import { isValidSignature } from '../metadata/public-key.js'
-import { authorizedKeyIds, findAuthorizedKey, signatureThresholdOf } from '../trust/reading.js'
+import { authorizedKeyIds, findAuthorizedKey, signatureThresholdOf } from '../trust/trust-queries.js'
 import type { TrustState } from '../trust/state.js'
 
 /**

@@ -1,9 +1,9 @@
 import { accept, InstarError, peerIdSchema, reject, type Verdict } from '@instar/core'
 import * as z from 'zod'
-import { signBody } from '../authoring/bodies.js'
+import { signBody } from '../authoring/document-bodies.js'
 import { createPublicKeyFromText, type PublicKey } from '../metadata/public-key.js'
 import { createKeyPair, importKeyPair, type KeyPair, type Signer } from '../keys/signer.js'
-import { encodeCanonicalJson } from '../metadata/canonical.js'
+import { encodeCanonicalJson } from '../metadata/canonical-json.js'
 import {
   encodeCertificateOrInvitation,
   parseBoundedCertificate,

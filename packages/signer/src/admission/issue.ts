@@ -1,8 +1,8 @@
 import { InstarError, messageOf, peerIdSchema } from '@instar/core'
-import { formatTufTime, signBody } from '../authoring/bodies.js'
+import { formatTufTime, signBody } from '../authoring/document-bodies.js'
 import type { Signer } from '../keys/signer.js'
-import { encodeCanonicalJson } from '../metadata/canonical.js'
-import { authorizedKeyIds, signatureThresholdOf } from '../trust/reading.js'
+import { encodeCanonicalJson } from '../metadata/canonical-json.js'
+import { authorizedKeyIds, signatureThresholdOf } from '../trust/trust-queries.js'
 import type { TrustState } from '../trust/state.js'
 import {
   encodeConfirmationPayload,

@@ -1,8 +1,8 @@
 import { randomBytes } from 'node:crypto'
 import { accept, InstarError, reject, type Verdict } from '@instar/core'
 import * as z from 'zod'
-import { formatTufTime } from '../authoring/bodies.js'
-import type { JsonObject } from '../metadata/canonical.js'
+import { formatTufTime } from '../authoring/document-bodies.js'
+import type { JsonObject } from '../metadata/canonical-json.js'
 import type { AdmissionType } from './envelope.js'
 
 /** The maximum time for which an invitation can admit new peers (§5). */

@@ -1,10 +1,10 @@
 import { encodeDescriptor, InstarError, parseDescriptor, sha256Hex, type Descriptor, type Token } from '@instar/core'
 import type { Keystore } from '../keys/keystore.js'
-import { hashCanonicalJson, type JsonObject } from '../metadata/canonical.js'
+import { hashCanonicalJson, type JsonObject } from '../metadata/canonical-json.js'
 import { metadataRoles, type MetadataRole } from '../metadata/document.js'
 import { defaultDocumentLifetimes } from '../metadata/expiry.js'
 import { privateNetworkMarker } from '../metadata/root.js'
-import { smallestFaultTolerantQuorum } from '../metadata/tolerance.js'
+import { smallestFaultTolerantQuorum } from '../metadata/fault-tolerance.js'
 import { createEmptyTrustState } from '../trust/state.js'
 import {
   buildDelegatedRoleBody,
@@ -17,8 +17,8 @@ import {
   signDocument,
   withSupportMembers,
   type RoleKeysInit
-} from './bodies.js'
-import { acceptOwnDocument } from './online.js'
+} from './document-bodies.js'
+import { acceptOwnDocument } from './online-signing.js'
 import { tokensTargetPath } from '../metadata/admission.js'
 
 /** Options for a new network. */

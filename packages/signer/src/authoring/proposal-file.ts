@@ -7,7 +7,7 @@ import {
   jsonField,
   type JsonObject,
   validateJsonValues
-} from '../metadata/canonical.js'
+} from '../metadata/canonical-json.js'
 import { parseSignatures, signaturesMax, type Signature } from '../metadata/document.js'
 import { sha256HexSchema } from '../metadata/target-entry.js'
 import { type Proposal, type ProposalKind, proposalRulesByKind } from './proposal.js'

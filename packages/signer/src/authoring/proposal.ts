@@ -1,11 +1,11 @@
-import type { JsonObject } from '../metadata/canonical.js'
+import type { JsonObject } from '../metadata/canonical-json.js'
 import type { Signature } from '../metadata/document.js'
 import { admissionProposalRules, type AdmissionChange } from './kinds/admission.js'
 import { haltProposalRules, type HaltChange } from './kinds/halt.js'
 import { rootProposalRules, type RootChange } from './kinds/root.js'
 import { targetsProposalRules, type TargetsChange } from './kinds/targets.js'
 import { upgradeProposalRules, type UpgradeChange } from './kinds/upgrade.js'
-import type { ProposalRules } from './register.js'
+import type { ProposalRules } from './proposal-rules.js'
 
 /** The change that each kind of proposal contains. */
 export interface ProposalChangeByKind {

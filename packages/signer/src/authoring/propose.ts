@@ -5,13 +5,13 @@ import {
   jsonField,
   nativeSha256Hex,
   type JsonObject
-} from '../metadata/canonical.js'
+} from '../metadata/canonical-json.js'
 import { documentBodyBytesMax, isDelegatedRole, parseExpires } from '../metadata/document.js'
 import { defaultDocumentLifetimes, type DocumentLifetimes } from '../metadata/expiry.js'
-import { documentNumberLimit, firstNumberAfterRotation } from '../metadata/numbers.js'
-import { findDelegatingDocument } from '../trust/settle.js'
+import { documentNumberLimit, firstNumberAfterRotation } from '../metadata/document-numbers.js'
+import { findDelegatingDocument } from '../trust/resolve-trust-state.js'
 import type { TrustState } from '../trust/state.js'
-import { formatTufTime } from './bodies.js'
+import { formatTufTime } from './document-bodies.js'
 import { pageLinkBytesMax } from './kinds/admission-layout.js'
 import {
   type Proposal,
@@ -25,7 +25,7 @@ import {
   findBaseDocument,
   highestSeenDocumentNumber,
   type ManuallySignedRole
-} from './register.js'
+} from './proposal-rules.js'
 
 /** The trusted documents, the time and the expiry for a new proposal. */
 export interface ProposalInit {

@@ -1,17 +1,17 @@
 import { descriptorHash, encodeDescriptor, InstarError } from '@instar/core'
 import type { LedgerEntry, SigningLedger } from '../keys/ledger.js'
 import type { Signer } from '../keys/signer.js'
-import { hashCanonicalJson } from '../metadata/canonical.js'
+import { hashCanonicalJson } from '../metadata/canonical-json.js'
 import { encodeDocument, isDelegatedRole, type Signature } from '../metadata/document.js'
 import type { DocumentLifetimes } from '../metadata/expiry.js'
 import { isValidSignature } from '../metadata/public-key.js'
 import type { Delegator } from '../metadata/role-keys.js'
 import { readRootKeys } from '../metadata/root.js'
 import { missingAdmissionPages } from '../trust/admission-pages.js'
-import { findDelegatingDocument } from '../trust/settle.js'
+import { findDelegatingDocument } from '../trust/resolve-trust-state.js'
 import type { TrustState } from '../trust/state.js'
 import { verifyTrustDocument } from '../trust/trust.js'
-import { signBody, sortSignatures } from './bodies.js'
+import { signBody, sortSignatures } from './document-bodies.js'
 import { rebuildAdmissionPages } from './kinds/admission.js'
 import {
   acceptOwnDocument,
@@ -19,7 +19,7 @@ import {
   collectSnapshotNumbers,
   type OnlineKeys,
   refreshTimestamp
-} from './online.js'
+} from './online-signing.js'
 import type { Proposal, ProposalOf } from './proposal.js'
 import {
   assertValidDocumentBody,
@@ -29,7 +29,7 @@ import {
   proposedDocumentNumber,
   rebuildProposalBody
 } from './propose.js'
-import { currentRoleDocument, findBaseDocument } from './register.js'
+import { currentRoleDocument, findBaseDocument } from './proposal-rules.js'
 
 /** The inputs for signing a proposal: the signer, the trusted documents to check it against, and the ledger of the key's earlier signatures. */
 export interface SignProposalInit {

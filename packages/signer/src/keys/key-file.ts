@@ -2,7 +2,7 @@ import { readFile, stat } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { InstarError } from '@instar/core'
 import * as z from 'zod'
-import { encodeCanonicalJson } from '../metadata/canonical.js'
+import { encodeCanonicalJson } from '../metadata/canonical-json.js'
 import { metadataRoles, type MetadataRole } from '../metadata/document.js'
 import { sha256HexSchema } from '../metadata/target-entry.js'
 import { createCommandSigner } from './command-signer.js'
@@ -10,7 +10,7 @@ import { assertOwnerOnlyAccess } from './private-file.js'
 import { createPublicKeyFromText, signatureSchemes, type PublicKey } from '../metadata/public-key.js'
 import { sealedSchema, type SealedKey } from './sealed-key.js'
 import { importKeyPair, type KeyPair, type Signer } from './signer.js'
-import type { KeyDecrypter } from './unlocking.js'
+import type { KeyDecrypter } from './key-decrypter.js'
 
 /**
  * How a private key is protected:

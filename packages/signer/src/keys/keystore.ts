@@ -22,7 +22,7 @@ import {
   createKeyDecrypter,
   missingPassphraseSource,
   type PassphraseSource
-} from './unlocking.js'
+} from './key-decrypter.js'
 
 /** The private keys of one person or machine. The network's trust documents decide which keys are authorized to sign. */
 export interface Keystore {

@@ -5,7 +5,7 @@
 import { accept, omitUndefined, reject, type Verdict } from '@instar/core'
 import * as z from 'zod'
 import { exclusionSchema, serialNumberSchema, type PeerExclusion } from './admission.js'
-import { encodeCanonicalJson, jsonField, type JsonObject, nativeSha256Hex } from './canonical.js'
+import { encodeCanonicalJson, jsonField, type JsonObject, nativeSha256Hex } from './canonical-json.js'
 import { sha256HexSchema } from './target-entry.js'
 
 /** How many revocations and gone members one page of the admission document holds. */

@@ -1,6 +1,6 @@
 import { epochMax, peerIdSchema, tokenSchema, type Token } from '@instar/core'
 import * as z from 'zod'
-import { jsonField, type JsonObject } from './canonical.js'
+import { jsonField, type JsonObject } from './canonical-json.js'
 import { parseTargetValue, readDelegatedValues, sha256HexSchema } from './target-entry.js'
 
 const groupName = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/

@@ -9,7 +9,7 @@ import {
   nativeSha256Hex,
   validateJsonValues,
   type JsonObject
-} from './canonical.js'
+} from './canonical-json.js'
 
 /** The roles whose keys are listed in the root document. */
 export const topLevelRoles = ['root', 'targets', 'snapshot', 'timestamp'] as const

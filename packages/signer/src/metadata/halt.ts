@@ -1,5 +1,5 @@
 import * as z from 'zod'
-import type { JsonObject } from './canonical.js'
+import type { JsonObject } from './canonical-json.js'
 import { parseTargetValue, readDelegatedValues, readPathVersion, sha256HexSchema } from './target-entry.js'
 
 export const haltOrderSchema = z.strictObject({

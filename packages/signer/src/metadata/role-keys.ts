@@ -1,6 +1,6 @@
 import { accept, ignore, reject, type Json, type Verdict } from '@instar/core'
 import { isValidSignature, readKeyJson, type PublicKey } from './public-key.js'
-import { asPositiveInteger, isJsonArray, isJsonObject, jsonField, type JsonObject } from './canonical.js'
+import { asPositiveInteger, isJsonArray, isJsonObject, jsonField, type JsonObject } from './canonical-json.js'
 import { signaturesMax, type MetadataRole, type Signature, type TufDocument, type TufEnvelope } from './document.js'
 
 /** The keys that are allowed to sign for a role, and how many of them must sign. */

@@ -1,6 +1,13 @@
 import { Root } from '@tufjs/models'
 import type { Json } from '@instar/core'
-import { asPositiveInteger, asSha256Hex, isJsonArray, isJsonObject, jsonField, type JsonObject } from './canonical.js'
+import {
+  asPositiveInteger,
+  asSha256Hex,
+  isJsonArray,
+  isJsonObject,
+  jsonField,
+  type JsonObject
+} from './canonical-json.js'
 import { assertModelMatchesBody, topLevelRoles, type TopLevelRole } from './document.js'
 import { readKeyTable, readRoleKeys, type Delegator, type RoleKeys } from './role-keys.js'
 

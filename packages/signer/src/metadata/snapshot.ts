@@ -1,6 +1,6 @@
 import type { Json } from '@instar/core'
 import { Snapshot, Timestamp } from '@tufjs/models'
-import { asPositiveInteger, asSha256Hex, isJsonObject, jsonField, type JsonObject } from './canonical.js'
+import { asPositiveInteger, asSha256Hex, isJsonObject, jsonField, type JsonObject } from './canonical-json.js'
 import { assertModelMatchesBody, type DelegatedRole, type VerifiedDocument } from './document.js'
 
 /** The content of a snapshot: references to the newest targets, halt and admission documents. */

@@ -8,7 +8,7 @@ import {
   jsonField,
   nativeSha256Hex,
   type JsonObject
-} from './canonical.js'
+} from './canonical-json.js'
 import { assertModelMatchesBody } from './document.js'
 
 export interface TargetEntry {

@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
 import { descriptorBytesMax, type Json } from '@instar/core'
-import { isJsonArray, isJsonObject, jsonField, type JsonObject } from './canonical.js'
+import { isJsonArray, isJsonObject, jsonField, type JsonObject } from './canonical-json.js'
 import { delegatedRoles, type DelegatedRole } from './document.js'
 import { readKeyTable, readRoleKeys, type Delegator, type RoleKeys } from './role-keys.js'
 import { readPathVersion, readTargetEntry, readTargetTable, type TargetEntry } from './target-entry.js'

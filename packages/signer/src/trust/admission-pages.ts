@@ -14,7 +14,7 @@ import {
   type AdmissionRemoval
 } from '../metadata/admission-page.js'
 import { emptyAdmission, type AdmissionMetadata } from '../metadata/admission.js'
-import { type JsonObject, nativeSha256Hex } from '../metadata/canonical.js'
+import { type JsonObject, nativeSha256Hex } from '../metadata/canonical-json.js'
 import { parseTrustDocumentJson } from '../metadata/document.js'
 import type { AcceptedDocument, PagedAdmission, TrustState } from './state.js'
 

@@ -8,8 +8,8 @@ import {
   sha256Hex,
   type Verdict
 } from '@instar/core'
-import { jsonField, type JsonObject } from '../metadata/canonical.js'
-import { findDescriptorMismatch } from './reading.js'
+import { jsonField, type JsonObject } from '../metadata/canonical-json.js'
+import { findDescriptorMismatch } from './trust-queries.js'
 import type { AcceptedDocument, StoredDescriptor, TrustState } from './state.js'
 
 /**

@@ -2,9 +2,9 @@ import { formatCount } from '@instar/core'
 import { shortenHex } from '../text.js'
 import { delegatedRoles, topLevelRoles, type DelegatedRole, type MetadataRole } from '../metadata/document.js'
 import { keepNoDescriptor } from '../metadata/root.js'
-import { computeFaultTolerance } from '../metadata/tolerance.js'
+import { computeFaultTolerance } from '../metadata/fault-tolerance.js'
 import { mayBeMissingRevocations, missingAdmissionPages } from './admission-pages.js'
-import { effectiveHaltOrders } from './halt-register.js'
+import { effectiveHaltOrders } from './halt-selection.js'
 import {
   authorizedKeyIds,
   effectiveAdmissionRules,
@@ -16,7 +16,7 @@ import {
   listUnresolvedForks,
   signatureThresholdOf,
   trustFreshUntilMs
-} from './reading.js'
+} from './trust-queries.js'
 import type { TrustState } from './state.js'
 
 /** Describes the trust state as lines of text, for `instar network show`. */

@@ -1,13 +1,13 @@
 import { accept, omitUndefined, reject, type Verdict } from '@instar/core'
 import * as z from 'zod'
-import { hashCanonicalJson } from '../metadata/canonical.js'
+import { hashCanonicalJson } from '../metadata/canonical-json.js'
 import type { TufDocument, VerifiedDocument } from '../metadata/document.js'
 import { latestAllowedExpiryMs } from '../metadata/expiry.js'
 import { sha256HexSchema } from '../metadata/target-entry.js'
 import { admissionWithoutPages, missingAdmissionPages } from './admission-pages.js'
-import { activeRoleDocument, snapshottedRoles } from './online-registers.js'
-import { earliestDocumentExpiryMs, listTrustedUpgrades } from './reading.js'
-import { listEvidenceDocuments } from './settle.js'
+import { activeRoleDocument, snapshottedRoles } from './snapshot-selection.js'
+import { earliestDocumentExpiryMs, listTrustedUpgrades } from './trust-queries.js'
+import { listEvidenceDocuments } from './resolve-trust-state.js'
 import type { TrustState } from './state.js'
 
 const headSchema = z.strictObject({

@@ -1,10 +1,10 @@
 import { accept, ignore, type Verdict } from '@instar/core'
-import { encodeCanonicalJson, type JsonObject, nativeSha256Hex } from '../metadata/canonical.js'
+import { encodeCanonicalJson, type JsonObject, nativeSha256Hex } from '../metadata/canonical-json.js'
 import { delegatedRoles } from '../metadata/document.js'
 import { readDelegatedValues } from '../metadata/target-entry.js'
 import { upgradeTargetPath } from '../metadata/targets.js'
 import { missingAdmissionPages } from './admission-pages.js'
-import { trustFreshUntilMs } from './reading.js'
+import { trustFreshUntilMs } from './trust-queries.js'
 import type { TrustState } from './state.js'
 
 /** The documents that a peer trusts, as files of an ordinary TUF repository with consistent snapshots. */

@@ -7,7 +7,7 @@ import {
 } from '../metadata/document.js'
 import { verifySignatureThreshold } from '../metadata/role-keys.js'
 import { readRoot, readRootKeys, type RootMetadata } from '../metadata/root.js'
-import { collectCandidateDocuments, resolveTrustState, reverifyDocuments } from './settle.js'
+import { collectCandidateDocuments, resolveTrustState, reverifyDocuments } from './resolve-trust-state.js'
 import type { TrustState } from './state.js'
 
 /**

@@ -1,6 +1,6 @@
 import { accept, ignore, type Verdict } from '@instar/core'
 import { isAdmissionPage } from '../metadata/admission-page.js'
-import { jsonField, nativeSha256Hex } from '../metadata/canonical.js'
+import { jsonField, nativeSha256Hex } from '../metadata/canonical-json.js'
 import {
   canonicaliseEnvelope,
   documentBytesMax,
@@ -11,10 +11,10 @@ import {
 import { selectRoleSignatures } from '../metadata/role-keys.js'
 import { verifyAdmissionPage } from './admission-pages.js'
 import { verifyDescriptor } from './descriptors.js'
-import { diffTrustStates } from './facts.js'
-import { verifyRoleDocument } from './registers.js'
+import { diffTrustStates } from './trust-events.js'
+import { verifyRoleDocument } from './role-documents.js'
 import { verifyRootDocument } from './root-chain.js'
-import { findDelegatingDocument, listEvidenceDocuments, listNonRootDocuments } from './settle.js'
+import { findDelegatingDocument, listEvidenceDocuments, listNonRootDocuments } from './resolve-trust-state.js'
 import type { AcceptedDocument, DocumentInfo, TrustState, TrustStateEvent } from './state.js'
 
 /** The verdict on one trust document, and the resulting trust state. */

@@ -1,8 +1,8 @@
 import type { Json } from '@instar/core'
 import { beforeAll, describe, expect, it } from 'vitest'
-import { buildDelegatedRoleBody, buildTargetsBody, signDocument } from '../../src/authoring/bodies.js'
+import { buildDelegatedRoleBody, buildTargetsBody, signDocument } from '../../src/authoring/document-bodies.js'
 import { revokedTargetPath, tokensTargetPath } from '../../src/metadata/admission.js'
-import type { JsonObject } from '../../src/metadata/canonical.js'
+import type { JsonObject } from '../../src/metadata/canonical-json.js'
 import { haltTargetPath } from '../../src/metadata/halt.js'
 import {
   authorizedKeyIds,

@@ -1,6 +1,6 @@
 import { beforeAll, describe, expect, it } from 'vitest'
-import { signDocument } from '../../src/authoring/bodies.js'
-import { documentNumberLimit } from '../../src/metadata/numbers.js'
+import { signDocument } from '../../src/authoring/document-bodies.js'
+import { documentNumberLimit } from '../../src/metadata/document-numbers.js'
 import {
   createKeyPair,
   effectiveHaltOrders,

@@ -1,7 +1,7 @@
 import type { Json } from '@instar/core'
 import { beforeAll, describe, expect, it } from 'vitest'
-import { buildTargetsBody, signBody } from '../../src/authoring/bodies.js'
-import { encodeCanonicalJson } from '../../src/metadata/canonical.js'
+import { buildTargetsBody, signBody } from '../../src/authoring/document-bodies.js'
+import { encodeCanonicalJson } from '../../src/metadata/canonical-json.js'
 import {
   buildDelegations,
   createTestNetwork,

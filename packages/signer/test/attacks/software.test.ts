@@ -5,8 +5,8 @@ import {
   buildSnapshotBody,
   buildTargetsBody,
   signDocument
-} from '../../src/authoring/bodies.js'
-import type { JsonObject } from '../../src/metadata/canonical.js'
+} from '../../src/authoring/document-bodies.js'
+import type { JsonObject } from '../../src/metadata/canonical-json.js'
 import { haltTargetPath } from '../../src/metadata/halt.js'
 import {
   createEmptyTrustState,

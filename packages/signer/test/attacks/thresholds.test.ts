@@ -1,9 +1,9 @@
 import { ECDH, createPublicKey } from 'node:crypto'
 import type { Json } from '@instar/core'
 import { beforeAll, describe, expect, it } from 'vitest'
-import { buildTargetsBody, signBody, signDocument } from '../../src/authoring/bodies.js'
+import { buildTargetsBody, signBody, signDocument } from '../../src/authoring/document-bodies.js'
 import { toKeyJson } from '../../src/metadata/public-key.js'
-import { encodeCanonicalJson, hashCanonicalJson } from '../../src/metadata/canonical.js'
+import { encodeCanonicalJson, hashCanonicalJson } from '../../src/metadata/canonical-json.js'
 import { encodeDocument } from '../../src/metadata/document.js'
 import {
   createKeyPair,

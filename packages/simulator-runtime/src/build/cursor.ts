@@ -1,4 +1,4 @@
-import type { ByteKey } from '../state/layer.js'
+import type { ByteKey } from '../state/write-layer.js'
 
 /** Tracks how far a state conversion has got. The source states are converted in sequence, each in key order. */
 export class ConversionCursor {

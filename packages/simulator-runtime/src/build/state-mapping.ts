@@ -7,8 +7,8 @@ import type { EncodingOptions } from '../definition/state-view.js'
 import type { Mapping, MappedEntry } from '../definition/twin.js'
 import type { StateAccess } from '../state/access.js'
 import { buildInitialState } from '../state/initial-state.js'
-import type { ByteKey, WriteLayer } from '../state/layer.js'
-import { stripKeySpacePrefix, toBuildNotesPrefix, toKeySpacePrefix } from '../state/spaces.js'
+import type { ByteKey, WriteLayer } from '../state/write-layer.js'
+import { stripKeySpacePrefix, toBuildNotesPrefix, toKeySpacePrefix } from '../state/key-spaces.js'
 import { PrefixedStateView, toDecodedStateKey, toDecodedStateValue } from '../state/view.js'
 
 /** Defines how to build a new state from an old one, entry by entry (§8). All keys are full database keys, including the prefix. */

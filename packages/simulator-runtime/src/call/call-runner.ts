@@ -1,13 +1,13 @@
 import { CallError, isTimerCaller } from '@instar/core'
 import { contractMethodName, decodeValue, encodeValue, openSessionMethodName } from '../codec/index.js'
 import type { HostCallRequest, HostLog, HostRuntimeStats } from '../host-types.js'
-import { CommandRunner } from './commands.js'
+import { CommandRunner } from './command-runner.js'
 import { describeServedContract, resolveCallTarget } from './dispatch.js'
 import { formatFacadeName, type Facade, type FacadeMethod } from '../code/facade.js'
-import { countsAsHealthFailure, createUpgradingError } from '../code/failures.js'
+import { countsAsHealthFailure, createUpgradingError } from '../code/call-errors.js'
 import { FlowRunner } from './flow.js'
-import type { SerialCommandQueue } from '../state/lane.js'
-import { createSession, type RequestEnvironment, type ServingComponents } from './requests.js'
+import type { SerialCommandQueue } from '../state/command-queue.js'
+import { createSession, type RequestEnvironment, type ServingComponents } from './request-environment.js'
 import { HostQueryRunner } from './query.js'
 
 /** Runs each call of a host as a query, a command or a flow. */

@@ -1,13 +1,13 @@
 import { CallError } from '@instar/core'
-import { createDeadlineExceededError } from '../code/failures.js'
+import { createDeadlineExceededError } from '../code/call-errors.js'
 import type { HostCallRequest } from '../host-types.js'
-import type { OutboxCall } from '../outbox/send.js'
+import type { OutboxCall } from '../outbox/outbox-call.js'
 import type { SessionRequestOutcome } from '../sessions/session-records.js'
 import type { SessionRequestPermit } from '../sessions/sessions.js'
-import type { WriteLayer } from '../state/layer.js'
+import type { WriteLayer } from '../state/write-layer.js'
 import type { StoredTimer } from '../timers/timer.js'
 import { createTimerGoneError } from '../timers/timers.js'
-import type { ServingComponents } from './requests.js'
+import type { ServingComponents } from './request-environment.js'
 
 /**
  * The source of a command: a plain caller, a session or a timer. The origin writes the records that prevent the command from running twice.

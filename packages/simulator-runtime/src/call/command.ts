@@ -1,10 +1,10 @@
 import { CallError, formatRaiseTimeoutHint } from '@instar/core'
-import { createDeadlineExceededError, createUpgradingError } from '../code/failures.js'
-import type { SimulationFailure } from '../code/simulations.js'
+import { createDeadlineExceededError, createUpgradingError } from '../code/call-errors.js'
+import type { SimulationFailure } from '../code/served-version-registry.js'
 import type { DeadlineHandle } from '../deadlines.js'
 import type { SessionRequestOutcome } from '../sessions/session-records.js'
-import type { CommandQueueJob } from '../state/lane.js'
-import { WriteLayer } from '../state/layer.js'
+import type { CommandQueueJob } from '../state/command-queue.js'
+import { WriteLayer } from '../state/write-layer.js'
 import {
   CommandAttempt,
   createFailedCommandChanges,
@@ -13,7 +13,7 @@ import {
 } from './command-attempt.js'
 import type { CommandOrigin } from './command-origin.js'
 import { findCurrentFacade } from './dispatch.js'
-import type { RequestExecutionInit } from './requests.js'
+import type { RequestExecutionInit } from './request-environment.js'
 
 // A command goes through these steps, which appear below in the same order:
 //

@@ -2,12 +2,12 @@ import { AsyncLocalStorage } from 'node:async_hooks'
 import type { Contract } from '../contract/contract.js'
 import type { CompletedOutgoingCall } from '../host-types.js'
 import type { Outbox } from '../outbox/outbox.js'
-import { StagedOutboxCalls } from '../outbox/send.js'
+import { StagedOutboxCalls } from '../outbox/outbox-call.js'
 import type { CommandStateAccess } from '../state/request-access.js'
 import type { Facade, FacadeMethod } from '../code/facade.js'
-import { classifyOutgoingCallError, createOutOfContractError, isCallError, RequestOver } from '../code/failures.js'
+import { classifyOutgoingCallError, createOutOfContractError, isCallError, RequestOver } from '../code/call-errors.js'
 import type { StagedHeaders } from './headers.js'
-import { allowUnawaited, type PendingFlowCalls } from './open-calls.js'
+import { allowUnawaited, type PendingFlowCalls } from './pending-flow-calls.js'
 import {
   assertMayCallPeer,
   callPeer,

@@ -2,8 +2,8 @@ import { CallError, isRetryable, isTimerCaller } from '@instar/core'
 import { decodeValue, encodeValue } from '../codec/codec.js'
 import type { EncodedCallResult, HostCallRequest } from '../host-types.js'
 import { timerLimits, type StoredTimer } from '../timers/timer.js'
-import { LateFlowCalls, PendingFlowCalls } from './open-calls.js'
-import type { CommandRunner } from './commands.js'
+import { LateFlowCalls, PendingFlowCalls } from './pending-flow-calls.js'
+import type { CommandRunner } from './command-runner.js'
 import {
   createVersionNotServedError,
   findCurrentFacade,
@@ -17,18 +17,18 @@ import {
   createDeadlineExceededError,
   createDisallowedError,
   createUpgradingError
-} from '../code/failures.js'
+} from '../code/call-errors.js'
 import {
   deduplicateRequest,
   type RequestEnvironment,
   type RequestExecutionInit,
   type ServingComponents
-} from './requests.js'
+} from './request-environment.js'
 import type { HostQueryRunner } from './query.js'
 import type { FlowSteps } from './external-calls.js'
 import { StagedHeaders } from './headers.js'
 import { ForbiddenFlowStateAccess } from '../state/request-access.js'
-import { WriteLayer } from '../state/layer.js'
+import { WriteLayer } from '../state/write-layer.js'
 import { encodeMethodResult, validateMethodResult } from '../code/validate.js'
 import { CallScope } from './scope.js'
 import type { SessionRequestOutcome } from '../sessions/session-records.js'

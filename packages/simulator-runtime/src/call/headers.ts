@@ -2,7 +2,7 @@
 // with it and returned again on a retry, and a failed call has none.
 
 import type { FacadeCode } from '../code/facade.js'
-import { createOutOfContractError } from '../code/failures.js'
+import { createOutOfContractError } from '../code/call-errors.js'
 import type { HttpResponseHead } from '../host-types.js'
 
 /** The maximum size of the HTTP headers that a class sets in one response. */

@@ -2,11 +2,11 @@ import { CallError, extendCallTrail, omitUndefined } from '@instar/core'
 import { callPayloadBytesMax, decodeValue, encodeValue } from '../codec/codec.js'
 import type { Contract, Method, MethodKind, StubOf } from '../contract/contract.js'
 import type { HostCallRequest, HostRuntimeInit, OutgoingCall } from '../host-types.js'
-import type { OutboxCall } from '../outbox/send.js'
+import type { OutboxCall } from '../outbox/outbox-call.js'
 import { validateWithSchema } from '../code/validate.js'
 import { findInheritedCallConverters } from '../code/inherited-calls.js'
 import { formatFacadeName, type Facade } from '../code/facade.js'
-import { createOutOfContractError, resolveCalledContract } from '../code/failures.js'
+import { createOutOfContractError, resolveCalledContract } from '../code/call-errors.js'
 
 /**
  * The kind of code that is running. A `shadow` mirrors a command of another version. A `view` is a read-only query that a shadow makes to

@@ -7,7 +7,7 @@ import { grpcTrailerPrefix, toGrpcTimeout } from '../codec/grpc-wire.js'
 import { isGrpcStream, type GrpcDefinition } from '../contract/grpc.js'
 import { routeArgumentToHttpRequest, type HttpRoute } from '../contract/route-url.js'
 import { Disallowed, GrpcFailed, HttpFailed } from '../definition/call-refusal.js'
-import { createUpgradingError } from '../code/failures.js'
+import { createUpgradingError } from '../code/call-errors.js'
 import type { HttpExchange } from '../host-types.js'
 import { callGrpcUnary, startGrpcSession } from './grpc-client.js'
 

@@ -8,14 +8,14 @@ import {
   createDeadlineExceededError,
   createDisallowedError,
   createUpgradingError
-} from '../code/failures.js'
-import type { SerialCommandQueue } from '../state/lane.js'
-import type { RequestEnvironment, RequestExecutionInit, ServingComponents } from './requests.js'
+} from '../code/call-errors.js'
+import type { SerialCommandQueue } from '../state/command-queue.js'
+import type { RequestEnvironment, RequestExecutionInit, ServingComponents } from './request-environment.js'
 import { QueryStateAccess } from '../state/request-access.js'
 import { encodeMethodResult, validateMethodResult } from '../code/validate.js'
 import { CallScope } from './scope.js'
-import { resolveRevisionToWithdraw, type SimulationFailure } from '../code/simulations.js'
-import { WriteLayer } from '../state/layer.js'
+import { resolveRevisionToWithdraw, type SimulationFailure } from '../code/served-version-registry.js'
+import { WriteLayer } from '../state/write-layer.js'
 
 /** Runs all queries of a host, up to a concurrency limit. Each query ends at its deadline, or when its caller stops waiting. */
 export class HostQueryRunner {

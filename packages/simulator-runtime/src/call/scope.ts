@@ -1,9 +1,9 @@
 import { formatRaiseTimeoutHint } from '@instar/core'
 import type { GrpcDefinition } from '../contract/grpc.js'
 import type { HttpRoute } from '../contract/route-url.js'
-import type { ConfigResolver } from '../code/configs.js'
+import type { ConfigResolver } from '../code/config-resolver.js'
 import type { MembershipSnapshot } from '../members.js'
-import { toStagedCallPrefix, type StagedOutboxCalls } from '../outbox/send.js'
+import { toStagedCallPrefix, type StagedOutboxCalls } from '../outbox/outbox-call.js'
 import type { ProgramClient } from './program-client.js'
 import type { StateAccess } from '../state/access.js'
 import type {
@@ -19,13 +19,18 @@ import type { DeadlineScheduler } from '../deadlines.js'
 import { withoutInterceptor } from './dispatch.js'
 import { validateMethodResult, validateWithSchema } from '../code/validate.js'
 import type { Facade, FacadeCode, FacadeMethod, ShadowCode } from '../code/facade.js'
-import { createDisallowedError, createOutOfContractError, isDeliberateFailure, RequestOver } from '../code/failures.js'
+import {
+  createDisallowedError,
+  createOutOfContractError,
+  isDeliberateFailure,
+  RequestOver
+} from '../code/call-errors.js'
 import { ExternalCalls, type ExternalCallsInit } from './external-calls.js'
 import { assertDeclaresHeaders, normaliseHeaderName, StagedHeaders } from './headers.js'
 import type { EncodedCallResult } from '../host-types.js'
 import type { RandomStream } from './random-stream.js'
 import { copyForIsolation, runShadowMethods, type ShadowMethodRun } from './shadows.js'
-import { AttemptFailed, createSimulationFailure, type SimulationFailure } from '../code/simulations.js'
+import { AttemptFailed, createSimulationFailure, type SimulationFailure } from '../code/served-version-registry.js'
 
 export interface CallScopeInit extends ExternalCallsInit, Pick<RequestScope, 'caller' | 'id' | 'members'> {
   readonly access: RequestAccess

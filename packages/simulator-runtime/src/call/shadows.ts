@@ -5,7 +5,7 @@ import {
   createNoEquivalentFailure,
   createSimulationFailure,
   type SimulationFailure
-} from '../code/simulations.js'
+} from '../code/served-version-registry.js'
 import { validateWithSchema } from '../code/validate.js'
 import type { RandomStream } from './random-stream.js'
 

@@ -4,8 +4,8 @@ import type { Contract, MethodKind } from '../contract/contract.js'
 import type { GrpcDefinition } from '../contract/grpc.js'
 import type { HttpRoute } from '../contract/route-url.js'
 import type { ClassDefinition, Initialize, ReadEntry } from '../definition/define-class.js'
-import { toKeySpacePrefix } from '../state/spaces.js'
-import type { ByteKey } from '../state/layer.js'
+import { toKeySpacePrefix } from '../state/key-spaces.js'
+import type { ByteKey } from '../state/write-layer.js'
 
 /** The loaded code for one version (the object or a simulation object), before it is linked to its neighbouring versions. */
 export interface FacadeCode {

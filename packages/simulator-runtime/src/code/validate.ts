@@ -2,7 +2,7 @@ import { messageOf } from '@instar/core'
 import type { StandardSchemaV1 } from '@standard-schema/spec'
 import { callPayloadBytesMax, encodeValue } from '../codec/codec.js'
 import type { FacadeCode, FacadeMethod } from './facade.js'
-import { createOutOfContractError } from './failures.js'
+import { createOutOfContractError } from './call-errors.js'
 
 /** Validates a value. Returns a promise only if the validator is asynchronous, because every promise would delay the call. */
 export function validateWithSchema<T>(

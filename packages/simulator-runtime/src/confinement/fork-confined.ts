@@ -1,6 +1,6 @@
 import { fork, type ChildProcess } from 'node:child_process'
 import { realpathSync } from 'node:fs'
-import { maskInheritedFileDescriptors } from './descriptors.js'
+import { maskInheritedFileDescriptors } from './file-descriptors.js'
 import { listPackageFolders } from './packages.js'
 
 /** Settings for a process that runs an author's code, including which files it may use besides Instar's own. */

@@ -4,7 +4,7 @@ import os, { constants } from 'node:os'
 import traceEvents from 'node:trace_events'
 import v8 from 'node:v8'
 import vm from 'node:vm'
-import { describeMissingPermission, type MissingPermission } from './attempt.js'
+import { describeMissingPermission, type MissingPermission } from './forbidden-actions.js'
 import { disableNetworkAccess, replacePropertyPermanently } from './refuse-network.js'
 
 const attemptsMax = 20

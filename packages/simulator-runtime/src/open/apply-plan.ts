@@ -1,5 +1,5 @@
 import { invariant, type StateMeta, type UpgradeStep } from '@instar/core'
-import type { EntryConverter } from '../build/mapping-run.js'
+import type { EntryConverter } from '../build/entry-converter.js'
 import {
   createRollbackStateMapping,
   createTwinStateMapping,
@@ -8,7 +8,7 @@ import {
 import { addFailedStepToError, type LoadedCode, type UpgradeStepCode } from '../code/load-code.js'
 import type { HostRuntimeInit } from '../host-types.js'
 import { buildInitialState } from '../state/initial-state.js'
-import { WriteLayer } from '../state/layer.js'
+import { WriteLayer } from '../state/write-layer.js'
 import type { StoredMetaRecord } from '../state/meta.js'
 import {
   collectReferencedKeySpaces,
@@ -16,7 +16,7 @@ import {
   toBuildNotesPrefix,
   toKeySpacePrefix,
   toSetAsideKeySpace
-} from '../state/spaces.js'
+} from '../state/key-spaces.js'
 import { type NewKeySpaces, planStateVersionChanges, type StateVersionChange } from './changes.js'
 import { maybeDowngradePendingCalls } from './pending-calls.js'
 import {
@@ -26,7 +26,7 @@ import {
   readValidatedMetaRecord,
   writeMetaRecord,
   type MetaRecordContext
-} from './record.js'
+} from './meta-record.js'
 import { createEntryByEntryTransform, createKeySpaceView, runTransform, type TransformWork } from './transform.js'
 
 export interface ApplyHostPlanInit extends MetaRecordContext, Pick<HostRuntimeInit, 'onProgress'> {

@@ -22,20 +22,20 @@ import {
   toKeySpacePrefix,
   toSetAsideKeySpace,
   toUndoKeySpace
-} from '../state/spaces.js'
+} from '../state/key-spaces.js'
 import {
   dropStaleFutureStates,
   pickStateVersionFields,
   retainOldObjectState,
   useRetainedStateForRollback
-} from './kept-states.js'
-import { writeMetaRecord, type MetaRecordContext } from './record.js'
-import { applyExactRollbackToMeta, applyTwinUpgradeToMeta, rollBackExtensionsInMeta } from './take-over.js'
-import { WriteLayer } from '../state/layer.js'
+} from './retained-states.js'
+import { writeMetaRecord, type MetaRecordContext } from './meta-record.js'
+import { applyExactRollbackToMeta, applyTwinUpgradeToMeta, rollBackExtensionsInMeta } from './in-place-switch.js'
+import { WriteLayer } from '../state/write-layer.js'
 import { iterateEntryChunks, iterateStoredEntries } from '../state/merged-entries.js'
 import { toPrefixKeyRange } from '../state/view.js'
-import { resetHistoryIdsInBatch } from '../watch/history.js'
-import { TransformTargetAccess } from '../build/build-access.js'
+import { resetHistoryIdsInBatch } from '../watch/history-ids.js'
+import { TransformTargetAccess } from '../build/transform-access.js'
 
 /** The names of the key spaces that an upgrade fills: one for the new object, and one for the simulation object of the old version. */
 export interface NewKeySpaces {

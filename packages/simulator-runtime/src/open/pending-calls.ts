@@ -6,13 +6,13 @@ import type { LoadedCode } from '../code/load-code.js'
 import { decodeValue, encodeValue } from '../codec/codec.js'
 import { collectArgumentValidators, type CallDowngrader } from '../definition/derive/methods.js'
 import { findLostItemPath } from '../definition/derive/values.js'
-import { decodeOutboxCall, encodeOutboxCall, type OutboxCall, outboxKeyRange } from '../outbox/send.js'
-import { WriteLayer } from '../state/layer.js'
+import { decodeOutboxCall, encodeOutboxCall, type OutboxCall, outboxKeyRange } from '../outbox/outbox-call.js'
+import { WriteLayer } from '../state/write-layer.js'
 import { iterateEntryChunks, iterateStoredEntries } from '../state/merged-entries.js'
 import { StateStore, writeBatchSynced } from '../state/store.js'
 import { TimerTable } from '../timers/timer-table.js'
 import type { StateVersionChange } from './changes.js'
-import type { MetaRecordContext } from './record.js'
+import type { MetaRecordContext } from './meta-record.js'
 
 type PendingCall = Pick<OutboxCall, 'method' | 'args'>
 

@@ -3,10 +3,10 @@ import { TableVerifier } from '@instar/disk/level'
 import { markResponsesAsRolledBack } from '../sessions/session-records.js'
 import { writeBatchSynced } from '../state/store.js'
 import { openStateDatabase } from '../state/database.js'
-import { pickStateVersionFields, retainOldState } from './kept-states.js'
+import { pickStateVersionFields, retainOldState } from './retained-states.js'
 import { putMetaRecord, readMetaRecord } from '../state/meta.js'
 import { markUniqueWrites, unmarkUniqueWrites } from '../state/set-aside.js'
-import { resetHistoryIdsInBatch } from '../watch/history.js'
+import { resetHistoryIdsInBatch } from '../watch/history-ids.js'
 
 /** The input of {@link restoreRetainedState}. */
 export interface RestoreRetainedStateInit {

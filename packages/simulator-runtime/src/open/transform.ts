@@ -1,15 +1,15 @@
 import { formatRaiseTimeoutHint, InstarError, messageOf } from '@instar/core'
-import { TransformSourceAccess, TransformTargetAccess } from '../build/build-access.js'
+import { TransformSourceAccess, TransformTargetAccess } from '../build/transform-access.js'
 import { ConversionCursor } from '../build/cursor.js'
 import type { StateMapping } from '../build/state-mapping.js'
-import { EntryConverter } from '../build/mapping-run.js'
+import { EntryConverter } from '../build/entry-converter.js'
 import type { HostRuntimeInit } from '../host-types.js'
-import type { MetaRecordContext } from './record.js'
+import type { MetaRecordContext } from './meta-record.js'
 import type { StateAccess } from '../state/access.js'
 import { iterateEntryChunks } from '../state/merged-entries.js'
 import { PrefixedStateView, toPrefixKeyRange } from '../state/view.js'
 import { findMachineFault, toStateDatabaseError } from '../state/database.js'
-import { toKeySpacePrefix } from '../state/spaces.js'
+import { toKeySpacePrefix } from '../state/key-spaces.js'
 
 /** A function that reads the old state and writes the new one. An entry-by-entry transform resolves with its `EntryConverter`. */
 export type TransformWork = (states: {

@@ -1,5 +1,5 @@
 import type { HostLog, HostRuntimeLimits } from '../host-types.js'
-import { WriteLayer } from '../state/layer.js'
+import { WriteLayer } from '../state/write-layer.js'
 import { iterateEntryChunks, iterateStoredEntries } from '../state/merged-entries.js'
 import type { StateStore } from '../state/store.js'
 import {
@@ -12,8 +12,8 @@ import {
   type StoredDeadLetter
 } from './dead-letter.js'
 import type { QueuedCallQuery, QueuedCallSelection } from './queued-call.js'
-import { createOutboxStoppedError } from './removals.js'
-import { decodeOutboxCall, type StoredOutboxCall } from './send.js'
+import { createOutboxStoppedError } from './pending-removals.js'
+import { decodeOutboxCall, type StoredOutboxCall } from './outbox-call.js'
 
 /** Selects dead letters by their ids, by their receiver, or all of them. */
 export type DeadLetterSelection = QueuedCallSelection | { readonly all: true }

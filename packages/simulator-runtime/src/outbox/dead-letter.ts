@@ -1,9 +1,9 @@
 import { omitUndefined } from '@instar/core'
 import { decodeRecordFields, encodeValue } from '../codec/codec.js'
-import type { ByteKey, WriteLayer } from '../state/layer.js'
+import type { ByteKey, WriteLayer } from '../state/write-layer.js'
 import { toPrefixKeyRange } from '../state/view.js'
 import { computeQueuedCallId, toQueuedCall, type OutboxEntry, type QueuedCall } from './queued-call.js'
-import { toOutboxPosition } from './send.js'
+import { toOutboxPosition } from './outbox-call.js'
 
 /** The reasons why the outbox stops trying to deliver a call. docs/operating/service.md explains each. */
 const deadLetterCauses = ['error', 'expired', 'unknownOutcome', 'unreadable', 'declined', 'removed'] as const

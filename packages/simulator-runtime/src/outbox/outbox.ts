@@ -1,14 +1,14 @@
 import { CallError, computeBackoffMs, omitUndefined } from '@instar/core'
 import type { DeadlineScheduler } from '../deadlines.js'
-import { createBusyError } from '../code/failures.js'
+import { createBusyError } from '../code/call-errors.js'
 import type { SessionRequestPermit } from '../sessions/sessions.js'
 import type { HostRuntimeInit, HostRuntimeLimits, OutboxStats, StalledOutboxCall } from '../host-types.js'
-import { WriteLayer, type ByteKey } from '../state/layer.js'
+import { WriteLayer, type ByteKey } from '../state/write-layer.js'
 import { iterateEntryChunks, iterateStoredEntries } from '../state/merged-entries.js'
 import { DeadLetterQueue } from './dead-letter-queue.js'
 import { toStoredDeadLetter, toUnreadableDeadLetter } from './dead-letter.js'
-import { type DeliveryOutcome, OutboxReceiverQueue, type OutboxReceiverQueueInit } from './delivery.js'
-import { SelfCallUndoLog, type SelfCallUndoLogInit } from './own-calls.js'
+import { type DeliveryOutcome, OutboxReceiverQueue, type OutboxReceiverQueueInit } from './receiver-queue.js'
+import { SelfCallUndoLog, type SelfCallUndoLogInit } from './self-call-undo-log.js'
 import {
   computeQueuedCallId,
   createOutboxEntry,
@@ -19,7 +19,7 @@ import {
   type QueuedCallSelection,
   toQueuedCall
 } from './queued-call.js'
-import { createOutboxStoppedError } from './removals.js'
+import { createOutboxStoppedError } from './pending-removals.js'
 import {
   decodeOutboxCall,
   encodeOutboxCall,
@@ -29,7 +29,7 @@ import {
   toOutboxPosition,
   type OutboxCall,
   type StoredOutboxCall
-} from './send.js'
+} from './outbox-call.js'
 
 export interface OutboxInit
   extends SelfCallUndoLogInit, Pick<HostRuntimeInit, 'outgoing' | 'now' | 'random' | 'log' | 'onCallEnded'> {

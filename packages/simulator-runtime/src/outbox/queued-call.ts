@@ -1,8 +1,8 @@
 import { createHash } from 'node:crypto'
 import { omitUndefined } from '@instar/core'
 import type { HostRuntimeLimits } from '../host-types.js'
-import type { ByteKey } from '../state/layer.js'
-import type { StoredOutboxCall } from './send.js'
+import type { ByteKey } from '../state/write-layer.js'
+import type { StoredOutboxCall } from './outbox-call.js'
 
 /** A call in the outbox, with the results of its attempts so far. Only `send` is stored on disk. */
 export interface OutboxEntry {

@@ -1,6 +1,6 @@
 import { useAndClose } from '@instar/core'
 import { openStateDatabase } from '../state/database.js'
-import { WriteLayer } from '../state/layer.js'
+import { WriteLayer } from '../state/write-layer.js'
 import { iterateEntryChunks, iterateStoredEntries } from '../state/merged-entries.js'
 import { writeBatchSynced } from '../state/store.js'
 import {
@@ -11,7 +11,7 @@ import {
   toStoredDeadLetter
 } from './dead-letter.js'
 import { createOutboxEntry } from './queued-call.js'
-import { decodeOutboxCall, encodeOutboxCall, outboxKeyRange } from './send.js'
+import { decodeOutboxCall, encodeOutboxCall, outboxKeyRange } from './outbox-call.js'
 
 /**
  * After the restore of a backup, marks its calls to other peers as calls that may have run. The peer may have sent them after the backup

@@ -15,9 +15,9 @@ import {
 import type { BinaryLevelDatabase } from '@instar/disk/level'
 import { splitSublevelKey } from '../build/state-mapping.js'
 import type { CompletedTransform } from '../open/apply-plan.js'
-import { byteKeyToBuffer, type ByteKey } from '../state/layer.js'
+import { byteKeyToBuffer, type ByteKey } from '../state/write-layer.js'
 import { iterateEntryChunks, iterateStoredEntries } from '../state/merged-entries.js'
-import { stripKeySpacePrefix, toKeySpacePrefix } from '../state/spaces.js'
+import { stripKeySpacePrefix, toKeySpacePrefix } from '../state/key-spaces.js'
 import { toPrefixKeyRange } from '../state/view.js'
 
 const allEntriesName = 'entries'

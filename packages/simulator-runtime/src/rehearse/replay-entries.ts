@@ -1,11 +1,11 @@
 import { messageOf, omitUndefined, type StateSpaces } from '@instar/core'
 import type { BinaryLevelDatabase } from '@instar/disk/level'
-import { formatStateKey } from '../build/mapping-run.js'
+import { formatStateKey } from '../build/entry-converter.js'
 import { LazyStateEntry } from '../build/state-mapping.js'
 import type { FacadeCode } from '../code/facade.js'
 import type { LoadedCode } from '../code/load-code.js'
 import { iterateEntryChunks, iterateStoredEntries } from '../state/merged-entries.js'
-import { stripKeySpacePrefix, toKeySpacePrefix } from '../state/spaces.js'
+import { stripKeySpacePrefix, toKeySpacePrefix } from '../state/key-spaces.js'
 import { toPrefixKeyRange } from '../state/view.js'
 
 /** The result of passing stored entries to the `readEntry` functions of new code. */

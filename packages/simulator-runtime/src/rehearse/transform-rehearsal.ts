@@ -13,9 +13,9 @@ import { applyHostPlanToState } from '../open/apply-plan.js'
 import { openStateDatabase, toStateDatabaseError, type DatabaseWithDirectory } from '../state/database.js'
 import { type LoadedCode, loadHostPlanCode } from '../code/load-code.js'
 import { readMetaRecord } from '../state/meta.js'
-import { rehearseStateRollback, type RollbackRehearsalResult } from './run-back.js'
+import { rehearseStateRollback, type RollbackRehearsalResult } from './rehearse-rollback.js'
 import { countTransformLosses } from './count-entries.js'
-import { runAuthorVerifyFunction, verifyEntriesAreReadable } from './examine-state.js'
+import { runAuthorVerifyFunction, verifyEntriesAreReadable } from './verify-state.js'
 import { mapKeySpacesToCode, replayStoredEntries, type EntryReplayResult } from './replay-entries.js'
 
 /** The input of a rehearsal. `stateDirectory` is the directory with the copy of the state. */

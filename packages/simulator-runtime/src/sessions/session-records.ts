@@ -2,7 +2,7 @@ import { CallError, type CallErrorDetail, InFlightMap, invariant, isCallErrorCod
 import type { BinaryLevelDatabase } from '@instar/disk/level'
 import { decodeRecordFields, encodeValue } from '../codec/codec.js'
 import type { EncodedCallResult, HttpResponseHead } from '../host-types.js'
-import { type ByteKey, byteKeyToBuffer, WriteLayer } from '../state/layer.js'
+import { type ByteKey, byteKeyToBuffer, WriteLayer } from '../state/write-layer.js'
 import { iterateEntryChunks, iterateStoredEntries } from '../state/merged-entries.js'
 
 export type SessionRequestOutcome = EncodedCallResult | CallError

@@ -2,8 +2,8 @@ import { hash, randomBytes } from 'node:crypto'
 import { CallError, InFlightMap } from '@instar/core'
 import type { BinaryLevelDatabase } from '@instar/disk/level'
 import type { HostCallRequest, HostRuntimeLimits } from '../host-types.js'
-import type { ByteKey, WriteLayer } from '../state/layer.js'
-import { createBusyError } from '../code/failures.js'
+import type { ByteKey, WriteLayer } from '../state/write-layer.js'
+import { createBusyError } from '../code/call-errors.js'
 import {
   createAnswerTooOldError,
   encodeSessionRecord,

@@ -1,4 +1,4 @@
-import type { ByteKey, ByteKeyRange } from './layer.js'
+import type { ByteKey, ByteKeyRange } from './write-layer.js'
 
 /** An iterator that returns database entries in key order, in chunks. An empty chunk marks the end. */
 export interface EntryChunkIterator {

@@ -6,7 +6,7 @@ import {
   openVerifiedDatabase,
   type TableVerifier
 } from '@instar/disk/level'
-import { byteKeyToBuffer, type ByteKey } from './layer.js'
+import { byteKeyToBuffer, type ByteKey } from './write-layer.js'
 
 /**
  * Opens the state database of a peer and verifies that no stored batch is missing.

@@ -1,7 +1,7 @@
 import { errorCodeOf, InstarError, messageOf } from '@instar/core'
 import type { BinaryLevelDatabase } from '@instar/disk/level'
 import type { Initialize } from '../definition/define-class.js'
-import { WriteLayer, type ByteKey } from './layer.js'
+import { WriteLayer, type ByteKey } from './write-layer.js'
 import { CommandStateAccess } from './request-access.js'
 import { StateStore } from './store.js'
 import { PrefixedStateView } from './view.js'

@@ -1,7 +1,7 @@
 import { omitUndefined } from '@instar/core'
 import type { BinaryLevelDatabase, LevelSnapshot } from '@instar/disk/level'
 import type { EntryChunkIterator } from './access.js'
-import { type ByteKey, type ByteKeyRange, byteKeyToBuffer, mergeLayerEntries, type WriteLayer } from './layer.js'
+import { type ByteKey, type ByteKeyRange, byteKeyToBuffer, mergeLayerEntries, type WriteLayer } from './write-layer.js'
 
 interface ReadOptions {
   readonly reverse: boolean

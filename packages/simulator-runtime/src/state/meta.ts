@@ -4,7 +4,7 @@ import { ignoreMissingFile, InstarError, sha256Hex, useAndClose, type StateMeta 
 import { writeFileSynced } from '@instar/disk'
 import { type BinaryLevelDatabase, type LevelSnapshot, TableVerifier } from '@instar/disk/level'
 import { openStateDatabase } from './database.js'
-import { byteKeyToBuffer, type ByteKey, type WriteLayer } from './layer.js'
+import { byteKeyToBuffer, type ByteKey, type WriteLayer } from './write-layer.js'
 
 const metaKey: ByteKey = 'meta'
 /** The name of a marker file in the directory of the database. LevelDB ignores files that it does not know. */

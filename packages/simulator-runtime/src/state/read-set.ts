@@ -1,5 +1,5 @@
 import type { EntryChunkIterator } from './access.js'
-import type { ByteKey, ByteKeyRange } from './layer.js'
+import type { ByteKey, ByteKeyRange } from './write-layer.js'
 
 /** Something on which a query's result can depend, besides the state and the HTTP headers. */
 export type QueryDependency = 'caller' | 'members' | 'peers' | 'random' | 'time'

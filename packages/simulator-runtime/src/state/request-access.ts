@@ -1,6 +1,6 @@
 import type { QueryReadSet } from './read-set.js'
 import type { EntryChunkIterator, StateAccess } from './access.js'
-import { byteKeyToBuffer, WriteLayer, type ByteKey, type ByteKeyRange } from './layer.js'
+import { byteKeyToBuffer, WriteLayer, type ByteKey, type ByteKeyRange } from './write-layer.js'
 import { iterateMergedEntries, iterateStoredEntries } from './merged-entries.js'
 import type { ReadEpoch, StateStore } from './store.js'
 

@@ -7,12 +7,12 @@ import { open, type FileHandle } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { InstarError, invariant, type StateMeta, useAndClose } from '@instar/core'
 import { measureFreeDiskBytes, symlinkSafeFs, syncPath, writeSynced } from '@instar/disk'
-import { BackgroundThrottle } from './pace.js'
+import { BackgroundThrottle } from './background-throttle.js'
 import type { DatabaseWithDirectory } from './database.js'
-import { byteKeyToBuffer } from './layer.js'
+import { byteKeyToBuffer } from './write-layer.js'
 import { iterateEntryChunks, iterateStoredEntries } from './merged-entries.js'
 import { toPrefixKeyRange } from './view.js'
-import { collectReferencedKeySpaces, stripKeySpacePrefix, toKeySpacePrefix } from './spaces.js'
+import { collectReferencedKeySpaces, stripKeySpacePrefix, toKeySpacePrefix } from './key-spaces.js'
 
 /** The data of a version that the peer has rolled back or unloaded. It is kept in the folder `aside` until the operator deletes it. */
 export interface SetAsideData {

@@ -1,5 +1,5 @@
 import { type BinaryLevelDatabase, type LevelSnapshot, syncOlderLevelLogs } from '@instar/disk/level'
-import { type ByteKey, byteKeyToBuffer, WriteLayer } from './layer.js'
+import { type ByteKey, byteKeyToBuffer, WriteLayer } from './write-layer.js'
 
 /**
  * The stored state at one point in time, shared by queries. The queries read the live database until the next write. After that, they read

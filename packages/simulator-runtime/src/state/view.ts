@@ -8,7 +8,7 @@ import type {
   StateView
 } from '../definition/state-view.js'
 import type { EntryChunkIterator, StateAccess } from './access.js'
-import type { ByteKey, ByteKeyRange } from './layer.js'
+import type { ByteKey, ByteKeyRange } from './write-layer.js'
 
 export type StateCodec = TranscodedEncoding<unknown, Buffer, unknown>
 

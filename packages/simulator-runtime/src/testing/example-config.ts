@@ -1,5 +1,5 @@
 import type { ConfigValues } from '../definition/config.js'
-import { ConfigResolver } from '../code/configs.js'
+import { ConfigResolver } from '../code/config-resolver.js'
 import type { TestVersions } from './test-plans.js'
 
 /**

@@ -1,6 +1,6 @@
 import type { StateMeta } from '@instar/core'
-import { toKeySpacePrefix, toUndoKeySpace } from '../state/spaces.js'
-import type { ByteKey, WriteLayer } from '../state/layer.js'
+import { toKeySpacePrefix, toUndoKeySpace } from '../state/key-spaces.js'
+import type { ByteKey, WriteLayer } from '../state/write-layer.js'
 import { iterateEntryChunks } from '../state/merged-entries.js'
 import { CommandStateAccess } from '../state/request-access.js'
 import type { StateStore } from '../state/store.js'

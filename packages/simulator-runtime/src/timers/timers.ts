@@ -1,9 +1,9 @@
 import { CallError, toTimerCaller, type StateMeta } from '@instar/core'
 import { encodeValue } from '../codec/codec.js'
 import { placeholderPeerId } from '../members.js'
-import type { SerialCommandQueue } from '../state/lane.js'
-import { hashOutboxCall, omitAlreadySentCalls, type OutboxCall } from '../outbox/send.js'
-import { WriteLayer } from '../state/layer.js'
+import type { SerialCommandQueue } from '../state/command-queue.js'
+import { hashOutboxCall, omitAlreadySentCalls, type OutboxCall } from '../outbox/outbox-call.js'
+import { WriteLayer } from '../state/write-layer.js'
 import type { StateStore } from '../state/store.js'
 import { TimerTable } from './timer-table.js'
 import {

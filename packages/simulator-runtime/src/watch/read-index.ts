@@ -1,6 +1,6 @@
 import { IntervalTree } from '@flatten-js/interval-tree'
-import { isKeyInRange, type ByteKey, type ByteKeyRange } from '../state/layer.js'
-import { allStatesKeyRange } from '../state/spaces.js'
+import { isKeyInRange, type ByteKey, type ByteKeyRange } from '../state/write-layer.js'
+import { allStatesKeyRange } from '../state/key-spaces.js'
 
 /** The keys and ranges that one run of a query has read. */
 export interface StateReads {

@@ -3,12 +3,12 @@
 
 import { CallError } from '@instar/core'
 import { resolveCallTarget } from '../call/dispatch.js'
-import type { ServingComponents } from '../call/requests.js'
+import type { ServingComponents } from '../call/request-environment.js'
 import { encodeValue } from '../codec/codec.js'
 import type { HostCallRequest } from '../host-types.js'
-import { isKeyInRange, type ByteKey, type WriteLayer } from '../state/layer.js'
-import { allStatesKeyRange } from '../state/spaces.js'
-import { SubscriptionHistoryIds } from './history.js'
+import { isKeyInRange, type ByteKey, type WriteLayer } from '../state/write-layer.js'
+import { allStatesKeyRange } from '../state/key-spaces.js'
+import { SubscriptionHistoryIds } from './history-ids.js'
 import { QueryReadIndex, type StateReads } from './read-index.js'
 import { QueryReadSet, type QueryDependency } from '../state/read-set.js'
 

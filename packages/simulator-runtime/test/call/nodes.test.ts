@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { z } from 'zod'
-import { isUnawaitedCallError } from '../../src/call/open-calls.js'
+import { isUnawaitedCallError } from '../../src/call/pending-flow-calls.js'
 import { encodeValue } from '../../src/codec/index.js'
 import type { OutgoingCall } from '../../src/host-types.js'
 import {

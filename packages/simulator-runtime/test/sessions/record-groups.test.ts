@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { WriteLayer } from '../../src/state/layer.js'
+import { WriteLayer } from '../../src/state/write-layer.js'
 import { packSessionRecords, SessionRecordGroups, unpackSessionRecords } from '../../src/sessions/session-records.js'
 
 const session = 'ab'.repeat(16)

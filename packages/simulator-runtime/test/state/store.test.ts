@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import type { BinaryLevelDatabase } from '@instar/disk/level'
-import { WriteLayer } from '../../src/state/layer.js'
+import { WriteLayer } from '../../src/state/write-layer.js'
 import { StateStore } from '../../src/state/store.js'
 
 /** Creates a database in which the test decides when each write completes or fails. */

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Level } from 'level'
 import { expect, it, onTestFinished, vi } from 'vitest'
-import { WriteLayer } from '../../src/state/layer.js'
+import { WriteLayer } from '../../src/state/write-layer.js'
 import { StateStore, writeBatchSynced } from '../../src/state/store.js'
 
 async function openStore(options: { sync: boolean }) {

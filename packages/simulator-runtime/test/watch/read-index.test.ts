@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { isKeyInRange } from '../../src/state/layer.js'
+import { isKeyInRange } from '../../src/state/write-layer.js'
 import { QueryReadIndex, type StateReads } from '../../src/watch/read-index.js'
 
 const key = fc.string({ unit: fc.constantFrom('a', 'b', 'c', '\xff'), maxLength: 3 })

@@ -1,6 +1,6 @@
 // Calls the real peer at a fixed rate. This caller has its own process, so that the work of emulating members does not add to the measured latency.
 
-import { serveParentRequests } from '../../processes/answer-parent.js'
+import { serveParentRequests } from '../../processes/serve-parent-requests.js'
 import { tryServiceCall } from '../real-peer.js'
 import type { CallerWorkerRequest, CallerWorkerResult } from '../stages.js'
 

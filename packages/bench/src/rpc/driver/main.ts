@@ -1,11 +1,11 @@
 // The client process for one of the compared protocols. Each protocol has its own client process. In a shared process, V8 would optimize
 // the code for several protocols at once, and this would change the results.
 
-import { serveParentRequests } from '../../processes/answer-parent.js'
+import { serveParentRequests } from '../../processes/serve-parent-requests.js'
 import type { RpcWorkload, WorkloadSample } from '../../measurement/load.js'
-import { connectToRpcTarget } from '../subjects/connect-to.js'
+import { connectToRpcTarget } from '../subjects/connect-to-target.js'
 import type { RpcBenchTarget } from '../subjects/target.js'
-import { type EchoFunction, generateLoad } from '../../measurement/drive.js'
+import { type EchoFunction, generateLoad } from '../../measurement/generate-load.js'
 
 export type LoadDriverRequest =
   | { readonly connect: RpcBenchTarget }

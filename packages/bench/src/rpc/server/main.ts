@@ -1,6 +1,6 @@
 // The server process for benchmark cases that need no Instar peer, such as gRPC and HTTP/2.
 
-import { serveParentRequests } from '../../processes/answer-parent.js'
+import { serveParentRequests } from '../../processes/serve-parent-requests.js'
 import { serveUnversionedEcho } from '../subjects/bare.js'
 import { serveChannelEcho } from '../subjects/channel.js'
 import { serveGrpc } from '../subjects/grpc.js'

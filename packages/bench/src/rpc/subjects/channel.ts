@@ -1,5 +1,5 @@
 import { Channel, Libp2pTransport } from '@instar/rpc'
-import type { EchoFunction } from '../../measurement/drive.js'
+import type { EchoFunction } from '../../measurement/generate-load.js'
 import { dialProtocolStream, startProtocolListener } from './libp2p-node.js'
 import type { RpcBenchTarget } from './target.js'
 

@@ -8,7 +8,7 @@ import {
   type ServiceDefinition
 } from '@grpc/grpc-js'
 import { fromJSON } from '@grpc/proto-loader'
-import type { EchoFunction } from '../../measurement/drive.js'
+import type { EchoFunction } from '../../measurement/generate-load.js'
 import { createSelfSignedCertificate } from './self-signed.js'
 import type { RpcBenchTarget } from './target.js'
 

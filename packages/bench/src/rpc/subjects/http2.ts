@@ -1,7 +1,7 @@
 import { once } from 'node:events'
 import { connect, createSecureServer } from 'node:http2'
 import type { AddressInfo } from 'node:net'
-import type { EchoFunction } from '../../measurement/drive.js'
+import type { EchoFunction } from '../../measurement/generate-load.js'
 import { createSelfSignedCertificate } from './self-signed.js'
 import type { RpcBenchTarget } from './target.js'
 

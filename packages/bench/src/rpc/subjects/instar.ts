@@ -1,7 +1,7 @@
 import { connect } from '@instar/client'
 import { newRecordsContract, oldRecordsContract } from '../../fixtures/bench-records.js'
 import { benchContract } from '../../fixtures/contract.js'
-import type { EchoFunction } from '../../measurement/drive.js'
+import type { EchoFunction } from '../../measurement/generate-load.js'
 import type { RpcBenchTarget } from './target.js'
 
 /**

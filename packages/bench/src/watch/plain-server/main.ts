@@ -4,7 +4,7 @@ import { once } from 'node:events'
 import { createServer, type ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { json } from 'node:stream/consumers'
-import { serveParentRequests } from '../../processes/answer-parent.js'
+import { serveParentRequests } from '../../processes/serve-parent-requests.js'
 
 /** A dummy event id, as long as the event ids of a real peer. */
 const id = 'x'.repeat(20)

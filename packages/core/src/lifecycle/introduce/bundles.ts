@@ -2,10 +2,10 @@ import { type ClassUpgrade, listUpgradeBundles } from '../../descriptor/descript
 import { listSchedulingFunctions, type Schedule } from '../../descriptor/schedule.js'
 import { computeBackoffMs } from '../../config.js'
 import { currentAndPendingUpgrades, listRequiredBundles } from '../../hosting/programs.js'
-import { listNeededInstarBundles } from '../../hosting/releases.js'
+import { listNeededInstarBundles } from '../../hosting/instar-releases.js'
 import type { LoadOutcome } from '../../state/input.js'
 import type { BundleDownloadState, PeerState } from '../../state/state.js'
-import { allocateEffectId, initialRetryState, type StepContext, wakeAtMonotonicTime } from '../../state/turn.js'
+import { allocateEffectId, initialRetryState, type StepContext, wakeAtMonotonicTime } from '../../state/step-context.js'
 import { findMemberFurthestBehind } from '../../roster/entry.js'
 import { findHaltOrFork } from '../../state/stop.js'
 import {

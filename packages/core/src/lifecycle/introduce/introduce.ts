@@ -1,7 +1,7 @@
-import { serviceTraitsOf } from '../../traits.js'
+import { serviceTraitsOf } from '../../service-traits.js'
 import { awaitedPeersMax } from '../../announcement/announcement.js'
 import { upgradeSharesState, type ClassUpgrade } from '../../descriptor/descriptor.js'
-import { formatDuration } from '../../words.js'
+import { formatDuration } from '../../format.js'
 import type { HostPlan } from '../../host-plan/host-plan.js'
 import { evaluateLoadingGates } from '../../gates/all-gates.js'
 import { classAtVersion, findClassUpgrade } from '../../version-log/version-log.js'
@@ -41,10 +41,10 @@ import {
   wakeAtMonotonicTime,
   wakeAtWallClockTime,
   type StepContext
-} from '../../state/turn.js'
+} from '../../state/step-context.js'
 import { embedReasonInSentence, reasonCodeOf, type ReasonOrText } from '../../reason.js'
 import { isOffUpgradePath } from '../../state/upgrade-path.js'
-import { listMatchingPeers } from '../../gates/count.js'
+import { listMatchingPeers } from '../../gates/peer-queries.js'
 import { effectiveDeadlineMs } from '../../gates/schedule-gate.js'
 import {
   buildIntroductionWaveOrder,

@@ -1,18 +1,18 @@
-import { serviceTraitsOf } from '../../traits.js'
+import { serviceTraitsOf } from '../../service-traits.js'
 import { type ClassUpgrade, satisfiesNodeRequirement, type SystemRequirements } from '../../descriptor/descriptor.js'
-import { formatDuration, formatSize } from '../../words.js'
+import { formatDuration, formatSize } from '../../format.js'
 import { type HostPlan, listPlanModules } from '../../host-plan/host-plan.js'
 import { findClassUpgrade, needsNewerInstar, versionEntryOf } from '../../version-log/version-log.js'
 import { ensureBundle } from './bundles.js'
 import { computeBackoffMs } from '../../config.js'
 import { buildHostPlan, listPlanBundles } from '../../hosting/goal.js'
 import { findRunBlocker } from '../../hosting/programs.js'
-import { committedInstarRelease } from '../../hosting/releases.js'
+import { committedInstarRelease } from '../../hosting/instar-releases.js'
 import { rollbackTargetOf } from '../../state/history.js'
 import type { MachineMeasurement, PreflightStep, ResourceShortage } from '../../state/host-state.js'
 import { findFullRehearsal } from './rehearse-state.js'
 import type { PeerState, VersionProgress } from '../../state/state.js'
-import { allocateEffectId, wakeAtMonotonicTime, type StepContext } from '../../state/turn.js'
+import { allocateEffectId, wakeAtMonotonicTime, type StepContext } from '../../state/step-context.js'
 
 // The peer checks the machine's resources before it fetches, introduces or upgrades to a version. If resources are short, the peer waits
 // and reports the shortage. It repeats the check with backoff, so it notices freed disk space without a restart.

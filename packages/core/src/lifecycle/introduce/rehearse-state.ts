@@ -1,9 +1,9 @@
-import { serviceTraitsOf } from '../../traits.js'
+import { serviceTraitsOf } from '../../service-traits.js'
 import { evaluateHealthGate } from '../../gates/health-gate.js'
 import { evaluateSettledGate } from '../../gates/schedule-gate.js'
 import { ensureProgramSettled, settledCheckPendingText } from '../../gates/settled-check.js'
 import { evaluateTrustGate } from '../../gates/trust-gate.js'
-import { formatCount, formatDuration } from '../../words.js'
+import { formatCount, formatDuration } from '../../format.js'
 import type { HostPlan, SwitchStage } from '../../host-plan/host-plan.js'
 import { findClassUpgrade } from '../../version-log/version-log.js'
 import { computeBackoffMs, isFinalFailure } from '../../config.js'
@@ -24,11 +24,11 @@ import {
   sampleRehearsalDefaults,
   type RollbackTestPlans,
   type StateRehearsalSummary
-} from '../../state/rehearsed-state.js'
+} from '../../state/rehearsal-summary.js'
 import { isCheckWaivedByOperator, type PeerState, type VersionProgress } from '../../state/state.js'
 import { findVersionStop } from '../../state/stop.js'
 import { isInRestartLoop } from '../../hosting/supervise.js'
-import { allocateEffectId, setPhase, wakeAtMonotonicTime, type StepContext } from '../../state/turn.js'
+import { allocateEffectId, setPhase, wakeAtMonotonicTime, type StepContext } from '../../state/step-context.js'
 import { omitUndefined } from '../../primitives/defined.js'
 import type { ClassUpgrade } from '../../descriptor/descriptor.js'
 import type { DataCountRequest } from '../../health/data-count.js'
@@ -36,8 +36,8 @@ import { resolveHealthPolicy } from '../../health/policy.js'
 import { isSwitchingPhase } from '../../phase.js'
 import type { InconclusiveRehearsalKind } from '../../health/inconclusive.js'
 import { ensureClassBundles } from './bundles.js'
-import { isCaughtByRehearsal } from '../../hosting/judged-version.js'
-import { buildDataCountRequest, reconcileDataCount } from '../../state/counts.js'
+import { isCaughtByRehearsal } from '../../hosting/monitored-version.js'
+import { buildDataCountRequest, reconcileDataCount } from '../../state/data-counts.js'
 import {
   acceptReplayDifferences,
   buildSampleReplayRequest,
@@ -47,7 +47,7 @@ import {
 } from '../../state/replays.js'
 import { createFailureReason, embedReasonInSentence, fullTextOf, type ReasonOrText } from '../../reason.js'
 import { createSkipReason, skipsEarlierVersion } from '../../state/skips.js'
-import { describeInconclusiveVersion } from '../../problems/obstacles.js'
+import { describeInconclusiveVersion } from '../../problems/command-blockers.js'
 import { isReadyToUpgrade } from '../../problems/problems.js'
 
 // A transform can fail on a single entry among a million. So the peer first rehearses the whole transform on a copy of its real state (R13,

@@ -7,7 +7,7 @@ import {
   type ReasonFormatter
 } from '../../announcement/announcement.js'
 import { chainIdPrefixOf } from '../../version-log/version-log.js'
-import { committedInstarRelease } from '../../hosting/releases.js'
+import { committedInstarRelease } from '../../hosting/instar-releases.js'
 import { isFailurePhase, isStoppedPhase, isSwitchingOrOnTrial, type Phase } from '../../phase.js'
 import { omitUndefined } from '../../primitives/defined.js'
 import type { JournalEntry } from '../../state/journal-entries.js'
@@ -19,13 +19,13 @@ import {
   createVersionProgress,
   type StepContext,
   wakeAtMonotonicTime
-} from '../../state/turn.js'
+} from '../../state/step-context.js'
 import type { LauncherReport, UpdateTask } from '../../state/update.js'
 import { fromStoredReason, fullTextOf, type Reason, toStoredReason } from '../../reason.js'
-import { buildResumeFields } from '../../gates/count.js'
+import { buildResumeFields } from '../../gates/peer-queries.js'
 import { isSwitchBlockedLocally } from '../../gates/schedule-gate.js'
-import { findInconclusiveReason } from '../../hosting/judged-version.js'
-import { isChangingVersion } from '../../hosting/standing.js'
+import { findInconclusiveReason } from '../../hosting/monitored-version.js'
+import { isChangingVersion } from '../../hosting/availability.js'
 import type { Now } from '../../now.js'
 import { findWaitNeedingPerson } from '../../problems/problems.js'
 

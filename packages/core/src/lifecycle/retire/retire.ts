@@ -4,9 +4,9 @@ import { extendTimeLimitMs } from '../../gates/schedule-gate.js'
 import { evaluateTrustGate } from '../../gates/trust-gate.js'
 import { formatShortPeerIds } from '../../state/gate.js'
 import { hasService, type RosterEntry } from '../../roster/entry.js'
-import { listMatchingPeers } from '../../gates/count.js'
+import { listMatchingPeers } from '../../gates/peer-queries.js'
 import type { Sequence } from '../../roster/sorted-list.js'
-import { findContractIdAtVersion, isCallerOfContract } from '../../version-log/same-contract.js'
+import { findContractIdAtVersion, isCallerOfContract } from '../../version-log/contract-ids.js'
 import {
   chainIdPrefixOf,
   classAtVersion,
@@ -23,13 +23,13 @@ import {
   wakeAtMonotonicTime,
   wakeAtWallClockTime,
   type StepContext
-} from '../../state/turn.js'
+} from '../../state/step-context.js'
 import { omitUndefined } from '../../primitives/defined.js'
-import { formatCount, formatDuration } from '../../words.js'
+import { formatCount, formatDuration } from '../../format.js'
 import type { Reason } from '../../reason.js'
 import { isSkippedLocally, isVersionOfOtherChannel } from '../../state/upgrade-path.js'
 import { channelOf } from '../../version-log/channels.js'
-import type { AdmittedPeerSnapshot } from '../../roster/tally.js'
+import type { AdmittedPeerSnapshot } from '../../roster/roster-queries.js'
 import { findRetirementFault, findSimulationFault } from '../../hosting/past-failures.js'
 import type { JournalEntry, SimulationFault } from '../../state/journal-entries.js'
 

@@ -5,7 +5,7 @@ import {
   type PeerCountRow,
   type RemotePeerAttributes
 } from '../../state/schedule-inputs.js'
-import type { AdmittedPeerSnapshot } from '../../roster/tally.js'
+import type { AdmittedPeerSnapshot } from '../../roster/roster-queries.js'
 import { findAnnouncedPhase, listPermittedGroups } from '../../roster/entry.js'
 import { countMatchingPrefix, type SortedList } from '../../roster/sorted-list.js'
 import type { Phase } from '../../phase.js'

@@ -2,13 +2,13 @@ import { findPeerCausingPause } from '../../announcement/announcement.js'
 import { omitUndefined } from '../../primitives/defined.js'
 import { isEarlierInRollOut } from '../../roster/roll-out-position.js'
 import type { LocalPeerAttributes, RemotePeerAttributes, ScheduleInputs } from '../../state/schedule-inputs.js'
-import { createFailureClassifier, listInconclusiveInOwnClass, queryRollOutPeers } from '../../gates/count.js'
+import { createFailureClassifier, listInconclusiveInOwnClass, queryRollOutPeers } from '../../gates/peer-queries.js'
 import {
   cachedRollOutPosition,
   peerIdListFormat,
   type AdmittedPeerSnapshot,
   type RosterQuery
-} from '../../roster/tally.js'
+} from '../../roster/roster-queries.js'
 import { findAnnouncedPhase, listPermittedGroups } from '../../roster/entry.js'
 import { countMatchingPrefix, type SortedList } from '../../roster/sorted-list.js'
 import { versionEntryOf } from '../../version-log/version-log.js'
@@ -24,7 +24,7 @@ import {
   type FirstPeerOfClass,
   type PeerRowKey
 } from './peer-rows.js'
-import { findClassRollOutSettings, findRollOutClassName } from '../../state/terms.js'
+import { findClassRollOutSettings, findRollOutClassName } from '../../state/roll-out-settings.js'
 import { resolveTrialHealthPolicy } from '../../state/policy.js'
 
 // Builds a schedule's `members` and `counts` inputs from the cached lists of known peers. Each evaluation adds two things that

@@ -1,8 +1,13 @@
 import { describeInconclusiveTrial } from '../../health/inconclusive.js'
-import { evaluateErrorRates, hasPassedWithRealCalls, restartCallCounts, type TrialMonitor } from '../../health/judge.js'
-import { activeAfterCommitMonitor } from '../../hosting/judged-version.js'
+import {
+  evaluateErrorRates,
+  hasPassedWithRealCalls,
+  restartCallCounts,
+  type TrialMonitor
+} from '../../health/evaluate-health.js'
+import { activeAfterCommitMonitor } from '../../hosting/monitored-version.js'
 import { resolveTrialHealthPolicy } from '../../state/policy.js'
-import type { StepContext } from '../../state/turn.js'
+import type { StepContext } from '../../state/step-context.js'
 import { findClassUpgrade } from '../../version-log/version-log.js'
 import { appendTrialEntry, applyAfterCommitVerdict, toCompactTrialEntry } from './trial-journal.js'
 import { isCheckWaivedByOperator } from '../../state/state.js'

@@ -9,7 +9,7 @@
 import { classAtVersion } from '../../version-log/version-log.js'
 import { resetCrashCounts } from '../../hosting/supervise.js'
 import type { DatabaseCheckOutcome } from '../../state/input.js'
-import { allocateEffectId, wakeAtMonotonicTime, type StepContext } from '../../state/turn.js'
+import { allocateEffectId, wakeAtMonotonicTime, type StepContext } from '../../state/step-context.js'
 import { appendTrialEntry } from './trial-journal.js'
 import { endFailedTrial, restartTrialChecks } from './trial.js'
 

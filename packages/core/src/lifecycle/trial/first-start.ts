@@ -15,7 +15,7 @@ import { hasContainers } from '../../descriptor/container.js'
 import { hasCustomReadyCheck, listProgramProcesses } from '../../descriptor/program.js'
 import type { Reason } from '../../reason.js'
 import type { VersionProgress } from '../../state/state.js'
-import type { StepContext } from '../../state/turn.js'
+import type { StepContext } from '../../state/step-context.js'
 import { findClassUpgrade } from '../../version-log/version-log.js'
 import { appendTrialEntry, toFirstStartFields } from './trial-journal.js'
 

@@ -1,11 +1,11 @@
 import { classAtVersion } from '../../version-log/version-log.js'
 import { readyProbeMethod } from '../../health/policy.js'
 import { nextUpgradeVersion } from '../../hosting/goal.js'
-import { isProbeConclusive, type ProbeOutcome, recordProbeOutcome } from '../../health/judge.js'
+import { isProbeConclusive, type ProbeOutcome, recordProbeOutcome } from '../../health/evaluate-health.js'
 import type { PeerState, VersionProgress } from '../../state/state.js'
-import { allocateEffectId, progressOf, wakeAtMonotonicTime, type StepContext } from '../../state/turn.js'
+import { allocateEffectId, progressOf, wakeAtMonotonicTime, type StepContext } from '../../state/step-context.js'
 import { resolveTrialHealthPolicy } from '../../state/policy.js'
-import { resolveProgressHealthPolicy } from '../../state/terms.js'
+import { resolveProgressHealthPolicy } from '../../state/roll-out-settings.js'
 
 /**
  * Sends the health probe that the descriptor defines (§15). The probe's target depends on the phase:

@@ -1,11 +1,11 @@
 import { resolveHealthPolicy } from '../../health/policy.js'
 import type { JournalEntry } from '../../state/journal-entries.js'
 import { chainIdPrefixOf, findClassUpgrade } from '../../version-log/version-log.js'
-import { createTrialMonitor, type CallSignals, type TrialMonitor } from '../../health/judge.js'
+import { createTrialMonitor, type CallSignals, type TrialMonitor } from '../../health/evaluate-health.js'
 import type { Now } from '../../now.js'
 import { isCheckWaivedByOperator, type PeerState, type VersionProgress } from '../../state/state.js'
 import { resolveTrialHealthPolicy } from '../../state/policy.js'
-import { wakeAtMonotonicTime, type StepContext } from '../../state/turn.js'
+import { wakeAtMonotonicTime, type StepContext } from '../../state/step-context.js'
 import { omitUndefined } from '../../primitives/defined.js'
 import { createFailureReason, fromStoredReason, fullTextOf, toStoredReason } from '../../reason.js'
 

@@ -5,7 +5,7 @@ import {
   type CallStats,
   type FailedOutgoingCall,
   type TrialMonitor
-} from '../../health/judge.js'
+} from '../../health/evaluate-health.js'
 import { isCheckWaivedByOperator, type PeerState } from '../../state/state.js'
 import { resolveTrialHealthPolicy } from '../../state/policy.js'
 import { omitUndefined } from '../../primitives/defined.js'

@@ -1,8 +1,8 @@
 import { upgradeSharesState, type ClassUpgrade } from '../../descriptor/descriptor.js'
 import { formatRaiseTimeoutHint } from '../../time-limits.js'
-import { formatDuration, stripFullStop } from '../../words.js'
+import { formatDuration, stripFullStop } from '../../format.js'
 import type { Now } from '../../now.js'
-import { serviceTraitsOf } from '../../traits.js'
+import { serviceTraitsOf } from '../../service-traits.js'
 import { evaluateHealthGate } from '../../gates/health-gate.js'
 import { evaluateTrustGate } from '../../gates/trust-gate.js'
 import { chainIdPrefixOf, findClassUpgrade } from '../../version-log/version-log.js'
@@ -17,7 +17,7 @@ import {
   type CallSignals,
   type FailedCall,
   type TrialMonitor
-} from '../../health/judge.js'
+} from '../../health/evaluate-health.js'
 import { effectiveRollbackMode, hasAbandonedRollback } from '../../hosting/goal.js'
 import { resetCrashCounts } from '../../hosting/supervise.js'
 import type { CoreEvent } from '../../state/input.js'
@@ -31,9 +31,13 @@ import {
   toCompactTrialEntry
 } from './trial-journal.js'
 import { resolveTrialHealthPolicy } from '../../state/policy.js'
-import { setPhase, wakeAtMonotonicTime, type StepContext } from '../../state/turn.js'
+import { setPhase, wakeAtMonotonicTime, type StepContext } from '../../state/step-context.js'
 import { omitUndefined } from '../../primitives/defined.js'
-import { findFailureAfterCommit, findInconclusiveReason, findMonitoredVersion } from '../../hosting/judged-version.js'
+import {
+  findFailureAfterCommit,
+  findInconclusiveReason,
+  findMonitoredVersion
+} from '../../hosting/monitored-version.js'
 import {
   evaluateAfterCommit,
   restartMonitoringAfterCommit,
@@ -49,10 +53,10 @@ import {
   type Reason,
   type ReasonOrText
 } from '../../reason.js'
-import { findRollOutSettings, resolveProgressHealthPolicy } from '../../state/terms.js'
+import { findRollOutSettings, resolveProgressHealthPolicy } from '../../state/roll-out-settings.js'
 import { describeInterruptions, firstStartWaitReason, recordFirstStart } from './first-start.js'
 import { setUpdatePhase } from '../progress/update-progress.js'
-import { describeInconclusiveVersion } from '../../problems/obstacles.js'
+import { describeInconclusiveVersion } from '../../problems/command-blockers.js'
 import {
   evaluateFailingRoutes,
   evaluateResponseStats,

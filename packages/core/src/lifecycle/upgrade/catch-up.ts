@@ -1,6 +1,6 @@
-import { serviceTraitsOf } from '../../traits.js'
+import { serviceTraitsOf } from '../../service-traits.js'
 import { isExtension, isSkippableInCatchUp, type ClassUpgrade } from '../../descriptor/descriptor.js'
-import { formatDuration } from '../../words.js'
+import { formatDuration } from '../../format.js'
 import { gateOpenState, type GateState } from '../../state/gate.js'
 import { evaluateHealthGate } from '../../gates/health-gate.js'
 import { requestSlot } from '../../gates/limit-gate.js'
@@ -11,7 +11,7 @@ import {
   mayBypassStrategy
 } from '../../gates/schedule-gate.js'
 import { evaluateTrustGate } from '../../gates/trust-gate.js'
-import { countAdmittedInOwnClass, isInRollOut, listMatchingPeers } from '../../gates/count.js'
+import { countAdmittedInOwnClass, isInRollOut, listMatchingPeers } from '../../gates/peer-queries.js'
 import { chainIdPrefixOf, findClassUpgrade } from '../../version-log/version-log.js'
 import { findUnavailableBundle } from '../../hosting/programs.js'
 import { ensureClassBundles } from '../introduce/bundles.js'
@@ -29,7 +29,7 @@ import {
   setPhase,
   type StepContext,
   wakeAtMonotonicTime
-} from '../../state/turn.js'
+} from '../../state/step-context.js'
 import { maybeEvaluateSchedule } from './upgrade.js'
 import type { ReasonOrText } from '../../reason.js'
 import { announcesSkip } from '../../roster/entry.js'

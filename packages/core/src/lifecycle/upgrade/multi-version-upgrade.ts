@@ -4,13 +4,13 @@ import { planKeepsState } from '../../host-plan/host-plan.js'
 import { buildHostPlan, hostGoalForVersion } from '../../hosting/goal.js'
 import { isInRestartLoop } from '../../hosting/supervise.js'
 import { omitUndefined } from '../../primitives/defined.js'
-import { buildDataCountRequest, reconcileDataCount } from '../../state/counts.js'
-import { explainReplayOrCountFailure, sampleRehearsalDefaults } from '../../state/rehearsed-state.js'
+import { buildDataCountRequest, reconcileDataCount } from '../../state/data-counts.js'
+import { explainReplayOrCountFailure, sampleRehearsalDefaults } from '../../state/rehearsal-summary.js'
 import { buildSampleReplayRequest, findReasonToSkipReplay, recordRehearsalResult } from '../../state/replays.js'
 import type { LoadOutcome, RehearsalOutcome } from '../../state/input.js'
 import type { MultiVersionUpgrade, PeerState } from '../../state/state.js'
 import { findHaltOrFork } from '../../state/stop.js'
-import { allocateEffectId, progressOf, setPhase, type StepContext } from '../../state/turn.js'
+import { allocateEffectId, progressOf, setPhase, type StepContext } from '../../state/step-context.js'
 
 const copyRetriesMax = 2
 

@@ -21,7 +21,7 @@ import { inheritProbeBaseline } from '../trial/probe.js'
 import { beginRollback, findRollbackMode, operatorRollbackReason } from '../trial/trial.js'
 import { findHeldVersionOnPath } from '../../state/stop.js'
 import { beginTrial } from '../trial/trial-journal.js'
-import { createVersionProgress, progressOf, setPhase, type StepContext } from '../../state/turn.js'
+import { createVersionProgress, progressOf, setPhase, type StepContext } from '../../state/step-context.js'
 import type { Reason } from '../../reason.js'
 import { isCheckWaivedByOperator } from '../../state/state.js'
 

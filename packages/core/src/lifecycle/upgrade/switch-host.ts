@@ -1,5 +1,5 @@
-import { serviceTraitsOf } from '../../traits.js'
-import { formatDuration } from '../../words.js'
+import { serviceTraitsOf } from '../../service-traits.js'
+import { formatDuration } from '../../format.js'
 import { isSameJson } from '../../codec/json.js'
 import { omitUndefined } from '../../primitives/defined.js'
 import { mayBeUndeclaredWorker } from '../../descriptor/program.js'
@@ -21,7 +21,7 @@ import { findHeldVersionOnPath, findVersionStop } from '../../state/stop.js'
 import { needsUnrunnableVersion } from '../../hosting/programs.js'
 import { currentHostGoal, recordHostCrash, rehearsePendingAgain } from '../../hosting/supervise.js'
 import { assumeFirstStartInterrupted, beginFirstStart } from '../trial/first-start.js'
-import { trialCrashesMax } from '../../health/judge.js'
+import { trialCrashesMax } from '../../health/evaluate-health.js'
 import {
   failTrial,
   handleRollbackFailure,
@@ -31,7 +31,13 @@ import {
 } from '../trial/trial.js'
 import { type HostGoal, type HostState, type SwitchPurpose } from '../../state/host-state.js'
 import type { PeerState } from '../../state/state.js'
-import { allocateEffectId, progressOf, setPhase, wakeAtMonotonicTime, type StepContext } from '../../state/turn.js'
+import {
+  allocateEffectId,
+  progressOf,
+  setPhase,
+  wakeAtMonotonicTime,
+  type StepContext
+} from '../../state/step-context.js'
 import {
   abortMultiVersionUpgrade,
   activeMultiVersionUpgrade,

@@ -1,6 +1,6 @@
 import { awaitedPeersMax, type AnnouncedWait } from '../../announcement/announcement.js'
 import { omitUndefined } from '../../primitives/defined.js'
-import { formatDuration } from '../../words.js'
+import { formatDuration } from '../../format.js'
 import { listSchedulingFunctions, type Schedule } from '../../descriptor/schedule.js'
 import {
   effectiveDeadlineMs,
@@ -37,11 +37,11 @@ import {
   wakeAtMonotonicTime,
   wakeAtWallClockTime,
   type StepContext
-} from '../../state/turn.js'
+} from '../../state/step-context.js'
 import { buildScheduleInputs, scheduleThrottleMs } from '../schedule/schedule-inputs.js'
 import { recordAwaitedPeers } from '../schedule/schedule-peers.js'
 import { embedReasonInSentence, type ReasonOrText } from '../../reason.js'
-import { findRollOutSettings } from '../../state/terms.js'
+import { findRollOutSettings } from '../../state/roll-out-settings.js'
 import { findOperatorStop } from '../../state/stop.js'
 
 /**

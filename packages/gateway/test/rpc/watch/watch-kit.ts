@@ -1,7 +1,7 @@
 import { CallError, type VersionRoute } from '@instar/core'
 import { decodeValue, encodeValue } from '@instar/simulator-runtime/codec'
 import { onTestFinished, vi } from 'vitest'
-import { CallStatistics } from '../../../src/rpc/call-record.js'
+import { CallStatistics } from '../../../src/rpc/call-statistics.js'
 import type { WatchRequest } from '../../../src/rpc/watch/subscription.js'
 import { Subscriptions, type SubscriptionsInit } from '../../../src/rpc/watch/subscriptions.js'
 

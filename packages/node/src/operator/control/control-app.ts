@@ -6,7 +6,7 @@ import { fastify, type FastifyInstance, type FastifyReply, type FastifyRequest }
 import type { Logger } from 'pino'
 import type { z } from 'zod'
 import { metricsContentType } from '../metrics/metrics-server.js'
-import { createControlErrorResponse, toControlErrorResponse, type ControlErrorResponse } from './error-answer.js'
+import { createControlErrorResponse, toControlErrorResponse, type ControlErrorResponse } from './error-response.js'
 import { streamControlEvents, type ControlEventStream } from './event-stream.js'
 import { streamExec } from './exec-stream.js'
 import { buildControlOpenApi } from './openapi.js'

@@ -4,7 +4,7 @@ import { instarVersion } from '@instar/core'
 import { detectCrossSiteRequest, limitConnections } from '@instar/gateway'
 import type { FastifyInstance } from 'fastify'
 import { instarReleaseHeader, validateCliRelease } from './control-access.js'
-import { createControlErrorResponse } from './error-answer.js'
+import { createControlErrorResponse } from './error-response.js'
 
 const unauthorizedConnectionsMax = 64
 

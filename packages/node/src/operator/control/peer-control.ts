@@ -22,17 +22,17 @@ import type { PeerMetrics } from '../metrics/peer-metrics.js'
 import { tailLog, type LogQuery } from './log.js'
 import { createFixedChannelError, type PeerConfiguration } from '../settings/options.js'
 import { rehearseForOperator, type StateRehearsals, type RehearsalReport } from '../../engine/state-rehearsals.js'
-import { listPolicyRules, type PolicyRuleStatus } from '../settings/shown-policy.js'
+import { listPolicyRules, type PolicyRuleStatus } from '../settings/policy-rules.js'
 import { ServiceConfigControl, type ServiceConfigControlInit } from '../settings/config-control.js'
 import { buildPeerPage, withMemberNames } from '../status/known-peers.js'
-import { PeerDisplayNames } from '../status/shown-names.js'
+import { PeerDisplayNames } from '../status/display-names.js'
 import type { StatusReporter } from '../status/status-reporter.js'
 import { buildWhyReport } from '../status/why.js'
 import type { ServiceExceptionLog } from '../status/exceptions.js'
 import { toCallSummary } from '../status/outbox-status.js'
 import { toTimerSummary } from '../status/timer-status.js'
 import { BundleUpload } from './bundle-upload.js'
-import { selectAnnouncementsToExport, submitAnnouncements } from './carried-announcements.js'
+import { selectAnnouncementsToExport, submitAnnouncements } from './exported-announcements.js'
 import type {
   BundleCopy,
   BundleUploadStatus,
@@ -79,7 +79,7 @@ import type { MemberDetails } from '../status/member-details.js'
 import { withSharedOutput } from '../status/shared-output.js'
 import type { WhyReport } from '../schema/why.js'
 import { collectTrustDocuments, submitTrustDocuments } from './trust-documents.js'
-import { assertApprovalIsCurrent } from '../status/approval-shown.js'
+import { assertApprovalIsCurrent } from '../status/awaited-approval.js'
 
 export interface PeerControllerInit extends ServiceConfigControlInit {
   readonly config: PeerConfiguration

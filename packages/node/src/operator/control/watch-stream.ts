@@ -1,7 +1,7 @@
 import { once } from 'node:events'
 import type { ServerResponse } from 'node:http'
 import type { WatchedResult } from '../schema/control-types.js'
-import { toControlErrorResponse } from './error-answer.js'
+import { toControlErrorResponse } from './error-response.js'
 
 /**
  * Sends the results of a watched query as server-sent events. An error is sent as the last event. The next result is pulled only when the

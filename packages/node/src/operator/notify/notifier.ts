@@ -23,7 +23,7 @@ import {
   ProblemDebouncer,
   reportedEventsSchema,
   type OperatorNotification
-} from './news.js'
+} from './notifications.js'
 import type { ProblemRecord } from '../schema/problem.js'
 
 export interface NotifierInit {

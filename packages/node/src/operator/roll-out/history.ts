@@ -24,8 +24,8 @@ import {
 } from '@instar/core'
 import type { Logger } from 'pino'
 import { timelineStepKindSchema, type RollOutHistory, type TimelineStepKind } from '../schema/roll-out.js'
-import { describeStateDetail, describeSuperseded, toDisplayPhase } from '../status/status-words.js'
-import { isRollOutParticipant, narrowAnnouncementToUpdate } from '../status/updates-shown.js'
+import { describeStateDetail, describeSuperseded, toDisplayPhase } from '../status/format-status.js'
+import { isRollOutParticipant, narrowAnnouncementToUpdate } from '../status/update-progress.js'
 import pLimit from 'p-limit'
 import * as z from 'zod'
 

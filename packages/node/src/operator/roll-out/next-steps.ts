@@ -26,7 +26,7 @@ import {
 } from '@instar/core'
 import type { OperatorAction, RollOut, SuggestedCommand } from '../schema/roll-out.js'
 import { describeRollbackTerms } from '../status/why.js'
-import { describeAwaitedApproval } from '../status/approval-shown.js'
+import { describeAwaitedApproval } from '../status/awaited-approval.js'
 
 const routeByOrder = { approve: 'approve', goNow: 'approve', hold: 'hold', resume: 'resume', rollBack: 'roll-back' }
 

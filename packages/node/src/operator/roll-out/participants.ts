@@ -9,7 +9,7 @@ import {
   type VersionState
 } from '@instar/core'
 import { splitIntoCohorts } from '../status/cohorts.js'
-import { isRollOutParticipant, narrowAnnouncementToUpdate } from '../status/updates-shown.js'
+import { isRollOutParticipant, narrowAnnouncementToUpdate } from '../status/update-progress.js'
 import { readVersionStatus } from './history.js'
 
 /** A member's announcement and cached wave position. It is the roster entry for another member, and a stand-in for this peer. */

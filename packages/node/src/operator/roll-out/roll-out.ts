@@ -37,10 +37,10 @@ import {
   resolveAnnouncedReason,
   toDisplayPhase,
   untestedVersionText
-} from '../status/status-words.js'
+} from '../status/format-status.js'
 import { countCohortPeers } from '../status/cohorts.js'
 import { selectFirstSorted } from '../status/select-first.js'
-import { narrowAnnouncementToUpdate } from '../status/updates-shown.js'
+import { narrowAnnouncementToUpdate } from '../status/update-progress.js'
 import { readVersionStatus, type HistoryRecorder } from './history.js'
 import { listOperatorActions, suggestRollOutCommands } from './next-steps.js'
 import {

@@ -21,7 +21,7 @@ import { sampleClocks } from '../../clock.js'
 import type { Engine } from '../../engine/engine.js'
 import type { PeerEvents } from '../../engine/peer-events.js'
 import type { ServiceConfigFile } from './config-file.js'
-import { assertPathsUsable, isConfigUsedByProgram } from './own-values.js'
+import { assertPathsUsable, isConfigUsedByProgram } from './operator-values.js'
 import { assertPreviousKnowsSettings } from './stored-config.js'
 
 export interface ServiceConfigControlInit {

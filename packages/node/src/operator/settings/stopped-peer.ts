@@ -16,7 +16,7 @@ import { loadTextOrEmpty } from '../../storage/launcher-files.js'
 import type { ConfigChange, ConfigReport } from '../schema/service-config.js'
 import { ServiceConfigFile } from './config-file.js'
 import { listSigningKeyFolders } from './key-folders.js'
-import { assertPathsUsable } from './own-values.js'
+import { assertPathsUsable } from './operator-values.js'
 import { applyPeerSettings, type StoredConfig } from './stored-config.js'
 
 /**

@@ -1,8 +1,8 @@
 import { fullTextOf, omitUndefined, type PeerState, type Phase, reasonCodeOf, setAndEvictOldest } from '@instar/core'
 import type { ControlEvent } from '../schema/events.js'
 import type { NeighbourStatus, PeerStatus } from '../schema/status.js'
-import { listDisplayedVersions } from './updates-shown.js'
-import { toDisplayPhase } from './status-words.js'
+import { listDisplayedVersions } from './update-progress.js'
+import { toDisplayPhase } from './format-status.js'
 
 /** All changes within this interval are combined into one status event. */
 const statusEveryMs = 100

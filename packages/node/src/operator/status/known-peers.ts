@@ -31,8 +31,8 @@ import {
   listDisplayedVersions,
   listVersionsWithUpdates,
   toVersionInUseField
-} from './updates-shown.js'
-import { resolveAnnouncedReason, toDisplayPhase } from './status-words.js'
+} from './update-progress.js'
+import { resolveAnnouncedReason, toDisplayPhase } from './format-status.js'
 
 /** The maximum number of peers listed in the status. The rest are only counted, to keep the status small. */
 const listedPeersMax = 40

@@ -1,12 +1,12 @@
 import { fullTextOf, omitUndefined } from '@instar/core'
 import type { EndpointListeners, Rpc } from '@instar/gateway'
 import type { ClassDriver, HostProcessStats } from '@instar/host'
-import type { DataFolderMonitor } from '../../storage/data-watch.js'
+import type { DataFolderMonitor } from '../../storage/data-folder-monitor.js'
 import type { StateSizeMeter } from '../../storage/state-size.js'
 import type { Driver, StateRehearsalProgress, SwitchStageDetail } from '@instar/driver'
 import type { Launcher } from '@instar/sandbox'
 import { type FolderVolumes, type ProgramDriver, type ProgramWatchdog, snapshotStoreOf } from '@instar/program'
-import { listEnvOverrideWarnings } from '../settings/own-values.js'
+import { listEnvOverrideWarnings } from '../settings/operator-values.js'
 import {
   type AdmissionService,
   describeClockDifference,
@@ -41,7 +41,7 @@ import { describeStalledCalls, listDeadLetterProblems, listOutboxProblems } from
 import { buildPeerStatus, listVersionStatuses, type StatusSources } from './status.js'
 import { buildTrustStatus, type RenewalSource } from './trust-status.js'
 import { listSandboxWarnings, listSharedDatabaseWarnings, listUpgradeWarnings } from './upgrade-warnings.js'
-import { findInstarTooOldProblem } from './updates-shown.js'
+import { findInstarTooOldProblem } from './update-progress.js'
 import { toProblemRecords } from '../schema/problem.js'
 
 export interface StatusReporterInit {

@@ -3,7 +3,7 @@ import type { OnlineSigner, TrustRenewalStatus, TrustService } from '@instar/net
 import { listRolesNeedingRenewal, summariseTrustHeads } from '@instar/signer'
 import type { TrustStatus } from '../schema/status.js'
 import { wallMs } from '../../clock.js'
-import { listHaltsAndForks } from './stops-shown.js'
+import { listHaltsAndForks } from './halts-and-forks.js'
 
 /** The status of trust document renewal, at a peer that holds the online keys. */
 export interface RenewalSource {

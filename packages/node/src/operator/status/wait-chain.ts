@@ -1,6 +1,6 @@
 import { isAdmitted, type Now, omitUndefined, type PeerState } from '@instar/core'
 import type { GateExplanation } from '../schema/why.js'
-import { isWaitOutdated } from './status-words.js'
+import { isWaitOutdated } from './format-status.js'
 
 /** The maximum length of a reported chain of waiting peers. */
 const chainLengthMax = 5

@@ -56,9 +56,9 @@ import type { FacadeSummary, FaultSummary, GateExplanation, VersionExplanation, 
 import { formatLeaveGroupCommand } from './group-status.js'
 import { formatMinuteRoundedUp, formatRevokeCommand } from './silent-peers.js'
 import { resolveDisplayPhase, toTrialStatus } from './status.js'
-import { listDisplayedVersions, listVersionsWithUpdates } from './updates-shown.js'
+import { listDisplayedVersions, listVersionsWithUpdates } from './update-progress.js'
 import { buildWaitChain, toUntilField } from './wait-chain.js'
-import { resolveAnnouncedReason, toDisplayPhase } from './status-words.js'
+import { resolveAnnouncedReason, toDisplayPhase } from './format-status.js'
 
 /**
  * Explains why this peer is in its current state. For another peer, uses what that peer has announced (R18). Each gate lists at most `limit`

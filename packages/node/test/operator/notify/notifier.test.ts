@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { createPeerState, defaultPolicy, defaultTiming, type Timing } from '@instar/core'
 import { expect, it, onTestFinished } from 'vitest'
-import { ProblemDebouncer, type ReportedEvents } from '../../../src/operator/notify/news.js'
+import { ProblemDebouncer, type ReportedEvents } from '../../../src/operator/notify/notifications.js'
 import { Notifier } from '../../../src/operator/notify/notifier.js'
 
 const nothingReported = (): ReportedEvents => ({ committed: {}, versions: {}, problems: {} })

@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest'
 import { classUpgrade, descriptor, repairDescriptor } from '../../../../core/test/descriptors.js'
 import { Simulation } from '../../../../core/test/simulation.js'
 import { listOperatorActions, suggestRollOutCommands } from '../../../src/operator/roll-out/next-steps.js'
-import { assertApprovalIsCurrent } from '../../../src/operator/status/approval-shown.js'
+import { assertApprovalIsCurrent } from '../../../src/operator/status/awaited-approval.js'
 
 const { schedule } = classUpgrade(2)
 const manual = { schedule: { ...schedule, strategy: { type: 'manual' } } } as const

@@ -15,7 +15,7 @@ import { certifiedAdmission, createAnnouncement, strangerAdmission } from '../..
 import { createVersionLog } from '../../../../core/test/descriptors.js'
 import { buildNetworkOverview, buildRollOutReport } from '../../../src/operator/roll-out/roll-out.js'
 import { splitIntoCohorts } from '../../../src/operator/status/cohorts.js'
-import { listStuckPeerProblems } from '../../../src/operator/status/held-back.js'
+import { listStuckPeerProblems } from '../../../src/operator/status/roll-out-problems.js'
 import { buildPeerPage, surveyPeers } from '../../../src/operator/status/known-peers.js'
 import { sampleStatus } from '../control/fake-peer-control.js'
 

@@ -10,7 +10,7 @@ import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { createAnnouncementContent } from '../../../../network/test/peers.js'
 import { buildPeerPage, surveyPeers } from '../../../src/operator/status/known-peers.js'
-import { PeerDisplayNames } from '../../../src/operator/status/shown-names.js'
+import { PeerDisplayNames } from '../../../src/operator/status/display-names.js'
 import { certifiedAdmission } from '../../../../core/test/claims.js'
 
 const now = { wallMs: 0, monoMs: 10 ** 9 }

@@ -11,7 +11,7 @@ import {
   type AdmissionRemoval
 } from '../../metadata/admission-page.js'
 import { pageLinkToExclusion, type PeerExclusion } from '../../metadata/admission.js'
-import { encodeCanonicalJson, type JsonObject } from '../../metadata/canonical.js'
+import { encodeCanonicalJson, type JsonObject } from '../../metadata/canonical-json.js'
 import { documentBodyBytesMax } from '../../metadata/document.js'
 import {
   admissionWithListedPages,
@@ -22,7 +22,7 @@ import {
   missingAdmissionPages
 } from '../../trust/admission-pages.js'
 import type { TrustState } from '../../trust/state.js'
-import { cannotProposeError } from '../register.js'
+import { cannotProposeError } from '../proposal-rules.js'
 
 /** The fields of an admission change that remove peers or certificates, or that undo such a removal. */
 interface RemovalChange {

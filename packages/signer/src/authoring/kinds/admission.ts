@@ -24,7 +24,7 @@ import {
   type GroupConfiguration,
   type PeerExclusion
 } from '../../metadata/admission.js'
-import { encodeCanonicalJson, hashCanonicalJson, type JsonObject } from '../../metadata/canonical.js'
+import { encodeCanonicalJson, hashCanonicalJson, type JsonObject } from '../../metadata/canonical-json.js'
 import { sha256HexSchema } from '../../metadata/target-entry.js'
 import { formatParenthesizedList } from '../../text.js'
 import {
@@ -36,15 +36,15 @@ import {
   mergeAdmissionPages,
   missingAdmissionPages
 } from '../../trust/admission-pages.js'
-import { effectiveAdmissionRules, latestAdmissionRules } from '../../trust/reading.js'
+import { effectiveAdmissionRules, latestAdmissionRules } from '../../trust/trust-queries.js'
 import type { TrustState } from '../../trust/state.js'
-import { buildDelegatedRoleBody, withSupportMembers } from '../bodies.js'
+import { buildDelegatedRoleBody, withSupportMembers } from '../document-bodies.js'
 import {
   cannotProposeError,
   describeMissingBaseDocument,
   type NextDocumentHeader,
   type ProposalRules
-} from '../register.js'
+} from '../proposal-rules.js'
 import { paginateAdmissionDocument, type AdmissionLayout } from './admission-layout.js'
 
 /**

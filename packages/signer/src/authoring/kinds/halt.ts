@@ -1,19 +1,19 @@
 import { isDeepStrictEqual } from 'node:util'
 import { InstarError } from '@instar/core'
 import * as z from 'zod'
-import { encodeCanonicalJson, type JsonObject } from '../../metadata/canonical.js'
+import { encodeCanonicalJson, type JsonObject } from '../../metadata/canonical-json.js'
 import { documentBytesMax } from '../../metadata/document.js'
 import { haltOrderSchema, haltTargetPath, readHaltDocument, type HaltOrder } from '../../metadata/halt.js'
-import { effectiveHaltOrders } from '../../trust/halt-register.js'
-import { formatVersionTitleSuffix } from '../../trust/reading.js'
+import { effectiveHaltOrders } from '../../trust/halt-selection.js'
+import { formatVersionTitleSuffix } from '../../trust/trust-queries.js'
 import type { TrustState } from '../../trust/state.js'
-import { buildDelegatedRoleBody } from '../bodies.js'
+import { buildDelegatedRoleBody } from '../document-bodies.js'
 import {
   cannotProposeError,
   describeMissingBaseDocument,
   type NextDocumentHeader,
   type ProposalRules
-} from '../register.js'
+} from '../proposal-rules.js'
 
 /** Orders to halt or to resume versions. Without any order, the change only renews the halt document. */
 export interface HaltChange {

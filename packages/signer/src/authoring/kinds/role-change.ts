@@ -2,12 +2,12 @@ import { formatCount, type Json } from '@instar/core'
 import * as z from 'zod'
 import type { MetadataRole } from '../../metadata/document.js'
 import { createPublicKeyFromText, signatureSchemes, toKeyJson, type PublicKey } from '../../metadata/public-key.js'
-import { isJsonObject, jsonField, type JsonObject } from '../../metadata/canonical.js'
+import { isJsonObject, jsonField, type JsonObject } from '../../metadata/canonical-json.js'
 import type { RoleKeys } from '../../metadata/role-keys.js'
 import { sha256HexSchema } from '../../metadata/target-entry.js'
-import { computeFaultTolerance, smallestFaultTolerantQuorum } from '../../metadata/tolerance.js'
+import { computeFaultTolerance, smallestFaultTolerantQuorum } from '../../metadata/fault-tolerance.js'
 import { shortenHex } from '../../text.js'
-import { cannotProposeError } from '../register.js'
+import { cannotProposeError } from '../proposal-rules.js'
 
 /** A change of the keys that are allowed to sign for a role, and of how many of them must sign. */
 export interface RoleKeyChange {

@@ -1,18 +1,18 @@
 import * as z from 'zod'
 import { formatCount } from '@instar/core'
-import { isJsonArray, isJsonObject, jsonField, type JsonObject } from '../../metadata/canonical.js'
+import { isJsonArray, isJsonObject, jsonField, type JsonObject } from '../../metadata/canonical-json.js'
 import { topLevelRoles, type TopLevelRole } from '../../metadata/document.js'
 import { verifySignatureThreshold } from '../../metadata/role-keys.js'
 import { readRootKeys } from '../../metadata/root.js'
 import { sha256HexSchema } from '../../metadata/target-entry.js'
-import { formatVersionTitleSuffix } from '../../trust/reading.js'
+import { formatVersionTitleSuffix } from '../../trust/trust-queries.js'
 import type { TrustState } from '../../trust/state.js'
 import {
   baseDocumentMissingError,
   cannotProposeError,
   type NextDocumentHeader,
   type ProposalRules
-} from '../register.js'
+} from '../proposal-rules.js'
 import {
   applyRoleKeyChange,
   buildUsedKeyTable,

@@ -1,6 +1,6 @@
 import { InstarError } from '@instar/core'
 import * as z from 'zod'
-import { isJsonArray, isJsonObject, jsonField, type JsonObject } from '../../metadata/canonical.js'
+import { isJsonArray, isJsonObject, jsonField, type JsonObject } from '../../metadata/canonical-json.js'
 import { delegatedRoles, type DelegatedRole } from '../../metadata/document.js'
 import { verifySignatureThreshold } from '../../metadata/role-keys.js'
 import {
@@ -11,16 +11,16 @@ import {
   type TargetsMetadata
 } from '../../metadata/targets.js'
 import { listLapsedUpgrades } from '../../trust/list-upgrades.js'
-import { formatVersionTitleSuffix } from '../../trust/reading.js'
+import { formatVersionTitleSuffix } from '../../trust/trust-queries.js'
 import type { TrustState } from '../../trust/state.js'
-import { toUpgradeTargetsJson } from '../bodies.js'
+import { toUpgradeTargetsJson } from '../document-bodies.js'
 import {
   baseDocumentMissingError,
   cannotProposeError,
   findBaseDocument,
   type NextDocumentHeader,
   type ProposalRules
-} from '../register.js'
+} from '../proposal-rules.js'
 import {
   applyRoleKeyChange,
   buildUsedKeyTable,

@@ -37,18 +37,18 @@ import {
   type VersionLog
 } from '@instar/core'
 import * as z from 'zod'
-import type { JsonObject } from '../../metadata/canonical.js'
+import type { JsonObject } from '../../metadata/canonical-json.js'
 import { readTargets, type TargetsMetadata } from '../../metadata/targets.js'
-import { listTrustedUpgrades } from '../../trust/reading.js'
+import { listTrustedUpgrades } from '../../trust/trust-queries.js'
 import type { TrustState } from '../../trust/state.js'
-import { toUpgradeTargetsJson } from '../bodies.js'
+import { toUpgradeTargetsJson } from '../document-bodies.js'
 import {
   baseDocumentMissingError,
   cannotProposeError,
   type NextDocumentHeader,
   type ProposalRules
-} from '../register.js'
-import { describeStrategy } from '../strategy-words.js'
+} from '../proposal-rules.js'
+import { describeStrategy } from '../describe-strategy.js'
 import { describeVersionListChanges, mergeKnownTargets } from './targets.js'
 
 /** The descriptor of the network's next version, and the manifests of its code bundles. */

@@ -2,7 +2,7 @@ import * as z from 'zod'
 import { fromBase64 } from '../../schema/base64.js'
 import { defineControlRoute, type ControlRoute } from '../route.js'
 import { omitUndefined } from '@instar/core'
-import { filterRulesForRelease } from '../../settings/shown-policy.js'
+import { filterRulesForRelease } from '../../settings/policy-rules.js'
 
 const done = { done: true } as const
 const callQuery = z.object({

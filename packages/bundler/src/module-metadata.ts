@@ -1,0 +1,321 @@
+import {
+  type DeclaredHealthPolicy,
+  type HostCapability,
+  lossDescriptionLengthMax,
+  omitUndefined,
+  type SimulationModel,
+  type StateKind,
+  type TransformKind,
+  validateDrops,
+  validateHealthPolicy
+} from '@instar/core'
+import type {
+  ClassDefinition,
+  Contract,
+  DeclaredCall,
+  SimulationDefinition,
+  UpgradeDefinition
+} from '@instar/simulator-runtime'
+import { compareContracts, type ContractSummary, summarizeContract } from './contract-facts.js'
+import { assertGrpcChangesHandled } from './grpc-upgrade.js'
+import { extractProgramMetadata, type ProgramMetadata } from './program-metadata.js'
+
+/** Metadata about the class or upgrade that a module exports. The upgrade descriptor is built from it. */
+export interface ModuleMetadata {
+  readonly kind: 'class' | 'upgrade'
+  readonly newClass: string
+  /** The class that the upgrade replaces. Absent if the module defines a new class. */
+  readonly oldClass?: string
+  /** The contract that the upgrade starts from. */
+  readonly oldContract?: ContractSummary
+  readonly contract: ContractSummary
+  /** The contracts that the new class declares in `calls`, if any. */
+  readonly calls?: readonly DeclaredCallSummary[]
+  /** The contracts that the simulation objects call, if any. */
+  readonly simulationCalls?: readonly DeclaredCallSummary[]
+  /** The upgrades that the new class lists in `simulations`, if any. */
+  readonly simulations?: readonly ModuleMetadata[]
+  readonly future?: SimulationModel
+  readonly past?: SimulationModel
+  /** Present if the simulation objects are derived: the commands that a peer may refuse before its switch. */
+  readonly refusable?: readonly string[]
+  /** The methods of the contract that the code may call with `ctx.after`, as found by a text search of the code. */
+  readonly queued?: readonly string[]
+  readonly transform: TransformKind
+  /**
+   * Present if the upgrade has a reverse transform, which lets a peer roll back a failed trial. `loses` describes the data lost in a
+   * rollback.
+   */
+  readonly reverse?: { readonly loses: string }
+  /** A class stores its state as keys and values, and a program as files. */
+  readonly state: StateKind
+  /** The names of the configuration values that the new class requires, if any. */
+  readonly config?: string[]
+  /** The capabilities of the runtime that the module needs, if any, sorted by name. */
+  readonly uses?: HostCapability[] | undefined
+  /** The folder of the new class's assets, and the file that defines that class. Both are relative to the module's folder. */
+  readonly assets?: { readonly folder: string; readonly definedIn: string }
+  /** How to run the class, if it is an external program. */
+  readonly program?: ProgramMetadata
+  /** The policy that decides whether a trial has failed (§15). */
+  readonly health?: DeclaredHealthPolicy
+  /** The data that the transform removes on purpose. */
+  readonly drops?: readonly string[]
+  /**
+   * Whether the new object can also serve calls to the old version (§6). True if the upgrade has no simulation objects and
+   * {@link compareContracts} finds no difference between the contracts.
+   */
+  readonly compatible: boolean
+  /** Forbidden operations that the module attempted while loading, such as reading a file. */
+  readonly attempts?: readonly string[]
+}
+
+/** One contract that a class declares in its `calls` option. `version` is present if the author has specified one. */
+export interface DeclaredCallSummary {
+  readonly contract: ContractSummary
+  readonly version?: number
+}
+
+export type InspectReply = { readonly facts: ModuleMetadata } | { readonly flaw: string }
+
+/**
+ * Extracts the metadata from a module's default export. `instanceof` would not work here, because each bundle contains its own copy of
+ * Instar's authoring functions.
+ *
+ * @throws TypeError if a required part is missing
+ */
+export function extractModuleMetadata(exported: unknown): ModuleMetadata {
+  const definition = (exported ?? {}) as Partial<ClassDefinition> | Partial<UpgradeDefinition>
+  if (definition.instar !== 'class' && definition.instar !== 'upgrade')
+    throw new TypeError('its default export is neither a class (defineClass) nor an upgrade (defineUpgrade)')
+  if ((definition.format as number) !== 1)
+    throw new TypeError(
+      `it uses format ${String(definition.format)} of the authoring functions, but this release supports only format 1`
+    )
+  if (definition.instar === 'class') {
+    const contract = inspectClass(definition)
+    const state = stateKindOf(definition)
+    const program = omitUndefined({
+      program: extractProgramMetadata(definition),
+      config: listRequiredConfig(definition)
+    })
+    return {
+      kind: 'class',
+      newClass: contract.name,
+      contract,
+      transform: 'none',
+      state,
+      ...program,
+      ...extractCallsAndSimulations(definition),
+      ...listCapabilities(definition),
+      compatible: false
+    }
+  }
+  const upgrade = definition as Partial<UpgradeDefinition>
+  const { from, to, future, past, calls } = upgrade
+  if (from === undefined || to === undefined) throw new TypeError('the upgrade lacks its `from` or its `to`')
+  const contract = inspectClass(to)
+  const oldContract = summarizeContract(from)
+  assertGrpcChangesHandled(from, to.contract, upgrade)
+  return {
+    kind: 'upgrade',
+    newClass: contract.name,
+    oldClass: oldContract.name,
+    oldContract,
+    contract,
+    ...extractCallsAndSimulations(to),
+    ...omitUndefined({
+      simulationCalls: (future ?? past) && summarizeDeclaredCalls(calls),
+      program: extractProgramMetadata(to, upgrade),
+      config: listRequiredConfig(to),
+      future: future && inspectSimulation(future, to.contract, from),
+      past: past && inspectSimulation(past, from, to.contract)
+    }),
+    transform: classifyTransform(upgrade),
+    ...inspectReverse(upgrade),
+    ...listCapabilities(to, upgrade),
+    ...inspectHealth(upgrade),
+    ...inspectDrops(upgrade),
+    ...omitUndefined({ refusable: upgrade.derivation?.refusable }),
+    state: stateKindOf(to),
+    compatible:
+      future === undefined && past === undefined && compareContracts(oldContract, contract).difference === undefined
+  }
+}
+
+/** Lists the capabilities that the options of a class and its upgrade need. */
+function listCapabilities(
+  code: Partial<ClassDefinition>,
+  upgrade: Partial<UpgradeDefinition> = {}
+): Pick<ModuleMetadata, 'uses'> {
+  const uses: HostCapability[] = usesDerivation(upgrade) ? ['derivation'] : []
+  if ([code, upgrade, ...(code.simulations ?? [])].some(each => 'headers' in each)) uses.push('headers')
+  return uses.length === 0 ? {} : { uses }
+}
+
+function usesDerivation({ derivation, entries, reverse }: Partial<UpgradeDefinition>): boolean {
+  return (derivation ?? entries?.startsEmpty ?? reverse?.entries?.setsAside) !== undefined
+}
+
+function extractCallsAndSimulations({
+  calls,
+  simulations = []
+}: Partial<ClassDefinition>): Pick<ModuleMetadata, 'calls' | 'simulations'> {
+  const listed: unknown = simulations
+  if (!Array.isArray(listed) || listed.some((each?: Partial<UpgradeDefinition>) => each?.past === undefined))
+    throw new TypeError(
+      'its `simulations` must be a list of upgrades (defineUpgrade) that have a past simulation object'
+    )
+  return omitUndefined({
+    calls: summarizeDeclaredCalls(calls),
+    simulations: listed.length === 0 ? undefined : listed.map(extractModuleMetadata)
+  })
+}
+
+function summarizeDeclaredCalls(calls: unknown = []): DeclaredCallSummary[] | undefined {
+  const problem = 'its `calls` must be a list of contracts (defineContract), or of `{ contract, version }`'
+  if (!Array.isArray(calls)) throw new TypeError(problem)
+  const facts = calls.map((call: unknown) => {
+    // An entry is undefined if two modules import each other.
+    const { contract = call as Contract | undefined, version } = (call ?? {}) as Partial<
+      Exclude<DeclaredCall, Contract>
+    >
+    if (contract?.methods === undefined) throw new TypeError(problem)
+    return { contract: summarizeContract(contract), ...omitUndefined({ version }) }
+  })
+  return facts.length === 0 ? undefined : facts
+}
+
+function classifyTransform({ transform, entries, map }: Partial<UpgradeDefinition>): TransformKind {
+  if (map !== undefined) return 'mapping'
+  if (entries === undefined) return transform === undefined ? 'none' : 'whole'
+  const functions = [entries.entries, entries.futureEntries ?? entries.entries] as readonly unknown[]
+  if (functions.every(each => typeof each === 'function')) return 'entries'
+  throw new TypeError('its transform is neither a function nor `{ entries, futureEntries? }` of functions')
+}
+
+/** Checks that a reverse transform declares which data a rollback loses. Signers see this declaration before they sign (R22). */
+function inspectReverse({ reverse, map }: Partial<UpgradeDefinition>): Pick<ModuleMetadata, 'reverse'> {
+  if (reverse === undefined) return {}
+  if (map !== undefined)
+    throw new TypeError('a twin cannot have a reverse transform: its rollback is exact without one')
+  const { transform, entries, loses } = reverse as Partial<NonNullable<UpgradeDefinition['reverse']>>
+  const functions: readonly unknown[] =
+    entries === undefined ? [transform] : [entries.entries, entries.pastEntries ?? entries.entries]
+  if (!functions.every(each => typeof each === 'function'))
+    throw new TypeError('its reverse transform is neither a function nor `{ entries, pastEntries? }` of functions')
+  if (typeof loses !== 'string' || loses.trim() === '' || loses.length > lossDescriptionLengthMax)
+    throw new TypeError(
+      `its reverse transform has to state what it loses (\`loses\`), in at most ${lossDescriptionLengthMax} characters`
+    )
+  return { reverse: { loses } }
+}
+
+function inspectDrops({ drops }: Partial<UpgradeDefinition>): Pick<ModuleMetadata, 'drops'> {
+  if (drops === undefined) return {}
+  const problem = validateDrops(drops)
+  if (problem !== undefined) throw new TypeError(`its list \`drops\` is not valid: ${problem}`)
+  return { drops }
+}
+
+/** Validates the health policy at build time, so that mistakes are found before the trial (§15). */
+function inspectHealth({ health }: Partial<UpgradeDefinition>): Pick<ModuleMetadata, 'health'> {
+  if (health === undefined) return {}
+  const problem = validateHealthPolicy(health)
+  if (problem !== undefined) throw new TypeError(`its health policy is not valid: ${problem}`)
+  return { health }
+}
+
+function stateKindOf({ directory }: Partial<ClassDefinition>): StateKind {
+  return directory === undefined ? 'managed' : 'directory'
+}
+
+function inspectClass({
+  contract,
+  implementation,
+  config,
+  onMembersChanged,
+  program
+}: Partial<ClassDefinition>): ContractSummary {
+  if (contract === undefined) throw new TypeError('the class has no contract')
+  const misplaced = Object.entries(contract.methods).find(
+    ([, { grpc }]) => (grpc !== undefined) !== (program?.endpoints?.['port']?.kind === 'grpc')
+  )
+  if (misplaced !== undefined)
+    throw new TypeError(
+      misplaced[1].grpc === undefined
+        ? `its main endpoint has the kind grpc, but ${misplaced[0]} is no gRPC method: remove it from the contract`
+        : `the gRPC method ${misplaced[0]} needs a program (defineProgram) whose endpoint \`port\` has the kind grpc`
+    )
+  assertImplements(contract, implementation, {})
+  if (onMembersChanged !== undefined && (contract.methods[onMembersChanged]?.kind ?? 'query') === 'query')
+    throw new TypeError(
+      `its \`onMembersChanged\` must name a command or flow of ${contract.name}, not ${onMembersChanged}`
+    )
+  if (config !== undefined) assertConfigValidator(config)
+  return summarizeContract(contract)
+}
+
+/**
+ * Checks that a class's configuration validator allows unknown keys. All versions share one configuration, so it may already hold keys for
+ * the next version.
+ */
+function assertConfigValidator(config: Partial<NonNullable<ClassDefinition['config']>>): void {
+  const countIssues = (values: object): number => {
+    const result = config['~standard']?.validate(values)
+    if (result === undefined || result instanceof Promise)
+      throw new TypeError('its `config` must be one synchronous validator for all values, such as z.object({ … })')
+    return result.issues?.length ?? 0
+  }
+  if (countIssues({ NAME_OF_A_LATER_VERSION: 'value' }) > countIssues({}))
+    throw new TypeError('its `config` must allow unknown names, because later versions can need more values')
+}
+
+/** Finds the values that a class requires, by validating an empty configuration. */
+function listRequiredConfig({ config }: Partial<ClassDefinition>): string[] | undefined {
+  const result = config?.['~standard'].validate({})
+  const issues = result instanceof Promise ? [] : (result?.issues ?? [])
+  const keys = issues.flatMap(({ path = [] }) => path.slice(0, 1))
+  const names = new Set(keys.map(key => String(typeof key === 'object' ? key.key : key)))
+  return names.size === 0 ? undefined : [...names].sort()
+}
+
+function inspectSimulation(simulation: SimulationDefinition, serves: Contract, delegate: Contract): SimulationModel {
+  const { model, implementation, instead, disallow } = simulation
+  assertImplements(serves, implementation, disallow)
+  if (model === 'interceptor') assertImplements(delegate, instead, {})
+  if (model === 'shadowed' || model === 'twin')
+    assertShadows(delegate, implementation.prototype as Record<string, unknown>)
+  return model
+}
+
+/**
+ * Checks that a simulation object has exactly one `$<command>` method for each command of the version that it mirrors (§7). TypeScript
+ * reports this mistake too, but the author may not have run the compiler.
+ */
+function assertShadows(delegate: Contract, prototype: Record<string, unknown>): void {
+  const commands = Object.keys(delegate.methods).filter(name => delegate.methods[name]?.kind === 'command')
+  for (const name of commands) {
+    if (typeof prototype[`$${name}`] !== 'function')
+      throw new TypeError(
+        `a shadowed simulation object or a twin lacks the shadow $${name} for ${delegate.name}.${name}`
+      )
+  }
+  for (const name of Object.getOwnPropertyNames(prototype)) {
+    if (name.startsWith('$') && !commands.includes(name.slice(1)))
+      throw new TypeError(`${delegate.name} has no command for the shadow ${name}`)
+  }
+}
+
+/** Checks that the class implements each method of the contract or declares it as disallowed (R6). */
+function assertImplements(
+  contract: Contract,
+  implementation: unknown,
+  disallow: Readonly<Record<string, string>>
+): void {
+  const prototype = (implementation as { prototype?: Record<string, unknown> } | undefined)?.prototype
+  for (const name of Object.keys(contract.methods)) {
+    if (typeof prototype?.[name] !== 'function' && disallow[name] === undefined)
+      throw new TypeError(`a class lacks the method ${name} of the contract ${contract.name}`)
+  }
+}

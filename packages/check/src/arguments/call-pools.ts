@@ -1,0 +1,215 @@
+import fc from 'fast-check'
+import type { Contract, Method } from '@instar/simulator-runtime'
+import { inspectValidator } from '@instar/simulator-runtime/internal'
+import type { CheckedCall } from '../reference/calls.js'
+import type { ArgumentsArbitrary } from '../specification.js'
+import {
+  contractOfVersion,
+  haveSameTypes,
+  revisionOfVersion,
+  type CheckedVersions,
+  type DerivedUpgradeStep
+} from '../versions.js'
+import { createArbitraryFromSchema, UnsupportedSchemaError, type ValidatorJsonSchema } from './from-json-schema.js'
+import { toJsonSchema } from './from-shape.js'
+import { listNestedValues, type ArgumentList, type ArgumentsPredicate } from './nested-values.js'
+
+/** Sample calls of one method at one version, without edge cases. */
+export interface MethodCallPool {
+  readonly version: number
+  readonly method: string
+  readonly calls: readonly CheckedCall[]
+  readonly accepts: ArgumentsPredicate
+}
+
+/** Sample calls of one version's commands and queries, without edge cases. */
+export interface VersionCallPool {
+  readonly commands: readonly MethodCallPool[]
+  readonly queries: readonly MethodCallPool[]
+}
+
+const poolSize = 60
+
+/**
+ * Returns the sample calls of each version, starting with version 1.
+ *
+ * @throws TypeError that lists the methods whose arguments the author has to provide
+ */
+export function generateCallPools(
+  lineage: CheckedVersions,
+  given: ArgumentsByMethod,
+  seed: number
+): readonly VersionCallPool[] {
+  const pools: VersionCallPool[] = []
+  for (let version = 1; version <= lineage.versions.length; version++) {
+    const { commands, queries } = generateVersionCallPool(lineage, version, given, seed)
+    const complete = (pool: MethodCallPool) =>
+      withOldCalls(pool, lineage.derived.get(version), listMethodPools(pools.slice(-1)))
+    pools.push({ commands: commands.map(complete), queries: queries.map(complete) })
+  }
+  return pools
+}
+
+/**
+ * Adds calls of the previous version, converted to this version. Without them, a future simulation object might refuse almost all generated
+ * calls.
+ */
+function withOldCalls(
+  pool: MethodCallPool,
+  step: DerivedUpgradeStep | undefined,
+  previous: readonly MethodCallPool[]
+): MethodCallPool {
+  const { version, method, calls, accepts } = pool
+  const pair = step?.derivation.methods.find(each => each.new === method)
+  const old = previous.find(each => each.method === pair?.old)?.calls.slice(-poolSize / 2) ?? []
+  const converted = old.flatMap(({ args }) => {
+    try {
+      return [{ version, method, args: pair?.args.up(args) as ArgumentList }]
+    } catch {
+      // Skip a call that cannot be converted. A history runs into the same error later, and reports it together with its call.
+      return []
+    }
+  })
+  return { ...pool, calls: [...calls, ...converted.filter(({ args }) => accepts(args))] }
+}
+
+/**
+ * Collects the `arguments` or `assume` functions of `defineCalls` for a version. The version inherits those of earlier versions for methods
+ * whose argument types have not changed.
+ */
+function collectInheritedFunctions<T>(
+  lineage: CheckedVersions,
+  version: number,
+  field: 'arguments' | 'assume'
+): Record<string, T | undefined> {
+  const contract = contractOfVersion(lineage, version)
+  const inherited: Record<string, T> = {}
+  for (let earlier = 1; earlier <= version; earlier++) {
+    for (const [name, given] of Object.entries(lineage.calls.get(earlier)?.[field] ?? {})) {
+      const [old, own] = [contractOfVersion(lineage, earlier).methods[name], contract.methods[name]]
+      if (old === undefined || own === undefined) continue
+      const taking = ({ input }: Method): Contract => ({ ...contract, methods: { [name]: { ...own, input } } })
+      if (haveSameTypes(taking(old), taking(own))) inherited[name] = given as T
+    }
+  }
+  return inherited
+}
+
+export function listMethodPools(pools: readonly VersionCallPool[]): readonly MethodCallPool[] {
+  return pools.flatMap(({ commands, queries }) => [...commands, ...queries])
+}
+
+function generateVersionCallPool(
+  lineage: CheckedVersions,
+  version: number,
+  given: ArgumentsByMethod,
+  seed: number
+): VersionCallPool {
+  const contract = contractOfVersion(lineage, version)
+  const revisions = [...lineage.classes.keys()]
+  const own = revisions.indexOf(revisionOfVersion(lineage, version))
+  const [asNew, asOld] = [revisions[own], revisions[own + 1]].map(to => lineage.specifications.get(to ?? 0)?.init)
+  const assumed = collectInheritedFunctions<ArgumentsPredicate>(lineage, version, 'assume')
+  const generators = createArgumentGenerators(contract, {
+    ...collectInheritedFunctions<ArgumentsByMethod[string]>(lineage, version, 'arguments'),
+    ...asNew?.arguments,
+    ...asOld?.arguments,
+    ...given
+  })
+  const commands: MethodCallPool[] = []
+  const queries: MethodCallPool[] = []
+  for (const [method, declared] of Object.entries(contract.methods)) {
+    const arbitrary = generators.get(method)
+    // Skip flows (multi-step methods): they are not atomic, so their results cannot be predicted (§9). The commands that flows use are still checked.
+    if (arbitrary === undefined) continue
+    const assumptions = [assumed[method], asNew?.assume?.new?.[method], asOld?.assume?.old?.[method]] as ReadonlyArray<
+      ArgumentsPredicate | undefined
+    >
+    const accepts: ArgumentsPredicate = args =>
+      acceptsArguments(declared, args) && assumptions.every(holds => holds?.(args) ?? true)
+    const calls = fc
+      .sample(arbitrary, { numRuns: poolSize, seed })
+      .filter(accepts)
+      .map(args => ({ version, method, args }))
+    if (calls.length === 0) {
+      throw new TypeError(
+        `None of ${poolSize} generated arguments is accepted by ${contract.name}.${method}. Provide them with defineCalls: arguments: { ${method}: fc => fc.tuple(…) }.`
+      )
+    }
+    ;(declared.kind === 'command' ? commands : queries).push({ version, method, calls, accepts })
+  }
+  return { commands, queries }
+}
+
+export type ArgumentsByMethod = Readonly<Record<string, ArgumentsArbitrary<readonly unknown[]> | undefined>>
+export type ArgumentGenerators = ReadonlyMap<string, fc.Arbitrary<readonly unknown[]>>
+
+/**
+ * Returns an argument generator for every method of a contract. If the author supplied no generator, it is derived from the validator.
+ *
+ * @throws TypeError that names the methods whose arguments the author has to provide
+ */
+export function createArgumentGenerators(contract: Contract, given: ArgumentsByMethod): ArgumentGenerators {
+  const generators = new Map<string, fc.Arbitrary<readonly unknown[]>>()
+  const missing: string[] = []
+  for (const [name, method] of Object.entries(contract.methods)) {
+    if (method.kind === 'flow') continue
+    try {
+      generators.set(name, given[name]?.(fc) ?? deriveArgumentsArbitrary(method))
+    } catch (error) {
+      if (!(error instanceof UnsupportedSchemaError)) throw error
+      missing.push(`${name} (${error.message})`)
+    }
+  }
+  if (missing.length > 0) {
+    const example = missing[0]?.split(' ')[0] ?? ''
+    throw new TypeError(
+      `Cannot generate arguments for ${missing.map(each => `${contract.name}.${each}`).join(', ')}. Provide them with defineCalls: arguments: { ${example}: fc => fc.tuple(…) }.`
+    )
+  }
+  return generators
+}
+
+/** Returns whether a method accepts these arguments. If the validator is asynchronous, returns true without waiting for it. */
+export function acceptsArguments(method: Method, args: readonly unknown[]): boolean {
+  try {
+    const result = method.input['~standard'].validate(args)
+    if (!(result instanceof Promise)) return result.issues === undefined
+    result.catch(() => undefined)
+    return true
+  } catch {
+    return false
+  }
+}
+
+interface WithJsonSchema {
+  readonly jsonSchema?: { input(options: object): ValidatorJsonSchema }
+}
+
+/** Derives arguments from a validator's Standard JSON Schema, or else from its shape. @throws NotDerivable */
+function deriveArgumentsArbitrary({ input }: Method): fc.Arbitrary<ArgumentList> {
+  try {
+    const schema = (input['~standard'] as WithJsonSchema).jsonSchema?.input({ target: 'draft-2020-12' })
+    return createArbitraryFromSchema(schema ?? {}) as fc.Arbitrary<ArgumentList>
+  } catch {
+    // Valibot and zod/mini give no JSON schema, and the other libraries give none for a type such as Date.
+    return createArbitraryFromSchema(toJsonSchema(inspectValidator(input))) as fc.Arbitrary<ArgumentList>
+  }
+}
+
+const propertyNames = new WeakMap<object, ReadonlySet<string>>()
+
+/** Returns the names of all properties that a validator declares, at any depth. Other keys of a value are data, as in `z.record`. */
+export function collectDeclaredPropertyNames(validator: Method['output']): ReadonlySet<string> {
+  const known = propertyNames.get(validator)
+  if (known !== undefined) return known
+  const names = new Set<string>()
+  propertyNames.set(validator, names)
+  try {
+    const schema = (validator['~standard'] as WithJsonSchema).jsonSchema?.input({ target: 'draft-2020-12' })
+    for (const { path } of listNestedValues(schema)) if (path.at(-2) === 'properties') names.add(String(path.at(-1)))
+  } catch {
+    // Ignore a validator that has no JSON schema. The property names only add detail to the report.
+  }
+  return names
+}

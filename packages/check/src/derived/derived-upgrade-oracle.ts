@@ -1,0 +1,304 @@
+// Predicts responses across derived upgrades and extensions, which have no specification.
+//
+// Such versions share one stored state. After each step, the oracle converts the real state to each served version, and gives it to that
+// version's class. The classes do not use the converters, so a wrong converter makes their responses differ from those of the simulation
+// objects.
+//
+// - An old class keeps its own state as long as only old callers write. So its responses also verify the transform and its reverse.
+// - An old class cannot verify data that only the new contract can write. After a command writes such data, the oracle stops predicting
+//   across that upgrade.
+// - A new class may fill in fields for which a future simulation object has only a default. So these responses are compared after
+//   conversion with `down`. Likewise, old responses are compared after conversion with `up` if the author drops old data on purpose.
+
+import { omitUndefined } from '@instar/core'
+import { isStatePreservingVersion } from '@instar/simulator-runtime/internal'
+import type { ArgumentList } from '../arguments/nested-values.js'
+import { ViolationError, type CheckViolation } from '../violation.js'
+import { areSameResponses, type CheckedCall } from '../reference/calls.js'
+import { MemoryState, type StoredEntries } from '../reference/memory-state.js'
+import {
+  isErrorResponse,
+  ReferenceObject,
+  type CallResponse,
+  type RequestConditions
+} from '../reference/reference-object.js'
+import type { ReferenceModel } from '../reference/reference-model.js'
+import {
+  classOfRevision,
+  contractOfVersion,
+  revisionOfVersion,
+  type CheckedVersions,
+  type DerivedUpgradeStep
+} from '../versions.js'
+import {
+  declaresDataLoss,
+  findMethodPair,
+  toNewArguments,
+  toOldArguments,
+  type ConverterDirection
+} from './round-trip.js'
+import { StateConverter } from './state-converter.js'
+import { WriteBackChecker } from './write-back.js'
+
+interface DerivedUpgradeOracleInit {
+  readonly lineage: CheckedVersions
+  /** The running version, and the range of served versions. */
+  readonly life: Readonly<Record<'low' | 'current' | 'high', number>>
+  readonly reference: () => ReferenceModel
+  /** Returns the real state of the running class. */
+  readonly loadEntries: () => Promise<StoredEntries>
+}
+
+/** Predicts and verifies the responses across the derived upgrades and extensions of one history. It does nothing if there are none. */
+export class DerivedUpgradeOracle {
+  readonly converters: ReadonlyMap<DerivedUpgradeStep, StateConverter>
+  readonly #init: DerivedUpgradeOracleInit
+  readonly #steps: readonly DerivedUpgradeStep[]
+  /** The upgrades whose new class has run a command that the old contract cannot express. */
+  readonly #withNewData = new Set<DerivedUpgradeStep>()
+  /** The calls whose arguments have already been checked. The cache saves time, because most queries repeat after each step. */
+  readonly #checkedCalls = new WeakSet<CheckedCall>()
+  /**
+   * The revision whose expected state is only approximate. Its own class produced that state with the last command, but the real state may
+   * lack some of that command's data.
+   */
+  #approximatedRevision: number | undefined
+  #running: ReferenceObject | undefined
+
+  constructor(init: DerivedUpgradeOracleInit) {
+    this.#init = init
+    this.#steps = [...init.lineage.derived.values()]
+    this.converters = new Map(this.#steps.map(step => [step, new StateConverter(step)]))
+  }
+
+  /**
+   * Checks the converters on the real state, and fills in the expected states. Call it after each change.
+   *
+   * @param command the command that has just run. Its class keeps its own state, so that the next queries verify the command's effect
+   * @throws ViolationError
+   */
+  async refresh(command?: CheckedCall): Promise<void> {
+    if (this.#steps.length === 0) return
+    const { lineage, life, loadEntries } = this.#init
+    const reference = this.#init.reference()
+    const called = command && revisionOfVersion(lineage, command.version)
+    const own = called === undefined ? undefined : reference.objectOf(called)
+    for (const step of this.#steps) {
+      if (step.version > life.current) reference.stopPredicting(step.version, 1)
+      else if (declaresDataLoss(step) || this.#withNewData.has(step)) reference.stopPredicting(step.version - 1, -1)
+    }
+    // A handwritten `past` method may do less than the old class did, because the new class has dropped data. In that case, the old class's
+    // own state is not a valid prediction.
+    const isApproximated = own && called && !reference.canPredict(called) && !this.#isLossyHandwrittenCall(command)
+    this.#approximatedRevision = isApproximated ? called : undefined
+    if (isApproximated) reference.setExpectedState(called, own)
+    const entries = await loadEntries()
+    this.#running = this.#createObject(life.current, entries)
+    this.#fillExpectedState(life.current, entries)
+    await this.#propagateState(entries, 'up')
+    await this.#propagateState(entries, 'down')
+  }
+
+  /** Replaces an approximate expected state with the converted real state. Call this after the queries that follow a command. */
+  async discardApproximation(): Promise<void> {
+    if (this.#approximatedRevision !== undefined) await this.refresh()
+  }
+
+  /**
+   * Checks the converters on the arguments of a call, and records whether the call has written data that older contracts cannot express.
+   * @throws ViolationError
+   */
+  async checkArguments(call: CheckedCall, response: CallResponse): Promise<void> {
+    // Skip a call that the class itself has rejected, because no real caller depends on the conversion of such arguments.
+    if (
+      this.#steps.length === 0 ||
+      (isErrorResponse(response) && !['Disallowed', 'OutOfContract'].includes(response.code))
+    )
+      return
+    if (!this.#checkedCalls.has(call)) await this.#assertConvertible(call)
+    this.#checkedCalls.add(call)
+    if (!isErrorResponse(response) && this.#isCommand(call)) await this.#recordNewData(call)
+  }
+
+  async #assertConvertible(call: CheckedCall): Promise<void> {
+    let { method, args } = call
+    for (const step of this.#listSteps(call.version, this.#init.lineage.versions.length)) {
+      const pair = findMethodPair(step, 'up', method)
+      const next: ArgumentList | undefined =
+        pair?.byHand.past === false ? await toNewArguments(step, pair, args) : undefined
+      if (pair === undefined || next === undefined) break
+      args = next
+      method = pair.new
+    }
+  }
+
+  /** Returns whether a response matches the expected one, ignoring data that the running version does not have. */
+  matchesExpected(call: CheckedCall, response: CallResponse, expected: CallResponse): boolean {
+    if (areSameResponses(response, expected) || this.#isLossyHandwrittenCall(call)) return true
+    const { lineage, life } = this.#init
+    const steps = this.#listSteps(call.version, life.current)
+    const direction = call.version > life.current ? 'down' : 'up'
+    const converters: Array<(value: unknown) => unknown> = []
+    let { method } = call
+    for (const step of direction === 'down' || steps.some(declaresDataLoss) ? steps : []) {
+      const pair = findMethodPair(step, direction, method)
+      // A new handwritten method has no converter, so its responses cannot be compared after conversion. Only its queries on a converted
+      // state must match exactly (R10).
+      if (pair === undefined) return this.#isCommand(call) || this.#approximatedRevision !== undefined
+      converters.push(pair.result[direction])
+      method = direction === 'up' ? pair.new : pair.old
+    }
+    // Also compare without the fields that later extensions have added, because some validators let undeclared fields through.
+    const later = this.#listSteps(call.version, lineage.versions.length)
+    const extensions = later.filter((_, i) => later.slice(0, i + 1).every(step => step.isExtension))
+    const strips = extensions.flatMap(step => findMethodPair(step, 'up', call.method)?.result.down ?? [])
+    return [converters, strips.toReversed()].some(each => areSameAfterConversion(each, response, expected))
+  }
+
+  /**
+   * Creates the checker that detects whether an old version's commands erase new fields in the current state. Returns `undefined` unless
+   * derived simulation objects serve that version as a past version.
+   */
+  createWriteBackChecker(
+    version: number,
+    probes: readonly CheckedCall[],
+    moment: RequestConditions
+  ): WriteBackChecker | undefined {
+    const { lineage, life } = this.#init
+    const steps = version < life.current ? this.#listSteps(version, life.current) : []
+    if (this.#running === undefined || steps.at(-1)?.version !== revisionOfVersion(lineage, life.current))
+      return undefined
+    const queries = probes.filter(each => each.version === life.current)
+    return new WriteBackChecker({ steps, object: this.#running, queries, moment })
+  }
+
+  /** The running class with the real state, as of the last {@link refresh}. */
+  get running(): ReferenceObject | undefined {
+    return this.#running
+  }
+
+  /** Appends the likely causes to the message about a wrong response, such as entries that `stored` does not name. */
+  addLikelyCauses(violation: CheckViolation): CheckViolation {
+    if (!['type', 'sequence', 'identity'].includes(violation.kind)) return violation
+    const { low, high } = this.#init.life
+    const hints = [...this.converters].flatMap(([{ version }, converter]) =>
+      version >= low && version <= high + 1 ? (converter.describeUnnamedEntries() ?? []) : []
+    )
+    return { ...violation, text: [violation.text, ...hints].join('. ') }
+  }
+
+  /**
+   * Converts the real state from version to version, and uses each result as that version's expected state. It stops at an upgrade with a
+   * handwritten transform.
+   */
+  async #propagateState(real: StoredEntries, direction: ConverterDirection): Promise<void> {
+    const { lineage, life } = this.#init
+    const by = direction === 'up' ? 1 : -1
+    let entries = real
+    let isPredictable = true
+    for (let version = life.current + by; version >= life.low && version <= lineage.versions.length; version += by) {
+      const crossed = direction === 'up' ? version : version + 1
+      const step = lineage.derived.get(crossed)
+      if (step === undefined && !isStatePreservingVersion(lineage.versions[crossed - 1])) return
+      if (step === undefined) continue
+      if (step.derivation.hasOwnTransform) return
+      try {
+        entries = await (this.converters.get(step) as StateConverter).convert(entries, direction)
+      } catch (error) {
+        // Ignore this failure, because no real peer would convert these entries. The converter was published before the class that stored them.
+        if (
+          error instanceof ViolationError &&
+          direction === 'down' &&
+          crossed < revisionOfVersion(lineage, life.current)
+        )
+          return
+        throw error
+      }
+      isPredictable &&= !this.#withNewData.has(step)
+      if (isPredictable && version <= life.high) this.#fillExpectedState(version, entries)
+    }
+  }
+
+  #fillExpectedState(version: number, entries: StoredEntries): void {
+    const reference = this.#init.reference()
+    const revision = revisionOfVersion(this.#init.lineage, version)
+    // After a migration, the views of a specification may not fit the real state.
+    const isUnreadable = reference.viewOf(revision) !== undefined && this.#findUnpatched(version) !== revision
+    if (reference.canPredict(revision) || isUnreadable) return
+    reference.setExpectedState(revision, this.#createObject(this.#findUnpatched(version), entries))
+  }
+
+  /** Returns the version before any patches, because a patch must give the same responses as the unpatched class. */
+  #findUnpatched(version: number): number {
+    const { lineage } = this.#init
+    const isPatch =
+      revisionOfVersion(lineage, version) < version && isStatePreservingVersion(lineage.versions[version - 1])
+    return isPatch ? this.#findUnpatched(version - 1) : version
+  }
+
+  #createObject(version: number, entries: StoredEntries): ReferenceObject {
+    const { lineage } = this.#init
+    const definition = lineage.versions[version - 1] as CheckedVersions['versions'][number]
+    const first = classOfRevision(lineage, revisionOfVersion(lineage, version))
+    const { implementation, config } = definition.instar === 'class' ? definition : definition.to
+    const code =
+      implementation === first.implementation ? first : { ...first, implementation, ...omitUndefined({ config }) }
+    return new ReferenceObject(code, version, MemoryState.fromEntries(entries))
+  }
+
+  async #recordNewData(call: CheckedCall): Promise<void> {
+    let oldest = call.version
+    let { method, args } = call
+    for (const step of this.#listSteps(call.version, 1)) {
+      const pair = findMethodPair(step, 'down', method)
+      const old: ArgumentList | undefined =
+        pair?.byHand.future === false ? await toOldArguments(step, pair, args) : undefined
+      if (pair === undefined || old === undefined) break
+      args = old
+      method = pair.old
+      oldest = step.version - 1
+    }
+    for (const step of this.#steps)
+      if (step.version <= Math.min(oldest, this.#init.life.current)) this.#withNewData.add(step)
+  }
+
+  /** Whether a call to an old version goes through both a handwritten `past` method and an upgrade that drops data. */
+  #isLossyHandwrittenCall({ version, method }: CheckedCall): boolean {
+    const { current } = this.#init.life
+    const steps = version < current ? this.#listSteps(version, current) : []
+    let name = method
+    for (const step of steps) {
+      const pair = findMethodPair(step, 'up', name)
+      if (pair === undefined || pair.byHand.past) return steps.some(declaresDataLoss)
+      name = pair.new
+    }
+    return false
+  }
+
+  #isCommand({ version, method }: CheckedCall): boolean {
+    return contractOfVersion(this.#init.lineage, version).methods[method]?.kind === 'command'
+  }
+
+  /** Lists the upgrades on the way from one version to another. The list ends before the first one that is not derived. */
+  #listSteps(from: number, to: number): readonly DerivedUpgradeStep[] {
+    const { classes, derived } = this.#init.lineage
+    const revisions = [...classes.keys()].filter(each => each > Math.min(from, to) && each <= Math.max(from, to))
+    const steps = (from < to ? revisions : revisions.toReversed()).map(each => derived.get(each))
+    return steps.slice(0, [...steps, undefined].indexOf(undefined)) as DerivedUpgradeStep[]
+  }
+}
+
+function areSameAfterConversion(
+  converters: ReadonlyArray<(value: unknown) => unknown>,
+  a: CallResponse,
+  b: CallResponse
+): boolean {
+  const convert = (response: CallResponse): CallResponse =>
+    isErrorResponse(response) ? response : { value: converters.reduce((value, each) => each(value), response.value) }
+  try {
+    return areSameResponses(convert(a), convert(b))
+  } catch {
+    // Treat a failed conversion as a mismatch. The caller then reports the difference between the unconverted responses.
+    return false
+  }
+}

@@ -1,0 +1,71 @@
+import { isStatePreservingVersion } from '@instar/simulator-runtime/internal'
+import type { VersionCallPool } from '../arguments/call-pools.js'
+import { emptyCheckCoverage } from '../coverage/gaps.js'
+import { findMethodPair, toNewArguments } from '../derived/round-trip.js'
+import { StateConverter } from '../derived/state-converter.js'
+import { ViolationError } from '../violation.js'
+import { formatCallAndResponse } from '../reference/calls.js'
+import { MemoryState, type StoredEntries } from '../reference/memory-state.js'
+import { isErrorResponse, ReferenceObject } from '../reference/reference-object.js'
+import { classOfRevision, revisionOfVersion, type CheckedVersions } from '../versions.js'
+import { CallChooser } from './call-chooser.js'
+import type { HistoryResult, TranscriptLine } from './result.js'
+import { isLifecycleEvent, type CallStep, type TestHistory } from './steps.js'
+
+/**
+ * Checks the converters of derived upgrades without a database. Each class runs the history's calls of its own version, and passes its
+ * converted state to the next class. That is fast, so even a short check tries all edge cases on the converters.
+ */
+export async function checkConvertersInMemory(
+  lineage: CheckedVersions,
+  history: TestHistory,
+  pools: readonly VersionCallPool[]
+): Promise<HistoryResult> {
+  const lines: TranscriptLine[] = []
+  const steps: CallStep[] = []
+  const result = { lines, calls: 0, events: 0, coverage: emptyCheckCoverage, ran: { ...history, steps, isFixed: true } }
+  let object: ReferenceObject
+  const chooser = new CallChooser(pools, history, () => object)
+
+  /** Runs the history's calls of one revision. Returns the converted state for the next revision, if a derived upgrade leads to it. */
+  async function runCalls(revision: number, entries: StoredEntries | undefined): Promise<StoredEntries | undefined> {
+    const last = lineage.revisions.lastIndexOf(revision) + 1
+    // If a migration lies between this class and the next derived upgrade, that upgrade never sees this class's entries. So do not convert them.
+    const next = lineage.versions.slice(revision, last).every(isStatePreservingVersion)
+      ? lineage.derived.get(last + 1)
+      : undefined
+    const [backward, forward] = [lineage.derived.get(revision), next].map(step => step && new StateConverter(step))
+    if (backward === undefined && forward === undefined) return undefined
+    object = await ReferenceObject.create(classOfRevision(lineage, revision), revision)
+    if (entries !== undefined) object.setState(MemoryState.fromEntries(entries))
+    for (const step of history.steps) {
+      if (isLifecycleEvent(step) || revisionOfVersion(lineage, step.call.version) !== revision) continue
+      const moment = { ...step.moment, now: Math.max(step.moment.now, steps.at(-1)?.moment.now ?? 0) }
+      const call = await chooser.choose(step)
+      const answer = await object.call(call.method, call.args, moment)
+      if (isErrorResponse(answer)) continue
+      chooser.recordCall(call, answer)
+      steps.push({ call, moment })
+      lines.push({
+        what: formatCallAndResponse(call, answer),
+        atMs: moment.now,
+        caller: moment.caller,
+        by: 'the class alone'
+      })
+      const pair = next && findMethodPair(next, 'up', call.method)
+      if (next !== undefined && pair?.byHand.past === false) await toNewArguments(next, pair, call.args)
+      await backward?.convert(object.state.entries(), 'down')
+      await forward?.convert(object.state.entries(), 'up')
+    }
+    return next?.derivation.hasOwnTransform ? undefined : forward?.convert(object.state.entries(), 'up')
+  }
+
+  try {
+    let entries: StoredEntries | undefined
+    for (const revision of lineage.classes.keys()) entries = await runCalls(revision, entries)
+    return result
+  } catch (error) {
+    if (error instanceof ViolationError) return { ...result, flaw: error.flaw }
+    throw error
+  }
+}

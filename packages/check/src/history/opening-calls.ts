@@ -1,0 +1,218 @@
+// Begins histories with the author's opening calls, such as a login, and passes their values to the random calls.
+//
+// The opening calls first run on the class alone, in memory. They then become the first steps of the history, with the same times and
+// seeds. So the real object returns the same tokens.
+//
+// A contract does not say which argument takes a token. So the check tries each value from the opening calls in each argument, once. If the
+// outcome changes, the class has recognised the value, and that argument is a *slot* for it.
+
+import { messageOf } from '@instar/core'
+import { createContractStub, createSeededRandom } from '@instar/simulator-runtime/internal'
+import { TestBrowser } from '@instar/simulator-runtime/testing'
+import pLimit from 'p-limit'
+import {
+  listNestedValues,
+  valueAtPath,
+  withValueAtPath,
+  type ArgumentList,
+  type ArgumentsPredicate,
+  type NestedValue
+} from '../arguments/nested-values.js'
+import { listMethodPools, type MethodCallPool, type VersionCallPool } from '../arguments/call-pools.js'
+import { pickRandom, type Random } from '../random.js'
+import { formatCallAndResponse, formatCallResponse, type CheckedCall } from '../reference/calls.js'
+import { isErrorResponse, ReferenceObject, type RequestConditions } from '../reference/reference-object.js'
+import { type CheckedVersions, classOfRevision } from '../versions.js'
+import { createRegularUtcClock } from './clock.js'
+import { type CallStep, testCallerNames, type TestHistory } from './steps.js'
+
+/** Thrown if the author's opening calls fail on their own class. */
+export class OpeningCallsError extends TypeError {}
+
+/** The opening calls of one history, such as a login, and the values that later calls reuse. */
+export interface OpeningSequence extends Pick<TestHistory, 'withOpeningValues'>, Pick<RequestConditions, 'headers'> {
+  readonly steps: readonly CallStep[]
+  /** The commands that invalidate a cookie or the token in their arguments, such as a logout. */
+  readonly closingMethods: ReadonlySet<string>
+}
+
+interface OpeningRun extends Pick<RequestConditions, 'headers'> {
+  readonly steps: readonly CallStep[]
+  /**
+   * The strings and numbers in the arguments and results of the opening calls. They have the same order in each run, so an index identifies
+   * a value.
+   */
+  readonly values: ReadonlyArray<{ readonly value: unknown; readonly isResult: boolean }>
+  readonly object: ReferenceObject
+}
+
+/** An argument in which the class recognises values from the opening calls, such as a token. */
+interface ArgumentSlot {
+  readonly path: NestedValue['path']
+  readonly valueIndexes: readonly number[]
+}
+
+interface OpeningValueUsage {
+  /** The slots (arguments that take values from the opening calls) of each method, in the order in which the method checks them. */
+  readonly slots: ReadonlyMap<string, readonly ArgumentSlot[]>
+  readonly closingMethods: ReadonlySet<string>
+}
+
+/**
+ * The probability of filling a slot with a value from the opening calls. The first slot usually takes a token. Later slots take ids, which
+ * random commands also create.
+ */
+const slotFillShare = { first: 0.92, later: 0.4 } as const
+
+/** The opening calls that the author has given for one version. */
+export class OpeningCalls {
+  readonly #lineage: CheckedVersions
+  readonly #pool: VersionCallPool
+  #usage: OpeningValueUsage | undefined
+
+  constructor(
+    readonly version: number,
+    lineage: CheckedVersions,
+    pool: VersionCallPool
+  ) {
+    this.#lineage = lineage
+    this.#pool = pool
+  }
+
+  /** Returns the calls for a history that begins at the time `nowMs`. @throws OpeningCallsError */
+  async generateSequence(nowMs: number, random: Random): Promise<OpeningSequence> {
+    const { slots, closingMethods } = (this.#usage ??= await this.#findUsage())
+    const { steps, values, headers } = await this.#run(nowMs, random)
+    const firstSlots = [...slots.values()].flatMap(each => each.slice(0, 1))
+
+    function withOpeningValues(call: CheckedCall, accepts: ArgumentsPredicate, random: Random): CheckedCall {
+      // The slots of a method that exists only in another version are unknown. Guess that it takes a token in the same argument as a known method.
+      const own =
+        slots.get(call.method) ?? (firstSlots.length === 0 || random() < 0.5 ? [] : [pickRandom(firstSlots, random)])
+      let { args } = call
+      for (const [i, { path, valueIndexes }] of own.entries()) {
+        if (valueAtPath(args, path) === undefined || random() > slotFillShare[i === 0 ? 'first' : 'later']) continue
+        const filled = withValueAtPath(args, path, values[pickRandom(valueIndexes, random)]?.value)
+        if (accepts(filled)) args = filled
+      }
+      return { ...call, args }
+    }
+
+    return { steps, headers, closingMethods, withOpeningValues }
+  }
+
+  async #run(now: number, random: Random): Promise<OpeningRun> {
+    const { version } = this
+    const object = await ReferenceObject.create(classOfRevision(this.#lineage, version), version)
+    const { contract } = object
+    const steps: CallStep[] = []
+    const values: Array<OpeningRun['values'][number]> = []
+    const collect = (whole: unknown, isResult: boolean): void => {
+      for (const { value } of listNestedValues([whole])) if (isScalar(value)) values.push({ value, isResult })
+    }
+    const browser = new TestBrowser()
+    const inTurn = pLimit(1)
+    const service = createContractStub(contract, (method, args) =>
+      inTurn(async () => {
+        if (contract.methods[method]?.kind === 'flow') throw new Error(`${method} is a flow, which needs a network`)
+        const step = {
+          call: { version, method, args },
+          moment: { now, seed: random(), caller: testCallerNames[0], ...copyHeaders(browser) }
+        }
+        const response = await object.call(method, args, step.moment, browser)
+        if (isErrorResponse(response)) throw new Error(formatCallAndResponse(step.call, response))
+        steps.push({ ...structuredClone(step), isOpening: true })
+        collect(args, false)
+        collect(response.value, true)
+        return response.value
+      })
+    )
+    try {
+      await this.#lineage.calls.get(version)?.opening?.(service, browser)
+    } catch (error) {
+      throw new OpeningCallsError(
+        `The opening calls of ${contract.name} failed: ${messageOf(error)}. Correct opening in defineCalls.`
+      )
+    }
+    return { steps, values, object, ...copyHeaders(browser) }
+  }
+
+  async #findUsage(): Promise<OpeningValueUsage> {
+    // This run has a fixed seed, so that the result does not depend on which history a worker gets first.
+    const now = createRegularUtcClock().firstMs
+    const run = await this.#run(now, createSeededRandom(0))
+    const moment = { now, seed: 0, caller: testCallerNames[0], headers: run.headers }
+    const usage = { slots: new Map<string, readonly ArgumentSlot[]>(), closingMethods: new Set<string>() }
+    for (const pool of listMethodPools([this.#pool])) {
+      const { slots, isClosing } = await findSlots(pool, run, moment)
+      usage.slots.set(pool.method, slots)
+      if (isClosing || (await changesCookies(pool, run, moment))) usage.closingMethods.add(pool.method)
+    }
+    return usage
+  }
+}
+
+function copyHeaders({ headers }: TestBrowser): Pick<RequestConditions, 'headers'> {
+  return [...headers].length === 0 ? {} : { headers: Object.fromEntries(headers) }
+}
+
+/** Whether a method replaces or deletes a cookie that the opening calls have set. */
+async function changesCookies(
+  { method, calls }: MethodCallPool,
+  { object, headers }: OpeningRun,
+  moment: RequestConditions
+): Promise<boolean> {
+  const cookies = headers?.['cookie']?.split('; ')
+  if (cookies === undefined) return false
+  const browser = new TestBrowser(headers)
+  await object.copy().call(method, calls[0]?.args ?? [], moment, browser)
+  const left = browser.headers.get('cookie')?.split('; ') ?? []
+  return cookies.some(each => !left.includes(each))
+}
+
+async function findSlots(
+  { method, calls, accepts }: MethodCallPool,
+  { object, values }: OpeningRun,
+  moment: RequestConditions
+): Promise<{ readonly slots: readonly ArgumentSlot[]; readonly isClosing: boolean }> {
+  async function tryCall(target: ReferenceObject, given: ArgumentList) {
+    const before = target.state.copy()
+    const response = await target.call(method, given, moment)
+    return {
+      text: formatCallResponse(response),
+      isError: isErrorResponse(response),
+      hasEffect: !target.state.equals(before)
+    }
+  }
+
+  // Use the sample call with the most nested values, because it also includes the optional arguments.
+  let { args } = calls.reduce((a, b) => (listNestedValues(b.args).length > listNestedValues(a.args).length ? b : a))
+  const slots: ArgumentSlot[] = []
+  let isClosing = false
+  for (const { path, value: sample } of listNestedValues(args).filter(({ value }) => isScalar(value))) {
+    const usual = await tryCall(object.copy(), args)
+    const valueIndexes: number[] = []
+    for (const [i, { value, isResult }] of values.entries()) {
+      const filled = withValueAtPath(args, path, value)
+      // If the call already succeeds with a sample value, only a token can make a difference. So try only strings that the opening calls
+      // have returned.
+      const mayHelp = usual.isError || (isResult && typeof value === 'string')
+      if (!mayHelp || values.findIndex(each => each.value === value) < i || !accepts(filled)) continue
+      // A response that only echoes the value counts as unchanged, because it does not show that the class recognises the value.
+      const isUsual = ({ text, hasEffect }: typeof usual): boolean =>
+        hasEffect === usual.hasEffect && [text, text.replaceAll(String(value), String(sample))].includes(usual.text)
+      const copy = object.copy()
+      if (isUsual(await tryCall(copy, filled))) continue
+      valueIndexes.push(i)
+      if (slots.length === 0) isClosing ||= isUsual(await tryCall(copy, filled))
+    }
+    if (valueIndexes[0] === undefined) continue
+    slots.push({ path, valueIndexes })
+    args = withValueAtPath(args, path, values[valueIndexes[0]]?.value)
+  }
+  return { slots, isClosing }
+}
+
+function isScalar(value: unknown): boolean {
+  return typeof value === 'string' || typeof value === 'number'
+}

@@ -1,0 +1,118 @@
+import { createViolationError } from '../violation.js'
+import { areEqualValues, formatValueDifference, formatValueShort } from '../plain-values.js'
+import type { ExecutedCommand } from './specification-runner.js'
+import { isErrorResponse, type ReferenceObject, type RequestConditions } from './reference-object.js'
+import type { MemoryState } from './memory-state.js'
+
+/** A call at one version that reproduces the effect of a call at a different version. */
+export type TranslatedCall = Pick<ExecutedCommand, 'method' | 'args' | 'result'>
+
+export type SampleCallSource = (target: EquivalentCallSearch) => readonly TranslatedCall[]
+
+/**
+ * Searches for calls at this version that reproduce a change made at another version. Shadow methods (`$m`) normally supply these calls,
+ * but a `direct` simulation object has no shadow methods. The search tries making no call, the original call, and some sample calls. If
+ * none fits, it returns `undefined`, and the responses of later versions cannot be predicted.
+ */
+export async function findEquivalentCalls(
+  target: EquivalentCallSearch,
+  samples: SampleCallSource
+): Promise<readonly ExecutedCommand[] | undefined> {
+  if (areEqualValues(await target.reads(target.object.state), target.value)) return []
+  const methods = target.object.contract.methods
+  const same = target.origin.filter(({ method }) => methods[method]?.kind === 'command')
+  for (const calls of [same, ...[...same, ...samples(target)].map(each => [each])]) {
+    const executed = await runCallsOnCopy(target.object, calls, target.moment)
+    const last = executed?.at(-1)
+    if (last !== undefined && areEqualValues(await target.reads(last.after), target.value)) return executed
+  }
+  return undefined
+}
+
+/** Returns the validated arguments, as the method gets them. */
+export async function toValidatedArguments(
+  object: ReferenceObject,
+  method: string,
+  args: readonly unknown[]
+): Promise<readonly unknown[]> {
+  const checked = await object.contract.methods[method]?.input['~standard'].validate(args)
+  return checked === undefined || checked.issues !== undefined ? args : checked.value
+}
+
+/** Runs calls on a copy of an object, sequentially. Returns `undefined` if one of them fails. */
+export async function runCallsOnCopy(
+  from: ReferenceObject,
+  calls: readonly TranslatedCall[],
+  moment: RequestConditions
+): Promise<readonly ExecutedCommand[] | undefined> {
+  const object = from.copy()
+  const executed: ExecutedCommand[] = []
+  for (const { method, args } of calls) {
+    const before = object.state.copy()
+    const response = await object.call(method, args, moment)
+    if (isErrorResponse(response)) return undefined
+    executed.push({
+      method,
+      args: await toValidatedArguments(object, method, args),
+      givenArgs: args,
+      result: response.value,
+      before,
+      after: object.state.copy(),
+      moment
+    })
+  }
+  return executed
+}
+
+export interface EquivalentCallSearch {
+  readonly object: ReferenceObject
+  readonly value: unknown
+  readonly reads: (state: MemoryState) => Promise<unknown>
+  readonly moment: RequestConditions
+  /** The calls at the other version that caused the change. */
+  readonly origin: readonly ExecutedCommand[]
+}
+
+/** Checks the calls that a real shadow method (`$m`) returned (§7). They must have the effect that the specification requires. */
+export async function assertCallsHaveSpecifiedEffect(
+  executed: readonly ExecutedCommand[] | undefined,
+  calls: readonly TranslatedCall[],
+  target: EquivalentCallSearch,
+  version: number
+): Promise<void> {
+  const what = `the code translates ${formatCallList(target.origin)} to ${formatCallList(calls) || 'no call'} at version ${version}`
+  if (executed === undefined)
+    throw createViolationError('shadow', `${what}, but these calls fail`, { expected: formatValueShort(target.value) })
+  const actual = await target.reads(executed.at(-1)?.after ?? target.object.state)
+  if (!areEqualValues(actual, target.value)) {
+    throw createViolationError(
+      'shadow',
+      `${what}, but the specified shadow has another effect`,
+      formatValueDifference(target.value, actual)
+    )
+  }
+  assertShadowResultsMatch(calls, executed, what)
+}
+
+/**
+ * Checks that the results that a shadow method (`$m`) has declared for its calls equal their actual results.
+ * @param what describes the calls for the message
+ */
+export function assertShadowResultsMatch(
+  calls: readonly TranslatedCall[],
+  executed: readonly ExecutedCommand[],
+  what: string
+): void {
+  for (const [i, { result, method }] of calls.entries()) {
+    const real = executed[i]?.result
+    if (areEqualValues(result, real)) continue
+    throw createViolationError('shadow', `${what}, but ${method} returns another result`, {
+      expected: formatValueShort(real),
+      actual: formatValueShort(result)
+    })
+  }
+}
+
+export function formatCallList(calls: readonly TranslatedCall[]): string {
+  return calls.map(({ method, args }) => `${method}(${args.map(formatValueShort).join(', ')})`).join('; ')
+}

@@ -1,0 +1,369 @@
+import { toVisibleCallerName } from '../caller-name.js'
+import { formatDuration, shortenPeerId } from '../format.js'
+import type { HealthPolicy } from './policy.js'
+import { crashLoopThreshold } from './crashes.js'
+import type { Now } from '../now.js'
+import type { InconclusiveTrial, ResponseStats } from './inconclusive.js'
+import { appendProcessName, embedReasonInSentence, fullTextOf, type Reason, type ReasonOrText } from '../reason.js'
+import type { CallErrorCode } from '../call/call-error.js'
+
+// Evaluates the health of a version that is not committed yet (docs/concepts/health.md). The same rules apply to a simulation object before
+// the upgrade, and to the object on trial. They use crashes, probes, and the error rates of incoming and outgoing calls. Each signal is
+// compared with the previous version at this peer.
+//
+// The evaluation ignores who has made a call, so it cannot tell a bad version from bad input.
+
+/** What a peer has observed of a version's calls in one direction. */
+export interface CallSignals<Call = unknown> {
+  figures: CallStats | undefined
+  lastError: Call | undefined
+  /** The results of the previous version. The error rate is evaluated only once this baseline is available. */
+  before: CallStats | undefined
+  /** Whether the error rate has been too high at any time in the current round of the trial. Unlike `figures`, this survives a restart. */
+  wasSuspect: boolean
+}
+
+const noCallSignals = { figures: undefined, lastError: undefined, before: undefined, wasSuspect: false }
+
+/** What a peer has observed of a new version, and of the version before it. The inherited fields describe the incoming calls. */
+export interface HealthSignals extends CallSignals<FailedCall> {
+  /** The number of crashes. A blocked event loop, running out of memory and a failed simulation object count as crashes too. */
+  crashes: number
+  lastCrash: { readonly cause: Reason; readonly call: FailedCall | undefined; readonly isFirstStart?: true } | undefined
+  /** How often the previous version had crashed recently. */
+  crashesBefore: number
+  readonly probes: ProbeCounts
+  /** Whether the previous version missed the probe too. */
+  missedBefore: boolean
+  readonly outgoing: CallSignals<FailedOutgoingCall>
+}
+
+/** The health signals and the timing of the current trial. */
+export interface TrialMonitor extends HealthSignals {
+  /** When the trial began, on the monotonic clock. After a restart, this is the restart time minus the trial's duration so far. */
+  begunMonoMs: number
+  /** The wall clock time at which the trial began, for display. */
+  readonly beganAtMs: number
+  /** The monotonic time at which the trial's duration was last written to the journal. */
+  writtenMonoMs: number
+  /** The number of successful calls since the trial began. */
+  answered: number
+  /** Why the trial failed. Used if the peer keeps running the failed version instead of rolling back. */
+  failure: Reason | undefined
+  /** Describes a state entry that the previous version cannot read. While this is set, the peer does not roll back automatically (§8). */
+  unreadable: Reason | undefined
+  /** Increases each time an operator restarts the trial's health check. Results from earlier rounds are ignored. */
+  round: number
+  /** The response statistics of the last version that was not inconclusive. They are the baseline for this trial. */
+  answersBefore: ResponseStats | undefined
+  doubt: InconclusiveTrial | undefined
+  /** How long the trial has been inconclusive in total, up to the monotonic time `countedMonoMs`. */
+  doubtedMs: number
+  countedMonoMs: number
+  /** Whether the trial has at some time met all conditions for its commit, except that it was inconclusive. It can then no longer time out. */
+  wasInTime: boolean
+  /** Set while the peer checks whether a database outage explains a failure, and while it waits for that database. */
+  outage?: DatabaseOutage | undefined
+  /** Whether a failure has already been ignored because of a database outage. That happens only once for each trial. */
+  hadOutage?: boolean
+}
+
+/** A failure of a program's trial that an outage of its database may explain. */
+interface DatabaseOutage {
+  readonly cause: Reason
+  /** Whether the failure is that the program does not start. */
+  readonly isUnstarted: boolean
+  readonly sinceMonoMs: number
+  step: 'asking' | 'stopping' | 'waiting'
+  /** While waiting: the name of the database that does not respond. */
+  silent?: string
+  effect: number | undefined
+  nextMonoMs: number
+}
+
+export function createHealthSignals(): HealthSignals {
+  return {
+    crashes: 0,
+    lastCrash: undefined,
+    crashesBefore: 0,
+    probes: { missed: 0, answered: 0, cause: undefined },
+    missedBefore: false,
+    ...noCallSignals,
+    outgoing: { ...noCallSignals }
+  }
+}
+
+export function createTrialMonitor({ wallMs, monoMs }: Now): TrialMonitor {
+  return {
+    ...createHealthSignals(),
+    begunMonoMs: monoMs,
+    beganAtMs: wallMs,
+    writtenMonoMs: monoMs,
+    answered: 0,
+    failure: undefined,
+    unreadable: undefined,
+    round: 0,
+    answersBefore: undefined,
+    doubt: undefined,
+    doubtedMs: 0,
+    countedMonoMs: monoMs,
+    wasInTime: false
+  }
+}
+
+/** A version fails once it has crashed this many times. A single crash might be unrelated to the version. */
+export const trialCrashesMax = 2
+
+/** Returns why the version has failed, or undefined if it has not. */
+export function evaluateHealth(signals: HealthSignals, policy: HealthPolicy): Reason | undefined {
+  if (policy.off) return undefined
+  return findCrashFailure(signals) ?? findProbeFailure(signals, policy) ?? evaluateErrorRates(signals, policy)
+}
+
+/** Returns why the error rate of the incoming or outgoing calls is too high, or undefined if it is not. */
+export function evaluateErrorRates(signals: HealthSignals, policy: HealthPolicy): Reason | undefined {
+  return (
+    findErrorRateFailure(signals, policy, 'calls', describeFailedCall) ??
+    findErrorRateFailure(signals.outgoing, policy, 'outgoing calls', describeFailedOutgoingCall)
+  )
+}
+
+/** Whether the previous version was in a crash loop too. Crashes then do not count against the new version. */
+export function hadCrashLoopBefore({ crashesBefore }: HealthSignals): boolean {
+  return crashesBefore >= crashLoopThreshold.times
+}
+
+function findCrashFailure(signals: HealthSignals): Reason | undefined {
+  const { crashes, crashesBefore, lastCrash } = signals
+  // A crash during the first start counts at once, even if the previous version has crashed too. A second start could skip the rest of a
+  // failed migration.
+  const excused = lastCrash?.isFirstStart ? 0 : Math.max(trialCrashesMax - 1, crashesBefore)
+  if (crashes <= excused || hadCrashLoopBefore(signals)) return undefined
+  const words = lastCrash?.isFirstStart ? 'it ended during its first start' : `it crashed ${crashes} times`
+  const cause = fullTextOf(lastCrash?.cause ?? 'no cause is known')
+  return {
+    code: 'crashes',
+    words: appendProcessName(words, lastCrash?.cause),
+    withOutput: `${words}${describeFailedCall(lastCrash?.call)}: ${cause}`
+  }
+}
+
+function findProbeFailure({ probes, missedBefore }: HealthSignals, { probe }: HealthPolicy): Reason | undefined {
+  if (probe === undefined || missedBefore || probes.missed < probe.missesMax) return undefined
+  const words = `it missed ${probes.missed} probes of ${probe.method} in a row`
+  return {
+    code: 'missedProbes',
+    words: appendProcessName(words, probes.cause),
+    withOutput: `${words}: ${fullTextOf(probes.cause ?? 'no cause is known')}`
+  }
+}
+
+function findErrorRateFailure<Call>(
+  { figures, before, lastError }: CallSignals<Call>,
+  policy: HealthPolicy,
+  noun: string,
+  describe: (call: Call | undefined) => string
+): Reason | undefined {
+  if (figures === undefined || before === undefined) return undefined
+  const { calls, errors } = figures
+  if (calls < policy.minCalls || errors < errorsMin || !hasErrorRateRisen(figures, before, policy)) return undefined
+  const usual = before.calls === 0 ? 'no calls' : `${errorPercentOf(before)} %`
+  const words = `${errorPercentOf(figures)} % of its ${noun} failed`
+  return {
+    code: 'errorRate',
+    words,
+    withOutput: `${words} (${errors} of ${calls}; before: ${usual})${describe(lastError)}`
+  }
+}
+
+function describeFailedCall(call: FailedCall | undefined): string {
+  return call === undefined ? '' : `, last in ${call.method} called by ${toVisibleCallerName(call.caller)}`
+}
+
+function describeFailedOutgoingCall(call: FailedOutgoingCall | undefined): string {
+  return call === undefined ? '' : `, last in ${call.method} at ${shortenPeerId(call.receiver)} with ${call.code}`
+}
+
+/** Whether the error rate is too high so far, even if the calls are too few for a verdict. */
+export function hasElevatedErrorRate({ figures, before }: CallSignals, policy: HealthPolicy): boolean {
+  return figures !== undefined && before !== undefined && hasErrorRateRisen(figures, before, policy)
+}
+
+/** Whether enough calls have succeeded for a good verdict, the error rates are normal, and the trial is not inconclusive. */
+export function hasPassedWithRealCalls(watch: TrialMonitor, policy: HealthPolicy): boolean {
+  const looksBad =
+    watch.doubt !== undefined || hasElevatedErrorRate(watch, policy) || hasElevatedErrorRate(watch.outgoing, policy)
+  return watch.answered >= policy.minCalls && !looksBad
+}
+
+/** Begins a new round, in which the calls are counted from zero. The baseline stays. */
+export function restartCallCounts(watch: TrialMonitor): void {
+  watch.round++
+  watch.figures = watch.outgoing.figures = undefined
+  watch.wasSuspect = watch.outgoing.wasSuspect = false
+  watch.answered = 0
+}
+
+/** Returns why a trial that has not failed cannot be committed yet, such as too few calls. The caller checks the trial's minimum duration. */
+export function findTrialCommitBlocker(
+  watch: TrialMonitor,
+  policy: HealthPolicy,
+  elapsedMs: number
+): ReasonOrText | undefined {
+  if (policy.off) return undefined
+  return findProbeBlocker(watch, policy) ?? findCallsBlocker(watch, policy, elapsedMs)
+}
+
+function findProbeBlocker({ probes, missedBefore }: TrialMonitor, { probe }: HealthPolicy): ReasonOrText | undefined {
+  if (probe === undefined || missedBefore) return undefined
+  if (probes.missed > 0)
+    return embedReasonInSentence(
+      probes.cause ?? 'no cause is known',
+      clause => `its last probe of ${probe.method} was missed: ${clause}`
+    )
+  return probes.answered === 0 ? `its first probe of ${probe.method} has not been answered` : undefined
+}
+
+/**
+ * With fewer than `errorsMin` errors, a trial waits at most this long for a verdict. One failed call at a peer with little traffic must not
+ * stall the roll-out.
+ */
+const suspectMsMax = 10 * 60_000
+
+function awaitsVerdict(signals: CallSignals, policy: HealthPolicy, elapsedMs: number): boolean {
+  const { calls = 0, errors = 0 } = signals.figures ?? {}
+  const looksBad = hasElevatedErrorRate(signals, policy) || (signals.wasSuspect && calls < policy.minCalls)
+  return looksBad && (errors >= errorsMin || elapsedMs < suspectMsMax)
+}
+
+/** Whether a trial has many errors, but too few calls for a verdict. It then waits without a time limit for more calls or for an approval. */
+export function hasErrorsWithoutVerdict(watch: TrialMonitor, policy: HealthPolicy): boolean {
+  if (policy.off || watch.failure !== undefined) return false
+  return [watch, watch.outgoing].some(signals => awaitsVerdict(signals, policy, Infinity))
+}
+
+function findCallsBlocker(watch: TrialMonitor, policy: HealthPolicy, elapsedMs: number): string | undefined {
+  // The text omits live call counts, because each change would trigger a new announcement.
+  const tooFew = 'calls have failed, but too few for a verdict: waiting for more calls or `instar peer approve`'
+  if (awaitsVerdict(watch, policy, elapsedMs)) return tooFew
+  if (awaitsVerdict(watch.outgoing, policy, elapsedMs)) return `outgoing ${tooFew}`
+  if (watch.answered >= policy.minCalls || elapsedMs >= policy.idleCommitMs) return undefined
+  return `fewer than ${policy.minCalls} calls have succeeded; it can be committed anyway ${formatDuration(policy.idleCommitMs)} after the switch`
+}
+
+/** How many other peers must fail before the health gate closes. A single failure must never stop the whole network. */
+const abortCountMin = 2
+
+/** Whether a version has failed at so many of the peers that tried it that no further peer may install it. */
+export function hasFailedWidely(failed: number, tried: number, { abortPercent }: HealthPolicy): boolean {
+  return failed >= abortCountMin && failed >= (abortPercent / 100) * tried
+}
+
+/** The results of one version's recent incoming or outgoing calls. Only successes and errors are counted (§15). */
+export interface CallStats {
+  /** The number of calls that ended with a result, with an error that the contract declares, or with an unexpected error. */
+  readonly calls: number
+  /** The number of calls that ended with an unexpected error. */
+  readonly errors: number
+}
+
+/** The call in which code has failed. Messages name its caller, but no verdict depends on the caller. */
+export interface FailedCall {
+  readonly caller: string
+  readonly method: string
+  /** The contract revision at which the call was made. */
+  readonly revision: number
+}
+
+/** An outgoing call that has ended with an error. */
+export interface FailedOutgoingCall {
+  readonly receiver: string
+  readonly method: string
+  readonly code: string
+}
+
+/** A report on the incoming or outgoing calls of a version. */
+export interface CallReport<Call> {
+  readonly figures: CallStats
+  /** The results of the previous version, if they were measured. */
+  readonly before?: CallStats | undefined
+  readonly lastError?: Call | undefined
+}
+
+/** The statistics if there were no calls. */
+export const emptyCallStats: CallStats = { calls: 0, errors: 0 }
+
+/** Fewer errors than this never make a version fail. */
+const errorsMin = 5
+
+/**
+ * The error rate must rise by this many standard deviations to count as significant. The usual two or three would give false alarms,
+ * because the check runs after each error.
+ */
+const deviationsMin = 4
+
+/**
+ * Whether the error rate has risen by the policy's `errorPercent` points, and the rise is statistically significant. No minimum number of
+ * calls applies here.
+ */
+function hasErrorRateRisen(now: CallStats, before: CallStats, { errorPercent }: HealthPolicy): boolean {
+  const usual = errorRate(before)
+  if (100 * (errorRate(now) - usual) < errorPercent) return false
+  if (usual === 0) return true
+  // This is a z-test for two proportions. It uses the smaller variance, because a baseline with few calls could otherwise make any error
+  // rate look normal.
+  const pooled = errorRate({ calls: now.calls + before.calls, errors: now.errors + before.errors })
+  const variance = Math.min(usual * (1 - usual), pooled * (1 - pooled)) * (1 / now.calls + 1 / before.calls)
+  // Leave out the error that has triggered this check.
+  return (now.errors - 1) / now.calls - usual > deviationsMin * Math.sqrt(variance)
+}
+
+/** Returns the share of calls that failed, in percent with one decimal. */
+export function errorPercentOf(figures: CallStats): number {
+  return Math.round(errorRate(figures) * 1000) / 10
+}
+
+function errorRate({ calls, errors }: CallStats): number {
+  return calls === 0 ? 0 : errors / calls
+}
+
+/** The result of one call to the health probe (§15). */
+export type ProbeOutcome =
+  | { readonly of: 'probe'; readonly ok: true }
+  | {
+      readonly of: 'probe'
+      readonly ok: false
+      readonly code: CallErrorCode
+      readonly cause: Reason
+    }
+
+/** The number of consecutive missed probes, the total number of successful probes, and the last error. */
+interface ProbeCounts {
+  missed: number
+  answered: number
+  cause: Reason | undefined
+}
+
+/** These errors come from the peer rather than the object, so they do not count as missed probes. */
+const peerErrorCodes: ReadonlySet<CallErrorCode> = new Set(['Upgrading', 'Busy', 'NotYet', 'Unreachable'])
+/**
+ * Before the upgrade, these errors do not count as missed probes. The old version may lack the probe's method, and a simulation object may
+ * disallow it.
+ */
+const notComparableCodes: ReadonlySet<CallErrorCode> = new Set(['UnknownMethod', 'InvalidInput', 'Disallowed'])
+
+/** Whether the outcome of a probe says something about the version's health. */
+export function isProbeConclusive(outcome: ProbeOutcome, isOnTrial: boolean): boolean {
+  return outcome.ok || (!peerErrorCodes.has(outcome.code) && (isOnTrial || !notComparableCodes.has(outcome.code)))
+}
+
+/** Adds the outcome of a probe to the counts. A success resets the number of consecutive misses. */
+export function recordProbeOutcome(counts: ProbeCounts, outcome: ProbeOutcome): void {
+  if (outcome.ok) {
+    counts.missed = 0
+    counts.answered++
+  } else {
+    counts.missed++
+    counts.cause = outcome.cause
+  }
+}

@@ -1,0 +1,121 @@
+// Determines which groups this peer belongs to, and whether it counts as available in them (§3).
+
+import { serviceTraitsOf } from '../service-traits.js'
+import type { AnnouncedSlot } from '../announcement/announcement.js'
+import { requiredCaughtUpMs } from '../descriptor/program.js'
+import type { Now } from '../now.js'
+import { isSwitchingOrOnTrial } from '../phase.js'
+import { matchesCertifiedClass, type RosterEntry } from '../roster/entry.js'
+import { listLimitedGroups, type SlotMember, type SlotView } from '../roster/slots.js'
+import { hasCheckResultLasted } from '../state/program-check.js'
+import type { PeerState } from '../state/state.js'
+import { classAtVersion, findClassUpgrade } from '../version-log/version-log.js'
+import { currentAndPendingUpgrades } from './programs.js'
+import { detectCrashLoop } from '../health/crashes.js'
+
+/** Returns this peer's groups and the announced slots of their members, or undefined if the peer is in no group. */
+export function buildSlotView(state: Readonly<PeerState>, now: Now): SlotView | undefined {
+  const { config, slots, roster, running } = state
+  const groups = listLimitedGroups(slots.signed, listReplicas(state)).filter(each => each.members.includes(config.peer))
+  if (groups.length === 0) return undefined
+  const others = new Map<string, SlotMember>()
+  for (const peer of groups.flatMap(each => each.members)) {
+    const { announcement, admission } = roster.get(peer) ?? {}
+    if (announcement?.slot !== undefined && admission?.by === 'certificate')
+      others.set(peer, { peer, running: announcement.running.version, slot: announcement.slot })
+  }
+  const slot = { lists: [], grants: [], ...slots.own, standing: computeAvailability(state, now) }
+  return { self: { peer: config.peer, running, slot }, groups, others }
+}
+
+/** Whether this peer is a replica that must wait until a signed group contains it (see `listLimitedGroups`). */
+export function isUngroupedReplica(state: Readonly<PeerState>, now: Now): boolean {
+  return buildSlotView(state, now)?.groups.some(({ limit }) => limit === 0) === true
+}
+
+/** Returns the peers that run the same replicated program as this one. Peers that have never allowed programs are left out. */
+function listReplicas(state: Readonly<PeerState>): readonly string[] {
+  const { config, host, lineage, log, roster, running } = state
+  if (lineage === undefined || (config.programs === undefined && !host.began)) return []
+  if (![...currentAndPendingUpgrades(state)].some(({ upgrade }) => serviceTraitsOf(upgrade).isReplicated)) return []
+  const { className } = classAtVersion(log, lineage, running)
+  const others = [...roster.values()]
+    .filter(entry => staysInCluster(state, entry) && matchesCertifiedClass(log, entry.announcement, className))
+    .filter(({ announcement }) => announcement.slot !== undefined || announcement.served !== undefined)
+  return [config.peer, ...others.map(each => each.announcement.peer)]
+}
+
+/**
+ * Whether a replica still counts as a member of the cluster. A wrong clock or a new admission key makes certificates invalid, but must not
+ * shrink the cluster.
+ */
+function staysInCluster({ slots }: Readonly<PeerState>, { admission, announcement }: RosterEntry): boolean {
+  if (admission.by === 'certificate') return true
+  return ['NeedsNewerTrust', 'NotAdmitted'].includes(admission.code) && slots.onceAdmitted.has(announcement.peer)
+}
+
+/**
+ * The checks count as flapping after this many new failures. A normal recovery has fewer: the program is unready, then behind, and may fail
+ * once more after its first pass.
+ */
+const flappingRelapsesMin = 6
+
+function computeAvailability(state: Readonly<PeerState>, now: Now): AnnouncedSlot['standing'] {
+  const { host, slots } = state
+  if (isChangingVersion(state) || isUpdatingInstar(state) || isOutOfService(state, now)) return 'down'
+  if (isServiceRestarting(state) || host.isSpent) return 'recovering'
+  const object = host.plan?.object
+  if (
+    !serviceTraitsOf(object).hasReadyCheck ||
+    hasCheckResultLasted(slots.check.last, 'passed', requiredCaughtUpMs(object))
+  )
+    return 'up'
+  const { programSilenceMs } = state.config.timing
+  // A member with flapping checks counts as `behind`. If it stayed `recovering`, it could never install a repair.
+  const { count = 0, firstMonoMs = 0, lastMonoMs = 0 } = slots.check.relapses ?? {}
+  const isFlapping = count >= flappingRelapsesMin && lastMonoMs - firstMonoMs >= programSilenceMs
+  return isFlapping || hasCheckResultLasted(slots.check.last, 'behind', programSilenceMs) ? 'behind' : 'recovering'
+}
+
+/**
+ * Whether this peer counts as down, and another member, which gets no slot because of that, lets this peer upgrade first. Otherwise each
+ * would wait for the other.
+ */
+export function hasWaitingMemberYielded(state: Readonly<PeerState>, version: number, now: Now): boolean {
+  const view = buildSlotView(state, now)
+  if (view?.self.slot.standing !== 'down' && view?.self.slot.standing !== 'behind') return false
+  return [...view.others.values()].some(({ slot }) => slot.cedes === version)
+}
+
+/**
+ * Whether this peer has restarted for an update of Instar, and has not yet committed it or rolled it back. The peer holds its slot during
+ * that time.
+ */
+export function isUpdatingInstar({ update }: Readonly<PeerState>): boolean {
+  return [...update.versions.values()].some(({ phase }) => isSwitchingOrOnTrial(phase))
+}
+
+/** Whether this peer has begun an upgrade, and has not yet committed it or rolled it back. The peer holds its slot during that time. */
+export function isChangingVersion({ versions, log, lineage }: Readonly<PeerState>): boolean {
+  return [...versions.values()].some(
+    ({ version, phase }) =>
+      isSwitchingOrOnTrial(phase) && lineage && findClassUpgrade(log, lineage, version) !== undefined
+  )
+}
+
+/**
+ * Whether the service has stopped working, so that a restart does not reduce the group's availability. A short failure does not count,
+ * because a leader election can make all members of a cluster unready at once.
+ */
+export function isOutOfService(state: Readonly<PeerState>, now: Now): boolean {
+  if (state.host.status === 'down') return detectCrashLoop(state, now.monoMs) !== undefined
+  return hasCheckResultLasted(state.slots.check.last, 'unready', state.config.timing.programSilenceMs)
+}
+
+/** Whether the service is stopped, or is being replaced by another version or configuration. */
+export function isServiceRestarting({ host: { status, switching, plan } }: Readonly<PeerState>): boolean {
+  const next = switching?.plan ?? plan
+  return (
+    status === 'down' || next?.object.version !== plan?.object.version || next?.configChanges !== plan?.configChanges
+  )
+}

@@ -1,0 +1,40 @@
+// A large stored roster takes seconds to load. No lifecycle rule runs meanwhile, so that no gate decides on an incomplete roster (§11). The
+// peer may only start the service as it ran before, because that needs no decision.
+
+import type { HostPlan } from '../host-plan/host-plan.js'
+import { buildHostPlan, computeHostGoal, listPlanBundles } from '../hosting/goal.js'
+import { isSwitchingPhase } from '../phase.js'
+import { findHistoryConflict } from '../state/history.js'
+import type { PeerState } from '../state/state.js'
+import { findVersionStop } from '../state/stop.js'
+import type { StepContext } from '../state/step-context.js'
+import { reconcileHost } from './upgrade/switch-host.js'
+
+/** Returns the plan with which the service can start before the roster is loaded. Undefined if the rules must decide first. */
+export function findEarlyStartPlan(state: Readonly<PeerState>): HostPlan | undefined {
+  const { host, versions, running } = state
+  if (!host.began || state.damage !== undefined || findHistoryConflict(state) !== undefined) return undefined
+  if ([...versions.values()].some(({ phase }) => phase === 'trial' || isSwitchingPhase(phase))) return undefined
+  const goal = computeHostGoal(state)
+  if (goal === undefined) return undefined
+  for (let version = running + 1; version <= goal.high; version++) {
+    const phase = versions.get(version)?.phase
+    // The rules must decide first: an introduction needs the health gate, and a halt may have been imported while the peer was stopped (P1).
+    if (phase === 'introducing' || (phase !== 'superseded' && findVersionStop(state, version) !== undefined))
+      return undefined
+  }
+  const plan = buildHostPlan(state, goal, host.lastPlan + 1)
+  return listPlanBundles(plan).every(bundle => state.bundles.get(bundle)?.status === 'ready') ? plan : undefined
+}
+
+/** Starts the service with the plan of {@link findEarlyStartPlan}, if there is one. A failed start is retried when the rules run. */
+export function maybeStartServiceEarly(turn: StepContext): void {
+  if (findEarlyStartPlan(turn.state) !== undefined) reconcileHost(turn)
+}
+
+/** Marks the roster as loaded, which lets the rules run. The peer connects to other peers only now, so its timeouts for them start now too. */
+export function endRosterLoad({ state, now }: StepContext): void {
+  state.isLoadingRoster = false
+  state.startedMonoMs = now.monoMs
+  if (state.host.lastPlan === 0) state.host.startingMonoMs = now.monoMs
+}

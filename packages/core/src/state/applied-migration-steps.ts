@@ -1,0 +1,82 @@
+// Determines which migration steps have run on this peer's data, and which ones an upgrade still has to run.
+
+import type { Announcement } from '../announcement/announcement.js'
+import { minimumAppliedSteps, sortSteps } from '../descriptor/migration-steps.js'
+import { migrationStepsAtVersion, planMigrationSteps, type MigrationStepPlan } from '../version-log/migration-steps.js'
+import { findClassUpgrade, findLineage, listUpgradePathToVersion, type VersionLog } from '../version-log/version-log.js'
+import type { PeerState } from './state.js'
+import { isSkippedLocally } from './upgrade-path.js'
+import { serviceTraitsOf } from '../service-traits.js'
+
+/**
+ * Returns the migration steps that have run on this peer's data. The first release with steps stores this list. Until then, the list is
+ * derived from the versions that this peer has run.
+ */
+export function listAppliedMigrationSteps({
+  log,
+  lineage,
+  host,
+  joinedAt,
+  running
+}: Readonly<PeerState>): readonly string[] {
+  if (host.steps !== undefined || lineage === undefined || running > log.length) return host.steps ?? []
+  const ran = listUpgradePathToVersion(log, lineage, running).filter(each => each >= Math.min(joinedAt, running))
+  return sortSteps([...new Set(ran.flatMap(each => minimumAppliedSteps(migrationStepsAtVersion(log, lineage, each))))])
+}
+
+/**
+ * Returns the migration steps that the upgrade to a version runs, assuming that the upgrades before it have run. Returns undefined if the
+ * data has already reached the version, or needs no record of steps yet.
+ * @param isSkipped selects the versions to treat as skipped, by default those that the peer skips. No step is taken from the files of a
+ *   skipped version
+ */
+export function planPeerMigrationSteps(
+  state: Readonly<PeerState>,
+  version: number,
+  isSkipped = (each: number) => isSkippedLocally(state, each)
+): MigrationStepPlan | undefined {
+  const { log, lineage, host, running, halted } = state
+  const from = host.stateVersion ?? running
+  if (
+    lineage === undefined ||
+    version <= from ||
+    !serviceTraitsOf(findClassUpgrade(log, lineage, version)).hasOwnRelease
+  )
+    return undefined
+  let plan: MigrationStepPlan | undefined
+  const ahead = listUpgradePathToVersion(log, lineage, version).filter(
+    each => each > from && findClassUpgrade(log, lineage, each) && !isSkipped(each)
+  )
+  const unusable = { has: (each: number) => halted.has(each) || isSkipped(each) }
+  if (host.steps !== undefined || ahead.some(each => log[each - 1]?.descriptor.steps !== undefined))
+    for (const each of ahead)
+      plan = planMigrationSteps(log, lineage, each, plan?.record ?? listAppliedMigrationSteps(state), unusable)
+  return plan
+}
+
+/**
+ * Returns the field `accepted` of this peer's announcement. It has one digit for each migration step that the running version accepts but
+ * does not need: 1 if the step has run here, and otherwise 0.
+ */
+export function encodeAcceptedSteps(state: Readonly<PeerState>): string | undefined {
+  const { log, lineage, running } = state
+  const accepted = lineage === undefined ? [] : migrationStepsAtVersion(log, lineage, running).accepted
+  const record = new Set(accepted.length === 0 ? [] : listAppliedMigrationSteps(state))
+  return accepted.some(each => record.has(each)) ? accepted.map(each => Number(record.has(each))).join('') : undefined
+}
+
+/**
+ * Returns the migration steps that have run on a member's data, although its version does not need them. Returns undefined if the member
+ * announces none.
+ */
+export function listExtraMigrationSteps(
+  log: VersionLog,
+  member: Pick<Announcement, 'class' | 'running' | 'accepted'>
+): string[] | undefined {
+  const {
+    running: { version },
+    accepted
+  } = member
+  const lineage = accepted === undefined || version > log.length ? undefined : findLineage(log, member.class, version)
+  return lineage && migrationStepsAtVersion(log, lineage, version).accepted.filter((_, i) => accepted?.[i] === '1')
+}

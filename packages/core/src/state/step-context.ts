@@ -1,0 +1,187 @@
+import { explainReplayOrCountFailure } from './rehearsal-summary.js'
+import type { AnnouncedWait } from '../announcement/announcement.js'
+import { invariant } from '../errors.js'
+import type { JournalEntry } from './journal-entries.js'
+import { chainIdPrefixOf } from '../version-log/version-log.js'
+import type { Effect } from './effect.js'
+import type { Now } from '../now.js'
+import { isFailurePhase, isIntroducedPhase, isSwitchingOrOnTrial, type PastFailure, type Phase } from '../phase.js'
+import type { PeerState, PeerWaitTimes, VersionProgress, VersionRehearsalState } from './state.js'
+import { createHealthSignals } from '../health/evaluate-health.js'
+import { omitUndefined } from '../primitives/defined.js'
+import { fullTextOf, type Reason, type ReasonOrText, toStoredReason } from '../reason.js'
+
+/** The initial fields of a task that can be retried, before its first attempt. */
+export const initialRetryState = { effect: undefined, attempt: 0, retryMonoMs: 0 }
+
+/**
+ * The working context of one call of `step`. Lifecycle rules change `state` and append journal entries and effects, which `step` returns.
+ */
+export interface StepContext {
+  readonly state: PeerState
+  readonly now: Now
+  readonly entries: JournalEntry[]
+  readonly effects: Effect[]
+  /** The monotonic time at which the lifecycle rules must next run. */
+  wakeMonoMs: number
+  /** Counts the changes that can unblock a lifecycle rule, but may write no journal entry: a new phase, or a new target state of the host. */
+  changesCount: number
+  /** Whether the peer upgrades through several versions in one switch, and so must not start a separate upgrade for any of them. */
+  isWalking: boolean
+}
+
+export function createStepContext(state: PeerState, now: Now): StepContext {
+  return {
+    state,
+    now,
+    entries: [],
+    effects: [],
+    wakeMonoMs: Number.POSITIVE_INFINITY,
+    changesCount: 0,
+    isWalking: false
+  }
+}
+
+export function allocateEffectId(turn: StepContext): number {
+  return ++turn.state.lastEffect
+}
+
+/** Requests that the rules run again at this time of the monotonic clock. */
+export function wakeAtMonotonicTime(turn: StepContext, monoMs: number): void {
+  turn.wakeMonoMs = Math.min(turn.wakeMonoMs, monoMs)
+}
+
+/**
+ * Requests that the rules run again at this time of the wall clock. The rules repeat the request each time they run, which corrects for
+ * clock jumps.
+ */
+export function wakeAtWallClockTime(turn: StepContext, wallMs: number): void {
+  wakeAtMonotonicTime(turn, turn.now.monoMs + Math.max(0, wallMs - turn.now.wallMs))
+}
+
+export function progressOf(state: PeerState, version: number): VersionProgress {
+  const progress = state.versions.get(version)
+  invariant(progress !== undefined, `version ${version} has no phase here`)
+  return progress
+}
+
+/** Returns the progress of a version at which nothing has happened yet. */
+export function createVersionProgress(version: number, phase: Phase, wallMs: number): VersionProgress {
+  return {
+    version,
+    phase,
+    sinceWallMs: wallMs,
+    readyMs: undefined,
+    standstill: undefined,
+    freeSinceMs: undefined,
+    isBuildSlow: false,
+    pastFailure: undefined,
+    reason: undefined,
+    wait: undefined,
+    cause: undefined,
+    attempt: 0,
+    interruptions: 0,
+    retryMonoMs: 0,
+    effect: undefined,
+    approval: new Set(),
+    evaluating: 0,
+    evaluatingCounts: [],
+    schedule: undefined,
+    waited: createPeerWaitTimes(),
+    isRehearsed: false,
+    isSuspected: false,
+    missedProbation: undefined,
+    probation: createHealthSignals(),
+    leftOut: undefined,
+    loading: undefined,
+    hasFailedEarly: false,
+    lack: undefined,
+    neededConfig: undefined,
+    watchedMonoMs: 0,
+    rehearsal: createRehearsalState(),
+    trial: undefined,
+    probe: { effect: undefined, nextMonoMs: 0, before: undefined }
+  }
+}
+
+export function createPeerWaitTimes(): PeerWaitTimes {
+  return { endedMs: new Map(), sinceMonoMs: new Map() }
+}
+
+function createRehearsalState(): VersionRehearsalState {
+  return { effect: undefined, attempt: 0, retryMonoMs: 0, cause: undefined, passed: undefined, doubt: undefined }
+}
+
+/**
+ * Clears the result of a rehearsal and the operator's approval of it. A result that shows lost data or much worse responses is kept,
+ * because the next rehearsal may test less and miss the problem.
+ */
+export function resetRehearsal(progress: VersionProgress): void {
+  const { effect, passed } = progress.rehearsal
+  progress.rehearsal = { ...createRehearsalState(), effect, passed: explainReplayOrCountFailure(passed) && passed }
+  progress.approval.delete('passDoubt')
+}
+
+/** Phases that the journal does not contain, because a restart can derive them from other records. */
+const transientPhases: ReadonlySet<Phase> = new Set<Phase>(['fetching', 'rehearsing', 'probation', 'waiting'])
+
+/** Clears the record of an upgrade through several versions, once the target version is committed, has failed or was stopped. */
+export function endMultiVersionUpgrade(state: PeerState, version: number, phase: Phase): void {
+  if (state.walk?.isBegun === true && state.walk.to === version && !isSwitchingOrOnTrial(phase)) state.walk = undefined
+}
+
+/** Changes the phase of a version, and writes it to the journal if a restart needs it. */
+export function setPhase(
+  turn: StepContext,
+  version: number,
+  phase: Phase,
+  why: {
+    reason?: ReasonOrText
+    cause?: Reason
+    wait?: AnnouncedWait
+    pastFailure?: PastFailure
+    skippedFor?: number
+  } = {}
+): void {
+  const progress = progressOf(turn.state, version)
+  progress.reason = why.reason
+  progress.wait = why.wait
+  if (why.cause !== undefined) progress.cause = why.cause
+  if (progress.phase === phase && progress.skippedFor === why.skippedFor) return
+  turn.changesCount++
+  progress.hasFailedEarly = isFailurePhase(phase) && ['rehearsing', 'introduced', 'waiting'].includes(progress.phase)
+  progress.phase = phase
+  progress.loading = undefined
+  if (phase !== 'trial') progress.trial = undefined
+  if (!isIntroducedPhase(phase)) progress.missedProbation = undefined
+  progress.isSuspected = false
+  progress.unstartedTrial = undefined
+  progress.isBuildSlow = false
+  progress.pastFailure = why.pastFailure
+  progress.skippedFor = why.skippedFor
+  progress.neededConfig = undefined
+  endMultiVersionUpgrade(turn.state, version, phase)
+  progress.sinceWallMs = turn.now.wallMs
+  if (phase === 'known') {
+    progress.readyMs = progress.freeSinceMs = progress.standstill = progress.lack = undefined
+    progress.probation = createHealthSignals()
+  }
+  if (phase === 'introduced') progress.readyMs ??= turn.now.wallMs
+  if (transientPhases.has(phase)) return
+  turn.entries.push({
+    type: 'phase',
+    version,
+    chainId: chainIdPrefixOf(turn.state.log, version) ?? '',
+    phase,
+    ...omitUndefined({
+      cause: fullTextOf(why.cause),
+      reason: toStoredReason(why.cause),
+      attempt: progress.attempt === 0 ? undefined : progress.attempt,
+      readyMs: progress.readyMs,
+      pastFailure: progress.pastFailure,
+      skippedFor: progress.skippedFor,
+      missedProbation: progress.missedProbation,
+      hasReadEntry: progress.hasReadEntry
+    })
+  })
+}

@@ -1,0 +1,168 @@
+// A program's data has a record of the migration steps that have run on it. A release declares which steps it needs, and which further
+// steps it can read the results of. These functions compare the record with that declaration, both at a peer and when a release is planned.
+//
+// Instar 0.3.0 had no migration steps, so its releases declare none. Its `--migrate` command counts as a step that is named after its
+// version.
+
+import type { ClassUpgrade, Descriptor } from '../descriptor/descriptor.js'
+import { listParentVersions, sourceVersionOf } from '../descriptor/source-versions.js'
+import {
+  formatStepList,
+  isStepFile,
+  legacyStepName,
+  listCompatibleSteps,
+  listMissingSteps,
+  minimumAppliedSteps,
+  recordedStepName,
+  sortSteps,
+  type MigrationSteps
+} from '../descriptor/migration-steps.js'
+import {
+  classesAtVersion,
+  classNameAtVersion,
+  findClassUpgrade,
+  findSupersedingVersion,
+  previousVersionOnPath,
+  versionEntryOf,
+  type ClassLineage,
+  type VersionEntry,
+  type VersionLog
+} from './version-log.js'
+
+/** The migration steps that an upgrade must run, given the steps that have already run on the data. */
+export interface MigrationStepPlan {
+  /** The steps to run, in order, each with the version whose files contain it. */
+  readonly run: ReadonlyArray<{ readonly name: string; readonly version: number }>
+  /** The names of all steps that the data will have recorded after the upgrade. */
+  readonly record: readonly string[]
+  /** Why the upgrade must not begin, and what the authors can do, as a clause. */
+  readonly obstacle?: string
+}
+
+const noSteps: MigrationSteps = { files: {}, gone: [], accepted: [], had: {} }
+
+/** Caches the migration steps of each class at a version. The history before a log entry never changes, so the results stay valid. */
+const stepsByEntry = new WeakMap<VersionEntry, ReadonlyMap<string, MigrationSteps>>()
+
+/** Returns the migration steps that a class needs or accepts at a version. A class that does not exist at that version has none. */
+export function migrationStepsAtVersion(log: VersionLog, lineage: ClassLineage, version: number): MigrationSteps {
+  if (!stepsByEntry.has(versionEntryOf(log, version)))
+    for (const entry of log)
+      if (!stepsByEntry.has(entry)) stepsByEntry.set(entry, collectStepsByClass(log, entry.descriptor))
+  return cachedStepsAtVersion(log, version).get(classNameAtVersion(log, lineage, version) ?? '') ?? noSteps
+}
+
+/**
+ * Plans the migration steps that bring data with the applied steps in `record` to the release of `version`. If that release no longer
+ * contains the file of a needed step, the file comes from the last release that does. Such a step runs before all steps that its release
+ * does not know.
+ */
+export function planMigrationSteps(
+  log: VersionLog,
+  lineage: ClassLineage,
+  version: number,
+  record: readonly string[],
+  halted: { has(version: number): boolean }
+): MigrationStepPlan {
+  const steps = migrationStepsAtVersion(log, lineage, version)
+  // A release that declares no steps runs its own migration commands, as its authors have configured them. So no steps are planned for it.
+  const isStated = versionEntryOf(log, version).descriptor.steps?.some(each => each === steps) === true
+  const after = sortSteps([...record, ...minimumAppliedSteps(steps)])
+  const refuse = (obstacle: string): MigrationStepPlan => ({ run: [], record: after, obstacle })
+  const unread = listUnsupportedSteps(steps, isStated ? record : record.filter(isStepFile))
+  if (unread.length > 0)
+    return refuse(
+      `it does not read ${formatStepList(unread)}, which the data has had: the authors must release code that has the same steps, or accept them with --reads`
+    )
+  const missing = (isStated ? listMissingSteps(steps, record) : []).map(name => ({
+    name,
+    version: steps.gone.includes(name) ? findLastReleaseWithStep(log, lineage, name, version, halted) : version
+  }))
+  const run = sortStepsByRelease(log, lineage, steps, missing)
+  const had = [...record]
+  for (const { name, version: source } of run) {
+    const newer =
+      source === version || source === 0 ? [] : listUnsupportedSteps(migrationStepsAtVersion(log, lineage, source), had)
+    const cause =
+      source === 0
+        ? 'each release that has it is halted, skipped or superseded'
+        : `version ${source}, which has it, does not read ${formatStepList(newer)}`
+    if (source === 0 || newer.length > 0)
+      return refuse(
+        `the data lacks ${formatStepList([name])}, and ${cause}: the authors must put that step into the folder of --migrations`
+      )
+    had.push(recordedStepName(steps, name))
+  }
+  return { run, record: after }
+}
+
+/** Returns the last release before `version` that has the file of a step, and is neither halted nor superseded. Returns 0 if there is none. */
+export function findLastReleaseWithStep(
+  log: VersionLog,
+  lineage: ClassLineage,
+  name: string,
+  version: number,
+  halted: { has(version: number): boolean }
+): number {
+  for (let each = version - 1; each >= lineage.since; each--) {
+    if (
+      !Object.hasOwn(migrationStepsAtVersion(log, lineage, each).files, name) ||
+      findClassUpgrade(log, lineage, each) === undefined
+    )
+      continue
+    if (!halted.has(each) && findSupersedingVersion(log, each) === undefined) return each
+  }
+  return 0
+}
+
+function listUnsupportedSteps(steps: MigrationSteps, record: readonly string[]): string[] {
+  const readable = new Set(listCompatibleSteps(steps))
+  return record.filter(each => !readable.has(each))
+}
+
+/** Orders steps as if the peer installed the releases that have their files one after the other. */
+function sortStepsByRelease(
+  log: VersionLog,
+  lineage: ClassLineage,
+  steps: MigrationSteps,
+  missing: MigrationStepPlan['run']
+): MigrationStepPlan['run'] {
+  const sources = [...new Set(missing.map(each => each.version))].filter(each => each > 0).sort((a, b) => a - b)
+  const records = sources.map(each => new Set(minimumAppliedSteps(migrationStepsAtVersion(log, lineage, each))))
+  const rankOf = (name: string): number => records.findIndex(each => each.has(recordedStepName(steps, name)))
+  return missing.toSorted((a, b) => rankOf(a.name) - rankOf(b.name))
+}
+
+function cachedStepsAtVersion(log: VersionLog, version: number): ReadonlyMap<string, MigrationSteps> {
+  return (version === 0 ? undefined : stepsByEntry.get(versionEntryOf(log, version))) ?? new Map()
+}
+
+function collectStepsByClass(log: VersionLog, descriptor: Descriptor): ReadonlyMap<string, MigrationSteps> {
+  const { version, classes, steps } = descriptor
+  const found = new Map(cachedStepsAtVersion(log, previousVersionOnPath(log, {}, version)))
+  for (const name of new Set(classes.map(each => each.newClass)))
+    found.set(name, steps?.find(each => each.className === name) ?? inferUndeclaredSteps(log, descriptor, name))
+  return found
+}
+
+/**
+ * Infers the steps of a release that declares none. It needs the migrations of its parent versions, and accepts those of all versions from
+ * which it upgrades.
+ */
+function inferUndeclaredSteps(log: VersionLog, descriptor: Descriptor, className: string): MigrationSteps {
+  const { version, classes } = descriptor
+  const upgrades = classes.filter(each => each.newClass === className)
+  const ofParents = upgrades.filter(each => listParentVersions(descriptor).includes(sourceVersionOf(each, version)))
+  const before = (each: ClassUpgrade): MigrationSteps =>
+    cachedStepsAtVersion(log, sourceVersionOf(each, version)).get(each.oldClass ?? '') ?? noSteps
+  // A release that is built from a folder reuses the previous version's module, and its `migrate` command counts as a step. If a release
+  // has its own module, the command is a transform instead.
+  const isMigration = (each: ClassUpgrade): boolean =>
+    each.program?.migrate !== undefined &&
+    classesAtVersion(log, sourceVersionOf(each, version)).get(className)?.bundle === each.bundle
+  const gone = sortSteps(ofParents.map(before).flatMap(minimumAppliedSteps)).filter(each => !isStepFile(each))
+  const accepted = sortSteps(upgrades.map(before).flatMap(listCompatibleSteps)).filter(
+    each => !isStepFile(each) && !gone.includes(each)
+  )
+  return { files: ofParents.every(isMigration) ? { [legacyStepName(version)]: '' } : {}, gone, accepted, had: {} }
+}

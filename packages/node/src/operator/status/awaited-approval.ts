@@ -1,0 +1,149 @@
+import { hash } from 'node:crypto'
+import {
+  chainIdPrefixOf,
+  classAtVersion,
+  describeClassUpgrade,
+  describeDataLoss,
+  describeInstarUpdate,
+  effectivePolicy,
+  evaluateDowntimeGate,
+  findClassUpgrade,
+  findHaltOrFork,
+  findOperatorCommandBlocker,
+  findOperatorStop,
+  findRollOutSettings,
+  findSnapshotRevert,
+  formatDuration,
+  formatStepList,
+  InstarError,
+  isNotYetInstalled,
+  lacksScheduleApproval,
+  listDeclaredDrops,
+  listProgramChangeWarnings,
+  listUnacceptedLosses,
+  needsOperatorConsent,
+  needsRoundTripTest,
+  omitUndefined,
+  type PeerState,
+  planPeerMigrationSteps,
+  planVersionSkips,
+  toVersionState,
+  versionEntryOf,
+  type VersionProgress
+} from '@instar/core'
+import type { AwaitedApproval } from '../schema/approval.js'
+import { listDisplayedVersions } from './update-progress.js'
+
+/** Describes a version that waits for this operator's approval, because of the rule `ask`, its schedule, its pause or a loss of data. */
+export function describeAwaitedApproval(
+  state: Readonly<PeerState>,
+  progress: VersionProgress
+): AwaitedApproval | undefined {
+  if (!waitsForApproval(state, progress)) return undefined
+  const { log, lineage } = state
+  const { version } = progress
+  const { notes, instar, classes } = versionEntryOf(log, version).descriptor
+  const chainId = chainIdPrefixOf(log, version) ?? ''
+  if (instar !== undefined)
+    return { chainId, notes, pause: 'the peer and its service restart once', back: describeInstarUpdate(instar).back }
+  // If the peer must roll back before it can install a revert, no upgrade from its version exists yet. Use the descriptor's first class then.
+  const upgrade = (lineage && findClassUpgrade(log, lineage, version)) ?? classes[0]
+  const skips = [...planVersionSkips(state, version)].flatMap(([each, later]) => (later <= version ? each : []))
+  const here =
+    upgrade && skips.length > 0 && needsRoundTripTest(upgrade) ? { ...upgrade, back: 'copy' as const } : upgrade
+  const back = here && describeClassUpgrade(here, { old: 'the old version', new: `version ${version}` }).back
+  const pause = describeExpectedPause(state, progress, upgrade?.needs?.pauseMs)
+  const earlier = upgrade?.migrations?.filter(each => each < version) ?? []
+  const steps = planPeerMigrationSteps(state, version, each => skips.includes(each))?.run.map(each => each.name) ?? []
+  const migrations = [
+    ...earlier.map(each => `the migration of version ${each}`),
+    ...(steps.length === 0 ? [] : [formatStepList(steps)])
+  ]
+  const includes = migrations.join(', then ') || undefined
+  const warnings = lineage
+    ? listProgramChangeWarnings(classAtVersion(log, lineage, state.running).upgrade.program, upgrade?.program)
+    : []
+  const revert = findSnapshotRevert(state, version)?.effect
+  const counted = listUnacceptedLosses(progress.rehearsal.passed?.count).map(describeDataLoss)
+  const drops = lineage ? listDeclaredDrops(log, lineage, state.running, version) : []
+  const declared = drops.length === 0 ? [] : [`the authors drop ${drops.join(', ')}`]
+  const loss = revert ?? ([...counted, ...declared].join(';\n') || undefined)
+  return {
+    // An approval covers only the data losses that the operator has seen (R28), so hash them into `chainId`. This also works with older
+    // `instar` commands, which show `loss` and send `chainId` back.
+    chainId:
+      counted.length === 0 ? chainId : hash('sha256', JSON.stringify([chainId, counted])).slice(0, chainId.length),
+    notes,
+    pause,
+    back: revert === undefined ? (back ?? '') : 'no rollback brings the newer writes back',
+    ...(skips.length > 0 && { skips }),
+    ...(warnings.length > 0 && { warnings }),
+    ...omitUndefined({ includes, loss })
+  }
+}
+
+/**
+ * Throws if the version or its data losses have changed since the operator saw the approval request with this `chainId`.
+ * @throws InstarError BadInput
+ */
+export function assertApprovalIsCurrent(
+  state: Readonly<PeerState>,
+  version: number,
+  chainId: string | undefined
+): void {
+  const progress = listDisplayedVersions(state).find(each => each.version === version)
+  const awaited = progress && describeAwaitedApproval(state, progress)
+  if (awaited?.chainId === chainId) return
+  if (awaited !== undefined && hasOpenLoss(progress))
+    throw new InstarError(
+      'BadInput',
+      `Version ${version} loses data that this approval has not shown: run \`instar peer approve ${version}\` to see it.`
+    )
+  if (chainId !== undefined)
+    throw new InstarError(
+      'BadInput',
+      `The version ${version} that you have seen no longer waits for your approval: see \`instar status\`.`
+    )
+}
+
+function hasOpenLoss(progress: VersionProgress | undefined): boolean {
+  return listUnacceptedLosses(progress?.rehearsal.passed?.count).length > 0
+}
+
+function waitsForApproval(state: Readonly<PeerState>, progress: VersionProgress): boolean {
+  const { version, phase, isUpdate } = progress
+  const isPending = toVersionState(phase) === 'waiting' || (phase === 'halted' && !isUpdate)
+  if (!isPending || !isNotYetInstalled(state, progress) || findHaltOrFork(state, version, state.halted.get(version)))
+    return false
+  if ((findOperatorStop(state, version)?.scope ?? 'unapproved') !== 'unapproved') return false
+  if (findOperatorCommandBlocker(state, 'approve', version) !== undefined) return false
+  const revert = findSnapshotRevert(state, version)
+  if (revert !== undefined) return !revert.isApproved && revert.hasSnapshot !== false
+  const schedule = findRollOutSettings(state, progress)?.schedule
+  return (
+    needsOperatorConsent(state, version) ||
+    hasOpenLoss(progress) ||
+    (schedule !== undefined && lacksScheduleApproval(state, progress, schedule)) ||
+    !evaluateDowntimeGate(state, progress).open
+  )
+}
+
+/**
+ * Describes how long calls will wait during the switch. The rehearsal measures that, but a peer with the rule `ask` rehearses only after
+ * the approval, so it may be unknown.
+ */
+function describeExpectedPause(
+  state: Readonly<PeerState>,
+  { rehearsal, version }: VersionProgress,
+  allowedMs = 0
+): string {
+  const { pauseMs, skipped, overlaps, isSample } = rehearsal.passed ?? {}
+  if (overlaps === true) return 'none, because the releases overlap'
+  if (pauseMs !== undefined && !isSample)
+    return `about ${formatDuration(Math.max(1, pauseMs))}${skipped === undefined ? '' : ', plus the migration and the start'}`
+  if (effectivePolicy(state).windows !== undefined) return 'not measured yet; it begins in a maintenance window'
+  const limitMs = Math.max(state.config.holdMs ?? 0, allowedMs)
+  return needsOperatorConsent(state, version)
+    ? `not measured yet; the peer asks again if its rehearsal predicts more than ${formatDuration(limitMs)}`
+    : 'not measured yet'
+}

@@ -1,0 +1,129 @@
+import {
+  CallError,
+  classAtVersion,
+  endpointsOf,
+  mainEndpointName,
+  readyCheckTimeoutMs,
+  resolveHealthPolicy
+} from '@instar/core'
+import {
+  checkListener,
+  ContractRoutes,
+  createCallHeader,
+  type CheckedListener,
+  type EndpointListeners
+} from '@instar/gateway'
+import { createTokenProof } from '@instar/rpc/token'
+import { contractMethodName, encodeValue } from '@instar/simulator-runtime/codec'
+import type { PeerFoundation } from './foundation.js'
+import type { ServiceParts } from './service-parts.js'
+
+/** The components of a peer that are needed to health-check its listeners. */
+export type ListenerCheckParts = PeerFoundation &
+  Pick<ServiceParts, 'access' | 'driver' | 'rpc'> & { readonly endpoints: EndpointListeners }
+
+type CheckTarget = Omit<CheckedListener, 'secret'>
+
+/** Sends the service's health check through each of the peer's listeners. Returns a message about the first listener that fails, or undefined. */
+export async function findBrokenListener(parts: ListenerCheckParts): Promise<string | undefined> {
+  const { engine, access, config, driver, signal } = parts
+  const { log, lineage, running } = engine.state
+  if (lineage === undefined) return undefined
+  const at = classAtVersion(log, lineage, running)
+  const targets = at.upgrade.program === undefined ? await listClassTargets(parts, at) : listProgramTargets(parts, at)
+  // Send the check without a version, as most callers do. Name the running version only if the check could otherwise reach an older contract.
+  const hasChoice =
+    driver.lastServed()?.facades.length !== 1 || (config.http?.version ?? config.http?.versions) !== undefined
+  const version = hasChoice ? running : undefined
+  return access.withOwnToken(async secret => {
+    const failures = await Promise.all(
+      targets.map(async target => {
+        const failure = await checkListener({ ...config.http, ...target, secret, version }, signal)
+        return failure && `${target.url} failed the check: ${failure}`
+      })
+    )
+    return failures.find(each => each !== undefined) ?? findRefusedClient(parts, at, secret)
+  })
+}
+
+/**
+ * Requests the contract as the client library does: with a token, and at a public peer also without one. Returns a message if the request
+ * is refused.
+ */
+async function findRefusedClient(
+  parts: ListenerCheckParts,
+  at: RunningClass,
+  secret: string
+): Promise<string | undefined> {
+  const { rpc, config, engine } = parts
+  // The library cannot call a program without a contract, and the request would start a host process for it.
+  if (findFacade(parts, at)?.methods.length === 0) return undefined
+  const id = 'instar-check'
+  const header = createCallHeader({ ...at, version: engine.state.running }, contractMethodName, readyCheckTimeoutMs)
+  for (const credential of [{ token: createTokenProof(secret, config.network, id) }, ...(config.public ? [{}] : [])]) {
+    const { channel } = await rpc.connectClient(id, credential)
+    const response = await channel.request(header, encodeValue([])).catch((thrown: unknown) => thrown)
+    await channel.close()
+    if (response instanceof CallError && response.code === 'NotAdmitted')
+      return `for the client library refused a caller ${'token' in credential ? 'with' : 'without'} a token`
+  }
+  return undefined
+}
+
+function findFacade({ driver }: ListenerCheckParts, { revision }: RunningClass) {
+  return driver.lastServed()?.facades.find(each => each.revision === revision)
+}
+
+type RunningClass = ReturnType<typeof classAtVersion>
+
+/**
+ * Lists the health checks for a program's listeners. Each requests the endpoint's `ready` path, or else `/`. For gRPC, it calls the health
+ * service.
+ */
+function listProgramTargets(
+  { endpoints, serviceConfig }: ListenerCheckParts,
+  { upgrade: { program } }: RunningClass
+): CheckTarget[] {
+  const declared = endpointsOf(program ?? {})
+  return (endpoints.status() ?? []).flatMap(({ name, kind, port, listeners }) => {
+    const checks = [declared.find(each => each.name === name)?.ready, name === mainEndpointName && program?.ready]
+    const path = checks.find((each): each is string => typeof each === 'string' && each.startsWith('/')) ?? '/'
+    const target = { path, isGrpc: kind === 'grpc', service: { host: '127.0.0.1', port } }
+    if (name === mainEndpointName) return [...listeners, ...endpoints.versionUrls].map(url => ({ ...target, url }))
+    const isPublic = serviceConfig.endpointBindings().some(each => each.name === `endpoint.${name}` && each.isPublic)
+    return listeners.map(url => ({ ...target, url, public: isPublic }))
+  })
+}
+
+/**
+ * Lists the health checks for a class's listeners. Each calls the class's probe, or else requests its contract, which also involves the
+ * host process.
+ */
+async function listClassTargets(parts: ListenerCheckParts, at: RunningClass): Promise<CheckTarget[]> {
+  const { engine, endpoints, driver, signal } = parts
+  const { className, revision } = at
+  const { probe } = resolveHealthPolicy(at.upgrade)
+  const facade = findFacade(parts, at)
+  const route = facade && ContractRoutes.of(facade).methods.find(({ name }) => name === probe?.method)
+  // The HTTP code is loaded only by peers that have a listener.
+  const urls = [...endpoints.mainUrls, ...endpoints.versionUrls].filter(url => url.startsWith('http'))
+  if (urls.length === 0) return []
+  const { openApiPath } = await import('@instar/gateway/http')
+  const { method, args, path } =
+    probe !== undefined && route?.kind === 'query' && route.http === undefined
+      ? { ...probe, path: `${route.path}?args=${encodeURIComponent(probe.args)}` }
+      : { method: contractMethodName, args: '[]', path: openApiPath }
+  const { running: version } = engine.state
+  const call = {
+    effect: 'probe',
+    id: 0,
+    version,
+    className,
+    revision,
+    method,
+    args,
+    timeoutMs: readyCheckTimeoutMs
+  } as const
+  const service = async (): Promise<boolean> => (await driver.probe(call, signal)).ok
+  return urls.map(url => ({ url, path, service }))
+}

@@ -1,0 +1,419 @@
+import { randomUUID } from 'node:crypto'
+import {
+  type CodeRef,
+  createFailureReason,
+  type HostPlan,
+  isAdmittedPeer,
+  listVersionBundles,
+  lowestRunnableVersion,
+  omitUndefined
+} from '@instar/core'
+import { isDiskFull, ScratchFolder } from '@instar/disk'
+import { CallHealthMonitor, CallRateMonitor, type Driver, type ServiceExit, StateTableChecker } from '@instar/driver'
+import {
+  CallerAuthenticator,
+  MemberWatch,
+  rejectUndeclaredCall,
+  Rpc,
+  TimerRunner,
+  type HelloFilter
+} from '@instar/gateway'
+import { ClassDriver, FaultRecord, FullDiskRecovery, type HostProcessStats, HostRecord } from '@instar/host'
+import { StateSizeMeter } from '../storage/state-size.js'
+import { runProgramCheck } from '@instar/program'
+import { BundleExchange, isBundleStillPropagating, listBundleSources } from '@instar/network'
+import { BundleStore } from '@instar/network/store'
+import { bootId } from '@instar/sandbox'
+import { isValidAuthorPass } from '@instar/signer'
+import { AssetReleases } from '../storage/asset-releases.js'
+import { Cleaner } from '../storage/cleaner.js'
+import { DataFolderMonitor } from '../storage/data-folder-monitor.js'
+import { findInstallationProblem, installationFolder } from '../installation.js'
+import { ServiceExceptionLog } from '../operator/status/exceptions.js'
+import { GarbageCollection } from '../operator/control/collect-garbage.js'
+import { PeerMetrics } from '../operator/metrics/peer-metrics.js'
+import { monoMs, sampleClocks, wallMs } from '../clock.js'
+import { createDrivers, createQuerySample } from './drivers.js'
+import type { PeerFoundation } from './foundation.js'
+import { buildOwnRpcHello, listRevokedPeersForHello, omitMembersFromHello } from './hello.js'
+import { measureMachine } from './machine.js'
+import { createMemberCalls } from './member-parts.js'
+import type { NetworkParts } from './network-parts.js'
+import { EffectRunner } from '../engine/perform.js'
+import { isVersionForbidden, StateRehearsals } from '../engine/state-rehearsals.js'
+
+export type ServiceParts = ReturnType<typeof createServiceParts>
+
+/** Creates the parts that run the service: its code, its state, the host process and the calls to it. */
+export function createServiceParts(foundation: PeerFoundation, network: NetworkParts) {
+  // `Rpc` passes incoming calls to the host, so it is created after the host. No host process starts before both exist.
+  const hostParts: HostParts = createHostParts(foundation, network, call => callParts.rpc.call(call))
+  const callParts = createCallParts(foundation, network, hostParts)
+  const effectParts = createEffectParts(foundation, network, hostParts)
+  return { ...hostParts, ...callParts, ...effectParts }
+}
+
+type HostParts = ReturnType<typeof createHostParts>
+
+function createHostParts(foundation: PeerFoundation, { run, trust, admission }: NetworkParts, outgoing: Rpc['call']) {
+  const { config, serviceConfig, directory, log, faults, events, engine, input } = foundation
+  const { paths } = directory
+  const { network } = config
+
+  // Code and state on disk
+  const isUpdate = (bundle: string): boolean =>
+    engine.state.trusted.some(({ descriptor }) => Object.values(descriptor.instar?.files ?? {}).includes(bundle))
+  const bundles = new BundleStore({
+    directory: paths.bundles,
+    // A crafted manifest could probe the content of the installation folder. So reuse its files only for updates of Instar, whose authors
+    // may run code outside the sandbox anyway.
+    similarFolderOf: bundle => (config.selfUpdate && isUpdate(bundle) ? installationFolder : undefined),
+    onDamaged: (bundle, detail) => {
+      log.error({ bundle, detail }, 'a bundle is damaged on disk and is fetched again')
+      input({ fact: 'bundleLost', bundle })
+    }
+  })
+  const isAdmitted = (peer: string): boolean => isAdmittedPeer(engine.state, peer, sampleClocks())
+  const exchange = createBundleExchange(foundation, trust, { store: bundles, isAdmitted })
+  const modulePath = (ref: CodeRef): Promise<string> => bundles.modulePath(ref)
+  const stateTables = new StateTableChecker({ directory: paths.state, log, now: monoMs })
+  const volumes = (): string[] => drivers.volumes.partsInUse()
+  const stateSize = new StateSizeMeter({ directory: paths.state, volumes, log, now: monoMs })
+  const scratch = new ScratchFolder(paths.scratch)
+  const dataWatch: DataFolderMonitor = new DataFolderMonitor({
+    stateDirectory: paths.state,
+    log,
+    now: monoMs,
+    onProblem: problem => driver.stopService(problem),
+    onDiskChange: () => events.emit('statusChanged')
+  })
+  events.on('pause', () => dataWatch.requestStamp())
+
+  // The host process
+  const health = new CallHealthMonitor({
+    state: () => engine.state,
+    input,
+    isDiskAtFault: () => isDiskFull(paths.state) || dataWatch.findProblem() !== undefined,
+    now: monoMs
+  })
+  events.on('stateChanged', () => health.onStateChanged())
+  const exceptions = new ServiceExceptionLog(log, wallMs)
+  const onException = (report: unknown, plan: HostPlan): void => exceptions.add(report, plan, engine.state.log)
+  const faultRecord = new FaultRecord(wallMs)
+  events.on('fault', fault => faultRecord.add(fault))
+  const hostRecord = new HostRecord(paths.hosts, log)
+  const onExit = ({ plan, cause, process, crash }: ServiceExit): void => {
+    const isCrash = crash !== undefined && !health.exemptIfDiskFault()
+    const blame = isCrash
+      ? { crash: true as const, ...omitUndefined(crash) }
+      : omitUndefined({ isFirstStart: crash?.isFirstStart })
+    input({ fact: 'hostExited', plan: plan.plan, cause: createFailureReason('hostEnded', cause, process), ...blame })
+  }
+  const shared = { scratch, onExit, dataProblem: () => dataWatch.findProblem() }
+  const members = watchMembers(foundation, admission, () => {
+    host.membersChanged()
+    memberCalls.membersChanged()
+    events.emit('membersChanged')
+  })
+  const { memberCalls, connectMembers } = createMemberCalls(foundation, members, health)
+  const host: ClassDriver = new ClassDriver({
+    ...shared,
+    checkTables: (signal, restFactor) => stateTables.checkNewTables(signal, restFactor),
+    stateDirectory: paths.state,
+    modulePath,
+    network,
+    peer: engine.state.config.peer,
+    members: () => members.encodedMembers(),
+    config: () => serviceConfig.values,
+    outgoing,
+    log,
+    now: monoMs,
+    isCommitted: revision =>
+      lowestRunnableVersion(engine.state) === engine.state.running && revision <= engine.state.running,
+    refuseCommands: () => run.findCommandRejection(),
+    isAdmitted,
+    onException,
+    onFault: fault => events.emit('fault', fault),
+    dev: config.dev,
+    sample: createQuerySample(foundation),
+    watch: config.timing,
+    queue: config.queue,
+    record: hostRecord,
+    sandbox: foundation.sandbox,
+    // The peer itself copies a program's state, so translators must not be able to plant links in that copy.
+    folders: ({ object }) => ({ bundles: paths.bundles, scratch: object.program ? undefined : paths.scratch }),
+    health,
+    onBroken: error => {
+      events.emit('problem', error.message)
+      events.emit('hostBroken')
+    },
+    onSimulationFailed: ({ plan }, { revision, cause, kind, machine, by }) => {
+      const why = omitUndefined({ transient: machine === undefined ? undefined : true, by })
+      const code = machine === undefined ? (kind === 'build' ? 'transform' : 'simulation') : 'machine'
+      input({ fact: 'simulationFailed', plan, revision, cause: createFailureReason(code, cause), ...why })
+      if (machine === 'StateDamaged') events.emit('stateDamaged', plan)
+    },
+    onUnreadable: ({ plan }, cause) =>
+      input({ fact: 'unreadable', plan, cause: createFailureReason('unreadable', cause) }),
+    onTimers: revisions => events.emit('timers', revisions),
+    onStale: runs => events.emit('stale', runs),
+    onBuilt: (plan, revision) => input({ fact: 'simulationBuilt', plan: plan.plan, revision }),
+    dieAfterCommand: faults?.hostDiesAfterCommand
+  })
+  // The sandbox mounts a release read-only, so only a peer without a sandbox needs a writable folder.
+  const folderOf = (bundle: string): Promise<string> =>
+    bundles.programFolder(bundle, foundation.sandbox === undefined ? 'writable' : 'readOnly')
+  const drivers = createDrivers(foundation, {
+    ...shared,
+    host,
+    folderOf,
+    members: memberCalls,
+    tables: stateTables.whole
+  })
+  const driver: Driver = drivers.driver
+  // Take `serving` and `facades` from the driver, because a program usually has no host process to report them.
+  const hostStats = async (): Promise<HostProcessStats> => ({
+    ...(await host.stats()),
+    serving: driver.serving,
+    facades: driver.lastServed()?.facades ?? []
+  })
+  events.on('stateDamaged', plan => {
+    // The host failed while building the state for a newer version, and can no longer write to the database. Replace the host immediately,
+    // because the running version uses the same database.
+    if (host.broken() !== undefined) input({ fact: 'hostSpent', plan })
+  })
+  const spentHost = new FullDiskRecovery({
+    directory: paths.root,
+    broken: () => host.broken(),
+    onRoom: () => {
+      const { plan } = engine.state.host
+      if (plan !== undefined) input({ fact: 'hostSpent', plan: plan.plan })
+    },
+    now: monoMs
+  })
+  events.on('hostBroken', () => spentHost.handleWriteFailure())
+
+  return {
+    bundles,
+    exchange,
+    stateTables,
+    stateSize,
+    scratch,
+    dataWatch,
+    exceptions,
+    health,
+    faultRecord,
+    host,
+    hostStats,
+    spentHost,
+    members,
+    memberCalls,
+    connectMembers,
+    ...drivers
+  }
+}
+
+function watchMembers(
+  { engine, events, signal }: PeerFoundation,
+  admission: NetworkParts['admission'],
+  onChange: () => void
+): MemberWatch {
+  const members = new MemberWatch({
+    state: () => engine.state,
+    ownAdmission: () => admission.ownAdmission(),
+    now: sampleClocks,
+    onChange,
+    signal
+  })
+  events.on('stateChanged', () => members.notifyRosterChanged())
+  return members
+}
+
+function createBundleExchange(
+  { options, config, log, events, refusals, overlay, engine }: PeerFoundation,
+  trust: NetworkParts['trust'],
+  init: { readonly store: BundleStore; readonly isAdmitted: (peer: string) => boolean }
+): BundleExchange {
+  return new BundleExchange({
+    ...init,
+    overlay,
+    refusals,
+    mbits: config.bundleMbits,
+    ...options.visitor,
+    mayDownload: (peer, pass) =>
+      pass === undefined ? init.isAdmitted(peer) : isValidAuthorPass(trust.state(), peer, pass),
+    isPublished: bundle =>
+      engine.state.trusted.some(({ descriptor }) => listVersionBundles(descriptor).includes(bundle)),
+    onProgress: () => events.emit('statusChanged'),
+    onLiar: (peer, bundle, detail) => log.warn({ peer, bundle, detail }, 'a peer sent bytes that are not the bundle')
+  })
+}
+
+// Call handling
+function createCallParts(foundation: PeerFoundation, parts: NetworkParts, { host, hostStats, driver }: HostParts) {
+  const { config, log, signal, events, refusals, overlay, engine, input } = foundation
+  const { trust, admission, credentials, histories, pullInBackground, run } = parts
+  const { network } = config
+
+  const timers = new TimerRunner({
+    engine,
+    host,
+    refuseCommands: () => run.findCommandRejection(),
+    wallMs,
+    log,
+    signal
+  })
+  events.on('timers', revisions => timers.onTimersReported(revisions))
+  const access = new CallerAuthenticator({
+    trusted: () => trust.state(),
+    verifyAdmission: announcer => admission.evaluateAdmission(announcer),
+    isPublic: config.public,
+    memberRule: () =>
+      credentials.isPrivate() ? (...caller) => rejectUndeclaredCall(engine.state, ...caller) : undefined,
+    wallMs
+  })
+  const filter: HelloFilter = (own, peer, theirs) => {
+    if (credentials.maySeeMembers(peer) || (theirs !== undefined && access.hasCredential(peer, theirs))) return own
+    // A new peer may make a call before it has the root document, which says whether the network is private. Sending the full hello is safe
+    // then, because it knows only the peers in its ticket.
+    if (!credentials.isPrivate() && credentials.selectOwnCredential(peer).certificate !== undefined) return own
+    return config.public ? omitMembersFromHello(own) : undefined
+  }
+  const rpc = new Rpc({
+    access,
+    facadeOf: revision => driver.lastServed()?.facades.find(each => each.revision === revision),
+    overlay,
+    hello: () => ({
+      ...buildOwnRpcHello(engine, overlay, network),
+      revoked: listRevokedPeersForHello(engine, trust.state()),
+      ...omitUndefined({ certificate: admission.ownCertificate()?.text })
+    }),
+    helloFilter: () => (credentials.isOpenNetwork() ? undefined : filter),
+    locate: peer => parts.lookup.locate(peer),
+    routes: () => engine.routes(),
+    versionLog: () => engine.state.log,
+    servedBy: peer => engine.state.roster.get(peer)?.announcement.served,
+    host: driver,
+    plan: () => driver.lastServed()?.plan,
+    forgetRuns: runs => host.forgetRuns(runs),
+    // A changed boot id signals a possible power cut. Only Linux has one, so on other systems use a new random id at each start.
+    bootId: bootId() || randomUUID(),
+    // If a call uses a version that this peer does not know, the caller must have its descriptor. Fetch it from the caller (R3).
+    onHigherVersion: pullInBackground,
+    onHello: (peer, { role, versions }) => {
+      if (role === 'peer')
+        histories.check(
+          peer,
+          versions.map(([version, chainId]) => ({ version, chainId }))
+        )
+    },
+    onOtherHistory: peer => histories.noteMismatch(peer),
+    onUse: version => input({ fact: 'used', version }),
+    refusals,
+    now: monoMs,
+    log
+  })
+  events.on('stale', runs => rpc.subscriptions.invalidate(runs))
+  events.on('certificateChanged', () => rpc.sendHello())
+  // Send the hello again, because a client may have connected before this peer knew its token.
+  trust.onChange(({ role }) => {
+    if (role === 'admission' && credentials.isPrivate()) rpc.addressesChanged()
+  })
+  events.on('stateChanged', () => rpc.helloChanged())
+  const load = new CallRateMonitor({
+    calls: () => Object.values(rpc.received.countPerVersion()).reduce((sum, { calls }) => sum + calls, 0),
+    report: callsPerSecond => input({ fact: 'load', callsPerSecond }),
+    now: monoMs
+  })
+  const metrics = new PeerMetrics({
+    state: () => engine.state,
+    routes: () => engine.routes(),
+    hostStats,
+    calls: rpc.received,
+    subscriptions: () => rpc.subscriptions.counts(),
+    refusals: () => refusals.all(),
+    outgoing: () => rpc.counters
+  })
+  events.on('fault', fault => metrics.recordFault(fault))
+
+  return { access, rpc, load, metrics }
+}
+
+// The parts that carry out the core's decisions
+function createEffectParts(foundation: PeerFoundation, { announcements, history }: NetworkParts, hostParts: HostParts) {
+  const { directory, log, signal, events, overlay, engine, input } = foundation
+  const { bundles, exchange, stateSize, scratch, runner, driver } = hostParts
+  const { paths } = directory
+
+  const assetReleases = new AssetReleases({
+    bundles,
+    wallMs,
+    log,
+    directory: paths.bundles,
+    state: () => engine.state,
+    routes: () => engine.routes()
+  })
+  events.on('stateChanged', () => assetReleases.recordRunning())
+  const cleaner = new Cleaner({
+    bundles,
+    driver,
+    paths,
+    scratch,
+    wallMs,
+    log,
+    neededByPages: () => assetReleases.neededBundles(),
+    onStates: states => input({ fact: 'oldStates', states })
+  })
+  const garbage = new GarbageCollection({
+    state: () => engine.state,
+    input,
+    cleaner,
+    bundles,
+    driver,
+    paths,
+    scratch,
+    wallMs,
+    monoMs,
+    volumes: hostParts.volumes
+  })
+  const machineProblem = (): string | undefined => hostParts.dataWatch.findProblem() ?? findInstallationProblem()
+  const stateRehearsals = new StateRehearsals({
+    machineProblem,
+    rehearse: (plans, signal, onProgress) => driver.rehearseState({ ...plans, signal, onProgress }),
+    onProgress: (version, progress) => events.emit('rehearsing', version, progress)
+  })
+  // If a version is halted, also end a rehearsal that an operator has started (P1).
+  events.on('stateChanged', () => stateRehearsals.cancelIf(version => isVersionForbidden(engine.state, version)))
+  const performer = new EffectRunner({
+    cleaner,
+    bundles,
+    exchange,
+    driver,
+    stateRehearsals,
+    announcements,
+    input,
+    log,
+    wallMs,
+    signal,
+    machineProblem,
+    withSteps: content => history.withSteps(content),
+    compactJournal: () => engine.compact(),
+    providers: bundle => listBundleSources(engine.state, [...overlay.neighbours()], bundle, sampleClocks()),
+    searchProviders(bundle) {
+      if (!isBundleStillPropagating(engine.state, [...overlay.neighbours()], bundle, sampleClocks()))
+        overlay.dialMorePeers()
+    },
+    measure: () => measureMachine({ directory: paths.state, stateSize, log }),
+    checkProgram: ({ check }) => runProgramCheck(runner, check),
+    checkDatabases: program => hostParts.databaseWatch.check(program),
+    async probe(probe) {
+      const outcome = await driver.probe(probe, signal)
+      return outcome.ok || !hostParts.health.exemptIfDiskFault() ? outcome : { ...outcome, code: 'Busy' }
+    },
+    onStage: (version, detail) => events.emit('stage', version, detail),
+    onPause: (version, pauseMs) => events.emit('pause', version, pauseMs)
+  })
+  events.on('effect', effect => performer.perform(effect))
+
+  return { assetReleases, garbage, stateRehearsals, performer }
+}

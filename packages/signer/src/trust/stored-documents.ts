@@ -1,0 +1,122 @@
+import {
+  canonicaliseEnvelope,
+  isDelegatedRole,
+  parseEnvelope,
+  parseTrustDocumentJson,
+  type VerifiedDocument
+} from '../metadata/document.js'
+import { verifySignatureThreshold } from '../metadata/role-keys.js'
+import type { TargetsMetadata } from '../metadata/targets.js'
+import { createEmptyTrustState, type DocumentInfo, type TrustState } from './state.js'
+import { restoreAdmissionPages, storedAdmissionPages, toPageDocumentInfo } from './admission-pages.js'
+import { restoreDescriptor } from './descriptors.js'
+import { addCandidateDocument } from './role-documents.js'
+import { collectCandidateDocuments, listEvidenceDocuments, resolveTrustState } from './resolve-trust-state.js'
+import { verifyTrustDocument } from './trust.js'
+
+/** A trust document with the exact bytes that are stored and sent. */
+export interface TrustedDocument {
+  readonly info: DocumentInfo
+  readonly bytes: Uint8Array
+}
+
+/**
+ * Returns all documents to store, in the order in which `trust` accepts them. The list includes evidence of attacks, and documents that a
+ * key rotation has invalidated.
+ */
+export function listDocumentsToStore(state: TrustState): readonly TrustedDocument[] {
+  const { halts, admissions, snapshots, timestamps, lapsed } = collectCandidateDocuments(state)
+  const evidence = new Set(listEvidenceDocuments(state))
+  const toTrusted = (held: VerifiedDocument<unknown>) => toDocument(held, evidence.has(held) ? 'evidence' : 'trusted')
+  const toLapsed = (held: VerifiedDocument<unknown>) => toDocument(held, 'lapsed')
+  return [
+    ...[...state.roots, ...sortTargetsForStorage(state)].map(toTrusted),
+    ...lapsed.targets.map(toLapsed),
+    ...[...halts, ...admissions].map(toTrusted),
+    ...[...lapsed.halts, ...lapsed.admissions].map(toLapsed),
+    ...storedAdmissionPages(state).map(page => ({ info: toPageDocumentInfo(state, page), bytes: page.bytes })),
+    ...[...snapshots, ...timestamps].map(toTrusted),
+    ...[...state.descriptors.values()]
+      .sort((a, b) => a.version - b.version)
+      .map(({ version, hash, bytes }) => ({
+        info: { role: 'descriptor' as const, version, hash, as: 'trusted' as const, expired: false },
+        bytes
+      }))
+  ]
+}
+
+/**
+ * Sorts the targets documents for storage. Documents that list the descriptors in use come first. A peer uses the first of two conflicting
+ * descriptors that it sees, so this order makes it choose the same descriptor after a restart.
+ */
+function sortTargetsForStorage({
+  targets,
+  targetsEvidence,
+  named
+}: TrustState): readonly VerifiedDocument<TargetsMetadata>[] {
+  if (targets === undefined) return []
+  const agrees = ({ model }: VerifiedDocument<TargetsMetadata>) =>
+    named.run.every(each => (model.upgrades.get(each.version)?.hash ?? each.hash) === each.hash)
+  const all = [targets, ...targetsEvidence]
+  return [...all.filter(agrees), ...all.filter(each => !agrees(each))]
+}
+
+function toDocument(
+  { role, version, hash, bytes }: VerifiedDocument<unknown>,
+  as: DocumentInfo['as']
+): TrustedDocument {
+  return { info: { role, version, hash, as, expired: false }, bytes }
+}
+
+/**
+ * Rebuilds the trust state from the documents that {@link listDocumentsToStore} returned. It verifies each document again, and skips those that are
+ * not valid. So a damaged store can lose trusted documents, but it cannot add wrong ones. The peer then fetches the missing documents from
+ * other peers.
+ */
+export function restoreTrust(network: string, documents: Iterable<Uint8Array>): TrustState {
+  let state = createEmptyTrustState(network)
+  const refused: Uint8Array[] = []
+  for (const document of documents) {
+    // A current time of `Infinity` turns off the check against the clock. The document already passed that check when it arrived.
+    const result = verifyTrustDocument(state, document, Infinity)
+    state = result.state
+    if (result.verdict.verdict === 'accept') continue
+    // A key rotation may have invalidated the stored document. Keep it as `lapsed`, because its successor will be based on its content.
+    const lapsed = result.verdict.code === 'NeedsNewerTrust' ? restoreLapsed(state, document) : undefined
+    if (lapsed === undefined) refused.push(document)
+    else state = lapsed
+  }
+  return refused.reduce(restoreDescriptor, restoreAdmissionPages(state, refused))
+}
+
+/**
+ * Restores a lapsed document (one that a key rotation invalidated), or returns undefined for any other document. A lapsed targets document
+ * must still meet the signature threshold of some known root.
+ */
+function restoreLapsed(state: TrustState, bytes: Uint8Array): TrustState | undefined {
+  const shape = parseTrustDocumentJson(bytes)
+  const envelope = shape.verdict === 'accept' ? parseEnvelope(shape.value, bytes.byteLength) : shape
+  const document = envelope.verdict === 'accept' ? canonicaliseEnvelope(envelope.value) : envelope
+  if (document.verdict !== 'accept') return undefined
+  const { role, signatures } = document.value
+  if (role === 'targets') {
+    const verified = state.roots.some(
+      ({ model }) => verifySignatureThreshold(document.value, 'targets', model).verdict === 'accept'
+    )
+    if (!verified) return undefined
+  } else if (!isDelegatedRole(role)) return undefined
+  const nothing = collectCandidateDocuments(createEmptyTrustState(state.network))
+  const read = addCandidateDocument(nothing, document.value, signatures)
+  if (read.verdict !== 'accept') return undefined
+  const { targets, halts, admissions } = read.value
+  const candidates = collectCandidateDocuments(state)
+  const { lapsed } = candidates
+  return resolveTrustState(state, {
+    ...candidates,
+    lapsed: {
+      targets: [...lapsed.targets, ...targets],
+      halts: [...lapsed.halts, ...halts],
+      admissions: [...lapsed.admissions, ...admissions]
+    }
+  })
+}

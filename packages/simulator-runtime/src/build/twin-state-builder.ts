@@ -1,0 +1,152 @@
+import { messageOf } from '@instar/core'
+import { BackgroundStateBuild } from './background-build.js'
+import type { UpgradeStatePreparationInit } from './state-preparation.js'
+import { createTwinStateMapping } from './state-mapping.js'
+import { formatFacadeName, type FacadeCode } from '../code/facade.js'
+import { exceptionChannel } from '../code/call-errors.js'
+import type { SimulationObjectFailure } from '../host-types.js'
+import { findMachineFault, toStateBuildError } from '../state/database.js'
+import { buildInitialState } from '../state/initial-state.js'
+import { putMetaRecord } from '../state/meta.js'
+import { createKeySpaceNamer, toBuildNotesPrefix, toKeySpacePrefix } from '../state/key-spaces.js'
+import type { WriteLayer } from '../state/write-layer.js'
+
+export interface TwinStateBuilderInit extends Omit<UpgradeStatePreparationInit, 'log' | 'step' | 'code'> {
+  readonly directory: string
+  readonly onBuilt: (revision: number) => void
+  readonly onFailed: (failed: SimulationObjectFailure) => void
+}
+
+/**
+ * Builds the state of every new twin in the plan, and then starts to serve the twin's version. A twin is a simulation object with a
+ * complete state. Each twin's state is built from the previous version's, so the lowest version comes first. If the process is killed, the
+ * next process starts the build again (R13).
+ */
+export class TwinStateBuilder {
+  readonly #init: TwinStateBuilderInit
+  readonly #stopping = new AbortController()
+  /** The names of the states being built. Cleanup must not delete them, although the `meta` record does not list them yet. */
+  #spaces: readonly string[] = []
+  #done: Promise<void> = Promise.resolve()
+  #isUnderWay = false
+
+  constructor(init: TwinStateBuilderInit) {
+    this.#init = init
+  }
+
+  /** The contract versions of twins that are not served yet. */
+  get building(): readonly number[] {
+    return [...this.#init.simulations.chain.building]
+  }
+
+  isBuilding(space: string): boolean {
+    return this.#spaces.includes(space)
+  }
+
+  /** Builds the states that are still missing. Can be called again after a build has failed. */
+  start(): void {
+    if (this.#isUnderWay || this.building.length === 0) return
+    this.#isUnderWay = true
+    this.#done = this.#buildAll().finally(() => (this.#isUnderWay = false))
+  }
+
+  /** The contract versions of twins whose state is being built now, or will be built next. */
+  get underWay(): readonly number[] {
+    return this.#isUnderWay ? this.building : []
+  }
+
+  /** Resolves when all twins are being served, or when any twin has failed. */
+  get settled(): Promise<void> {
+    return this.#done
+  }
+
+  async stop(): Promise<void> {
+    this.#stopping.abort(new Error('the host stops'))
+    await this.#done
+  }
+
+  async #buildAll(): Promise<void> {
+    const { simulations, onBuilt, onFailed } = this.#init
+    for (const each of simulations.code.future) {
+      if (!simulations.chain.building.has(each.revision)) continue
+      if (each.model !== 'twin') return
+      try {
+        await this.#build(each)
+      } catch (error) {
+        if (this.#stopping.signal.aborted) return
+        exceptionChannel.publish(error)
+        onFailed(this.#toBuildFailure(each, error))
+        return
+      }
+      onBuilt(each.revision)
+    }
+  }
+
+  #toBuildFailure(twin: FacadeCode, error: unknown): SimulationObjectFailure {
+    const failed = (why: string) => ({
+      revision: twin.revision,
+      role: 'future' as const,
+      kind: 'build' as const,
+      cause: `${formatFacadeName(twin)} ${why}`.slice(0, 500)
+    })
+    const fault = findMachineFault(error)
+    if (fault === undefined) return failed(`cannot be introduced: ${messageOf(error)}`)
+    const { code, message } = toStateBuildError(fault, this.#init.directory)
+    return { ...failed(`cannot be introduced now: ${message}`), machine: code }
+  }
+
+  async #build(twin: FacadeCode): Promise<void> {
+    const { store, lane, simulations, random, onProgress } = this.#init
+    const { revision } = twin
+    const mapping = simulations.code.mappings.get(revision)
+    const old = this.#findDelegatePrefix(revision)
+    if (mapping === undefined || old === undefined) throw new Error('its delegate is not served')
+    const space = createKeySpaceNamer(simulations.meta.generation + 1, random)('future', revision)
+    const prefixes = { old, new: toKeySpacePrefix(space), notes: toBuildNotesPrefix(space) }
+    this.#spaces = [space, `${space}.notes`]
+    const build = new BackgroundStateBuild({
+      ...this.#init,
+      stateMapping: createTwinStateMapping(
+        mapping,
+        prefixes,
+        await buildInitialState(store.db, twin.initialize, prefixes.new)
+      ),
+      signal: this.#stopping.signal,
+      onProgress: progress => onProgress({ revision, ...progress })
+    })
+    try {
+      await build.catchUp()
+      // Block commands until the new state is complete. After that, every command also updates the new state.
+      await lane.runExclusive(async () => {
+        this.#stopping.signal.throwIfAborted()
+        await this.#finish(revision, space, await build.runFinalRound())
+      })
+    } finally {
+      build.end()
+      this.#spaces = []
+    }
+  }
+
+  /** Returns the key prefix of the state from which a twin is built. */
+  #findDelegatePrefix(revision: number): string | undefined {
+    const { code, chain } = this.#init.simulations
+    const at = code.future.findIndex(each => each.revision === revision)
+    const delegate = code.future[at - 1] ?? code.object
+    return chain.facades.get(delegate.revision)?.prefix
+  }
+
+  /**
+   * Stores the last entries of the twin's state and marks the state as complete. From then on, the twin serves calls and mirrors all
+   * commands.
+   */
+  async #finish(revision: number, space: string, last: WriteLayer): Promise<void> {
+    const { store, simulations } = this.#init
+    if (this.#findDelegatePrefix(revision) === undefined) throw new Error('its delegate is not served any more')
+    const { meta } = simulations
+    const future = { ...meta.spaces.future, [String(revision)]: space }
+    const completed = { ...meta, generation: meta.generation + 1, spaces: { ...meta.spaces, future } }
+    putMetaRecord(last, { className: simulations.className, meta: completed })
+    await store.commitDurably(last)
+    simulations.complete(completed)
+  }
+}

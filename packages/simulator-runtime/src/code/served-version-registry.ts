@@ -1,0 +1,227 @@
+import { CallError, type FailedCall, messageOf, omitUndefined, type StateMeta } from '@instar/core'
+import type { SimulationObjectFailure } from '../host-types.js'
+import type { LoadedCode } from './load-code.js'
+import { putMetaRecord } from '../state/meta.js'
+import { markUniqueWrites } from '../state/set-aside.js'
+import { WriteLayer } from '../state/write-layer.js'
+import type { StateStore } from '../state/store.js'
+import { buildFacadeChain, listSimulationAndDependents, type FacadeChain } from './chain.js'
+import { exceptionChannel, isCallError } from './call-errors.js'
+import { formatFacadeName, type Facade, type FacadeCode } from './facade.js'
+
+export interface ServedVersionRegistryInit {
+  readonly code: LoadedCode
+  readonly className: string
+  readonly meta: StateMeta
+  /**
+   * True while the peer can still roll back its last upgrade. During this time, failures of new code must not harm callers of the old
+   * version (P2).
+   */
+  readonly onTrial: boolean
+  readonly onFailed: (failed: SimulationObjectFailure) => void
+  readonly onChange: () => void
+}
+
+export type ServedCodeAndMeta = Pick<ServedVersionRegistryInit, 'code' | 'className' | 'meta' | 'onTrial'>
+
+/** The versions that remain after some simulation objects have failed. */
+export interface RemainingVersions {
+  readonly meta: StateMeta
+  readonly chain: FacadeChain
+}
+
+/**
+ * Decides which versions this host serves. If a future simulation object fails during a request, the host stops serving its version
+ * (§7). The request's batch also removes that object's state from the `meta` record, so that a restarted host cannot use the stale state.
+ */
+export class ServedVersionRegistry {
+  readonly #init: ServedVersionRegistryInit
+  #served: ServedCodeAndMeta
+  #meta: StateMeta
+  #chain: FacadeChain
+
+  constructor(init: ServedVersionRegistryInit) {
+    this.#init = init
+    this.#served = init
+    this.#meta = init.meta
+    this.#chain = buildFacadeChain(init.code, init.meta)
+    for (const [revision, { role, cause }] of this.#chain.withdrawn)
+      this.#init.onFailed({ revision, role, cause, kind: 'earlier' })
+  }
+
+  get chain(): FacadeChain {
+    return this.#chain
+  }
+
+  get meta(): StateMeta {
+    return this.#meta
+  }
+
+  get className(): string {
+    return this.#served.className
+  }
+
+  get code(): LoadedCode {
+    return this.#served.code
+  }
+
+  /** Changes which versions are served. Call this while no command runs, after `meta` has been stored. */
+  serve(served: ServedCodeAndMeta): void {
+    this.#served = served
+    this.#meta = served.meta
+    this.#chain = buildFacadeChain(served.code, served.meta)
+    this.#init.onChange()
+  }
+
+  /**
+   * Starts to serve a version whose simulation object has finished building its state. Call this while no command runs, after `meta` has
+   * been stored.
+   */
+  complete(meta: StateMeta): void {
+    this.serve({ ...this.#served, meta })
+  }
+
+  /**
+   * Records in a command's batch that the future versions up to `revision` now hold data that exists nowhere else. Before a version's first
+   * command, its state can be rebuilt from the object's state.
+   */
+  noteCommand(revision: number, layer: WriteLayer): void {
+    if (revision <= this.#meta.revision) return
+    for (const [each, space] of Object.entries(this.#meta.spaces.future)) {
+      if (Number(each) > revision || this.#meta.unique?.[space] !== undefined) continue
+      this.#meta = markUniqueWrites(this.#meta, [space], Number(each))
+      putMetaRecord(layer, { className: this.className, meta: this.#meta })
+    }
+  }
+
+  /** Stores a change of `meta` that does not affect the served versions. Call this while no command runs. */
+  async storeMeta(meta: StateMeta, store: StateStore): Promise<void> {
+    const layer = new WriteLayer()
+    putMetaRecord(layer, { className: this.className, meta })
+    await store.commitDurably(layer)
+    this.complete(meta)
+  }
+
+  /**
+   * Whether a failed simulation object stays in service, in which case the command must have no effect (R8). A past simulation object
+   * stays, because its state cannot be rebuilt. For a program, it stays only during the trial, because only a rollback can undo a program's
+   * command.
+   */
+  staysInService({ facade }: SimulationFailure): boolean {
+    return facade.role === 'past' && (this.#served.onTrial || !this.code.object.isProgram)
+  }
+
+  /**
+   * Returns the error for a command whose simulation object has failed but stays in service. Clients, outboxes and timers retry on this
+   * error, and no health rule counts it. The message omits the cause, which can quote secrets.
+   */
+  createRetryableError({ facade }: SimulationFailure): CallError {
+    const message = `${formatFacadeName(facade)} failed, so the command has no effect: try again, or ask the peer's operator to run instar status`
+    // During the trial, a rollback may soon let a retry succeed. After the commit, set a `reason`, which stops the HTTP gateway from retrying.
+    const reason = this.#served.onTrial ? undefined : 'a simulation object failed'
+    return new CallError('Upgrading', { message, retryAfterMs: 1000, ...omitUndefined({ reason }) })
+  }
+
+  computeRemaining(failures: readonly SimulationFailure[]): RemainingVersions {
+    const withdrawn = { past: { ...this.#meta.withdrawn?.past }, future: { ...this.#meta.withdrawn?.future } }
+    const spaces = { past: { ...this.#meta.spaces.past }, future: { ...this.#meta.spaces.future } }
+    for (const { facade, cause } of failures) {
+      if (facade.role === 'object') continue
+      for (const each of listSimulationAndDependents(
+        this.#served.code,
+        facade.role,
+        resolveRevisionToWithdraw(facade)
+      )) {
+        if (!(each.revision in withdrawn[facade.role])) withdrawn[facade.role][each.revision] = cause
+        // oxlint-disable-next-line typescript/no-dynamic-delete -- a copy of a record by revision
+        delete spaces[facade.role][each.revision]
+      }
+    }
+    const meta = { ...this.#meta, withdrawn, spaces: { ...this.#meta.spaces, ...spaces } }
+    return { meta, chain: buildFacadeChain(this.#served.code, meta) }
+  }
+
+  /** Stops serving the versions that have failed, and adds the new `meta` to the batch. */
+  adopt(remaining: RemainingVersions, layer: WriteLayer): void {
+    const before = this.#chain
+    this.#meta = remaining.meta
+    this.#chain = remaining.chain
+    this.#init.onChange()
+    for (const [revision, facade] of before.facades) {
+      if (remaining.chain.facades.has(revision)) continue
+      for (const key of layer.entries.keys()) if (key.startsWith(facade.prefix)) layer.entries.delete(key)
+    }
+    putMetaRecord(layer, { className: this.#served.className, meta: remaining.meta })
+  }
+
+  /** Reports failed simulation objects to the peer. Call this after their removal is stored, or at once if they stay in service. */
+  reportFailures(failures: readonly SimulationFailure[]): void {
+    for (const failure of failures) {
+      const { facade, cause } = failure
+      if (facade.role === 'object') continue
+      // Do not blame one call if the host has stopped serving an old version, because that affects all calls of the version.
+      const by = facade.role === 'past' && !this.staysInService(failure) ? undefined : failure.by
+      const kind = failure.lacksEquivalent ? ('opaque' as const) : undefined
+      this.#init.onFailed({
+        revision: resolveRevisionToWithdraw(facade),
+        role: facade.role,
+        cause,
+        ...omitUndefined({ by, kind })
+      })
+    }
+  }
+}
+
+/** The failure of a simulation object in a request (§7). */
+export interface SimulationFailure {
+  readonly facade: FacadeCode
+  readonly cause: string
+  /**
+   * True if this simulation object is not at fault. It could not mirror a command, because the neighbouring version's shadow method
+   * returned `opaque` instead of describing the change.
+   */
+  readonly lacksEquivalent: boolean
+  /** True if the failure has interrupted the request, which must then run again without this simulation object. */
+  readonly needsRerun: boolean
+  readonly by?: FailedCall
+}
+
+/** Thrown when a simulation object has failed and the request must run again without it. */
+export class AttemptFailed extends Error {
+  override readonly name = 'AttemptFailed'
+
+  constructor(readonly failure: SimulationFailure) {
+    super(failure.cause)
+  }
+}
+
+/** Publishes an error that a simulation object has thrown, and returns a record of the failure. */
+export function createSimulationFailure(
+  facade: FacadeCode,
+  what: string,
+  thrown: unknown,
+  needsRerun = false
+): SimulationFailure {
+  exceptionChannel.publish(thrown)
+  const why = isCallError(thrown) ? thrown.detail.message : messageOf(thrown)
+  return {
+    facade,
+    cause: `${formatFacadeName(facade)} failed in ${what}: ${why}`.slice(0, 500),
+    lacksEquivalent: false,
+    needsRerun
+  }
+}
+
+/** Returns the failure of a simulation object that cannot mirror a command, because its neighbour `by` has no equivalent call for it. */
+export function createNoEquivalentFailure(facade: Facade, by: Facade, method: string): SimulationFailure {
+  const cause = `${formatFacadeName(facade)} cannot follow ${method}: ${formatFacadeName(by)} has no equivalent call for it`
+  return { facade, cause, lacksEquivalent: true, needsRerun: false }
+}
+
+/**
+ * Returns the contract version that the host must stop serving. For an interceptor, this is the version that it simulates, not the object's
+ * version.
+ */
+export function resolveRevisionToWithdraw(facade: FacadeCode): number {
+  return facade.interceptorRevision ?? facade.revision
+}

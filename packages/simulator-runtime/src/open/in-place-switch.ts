@@ -1,0 +1,110 @@
+import type { HostPlan, StateMeta, ObjectPlan, UpgradeStep } from '@instar/core'
+import { retainOldState } from './retained-states.js'
+import { markUniqueWrites, unmarkUniqueWrites } from '../state/set-aside.js'
+
+/**
+ * Returns the new `meta` record if a running host can switch to the plan, or `undefined` if a new process is needed. A running host can
+ * switch only if it needs no new code and no new state: for a twin upgrade, its rollback, or the end of a trial (§8, §10).
+ *
+ * @param building versions whose state is still being built. The switch does not stop these builds.
+ */
+export function planInPlaceSwitch(
+  plan: HostPlan,
+  meta: StateMeta,
+  building: ReadonlySet<number>,
+  nowMs: number
+): StateMeta | undefined {
+  const moved = moveMetaToPlannedVersion(plan, meta)
+  if (moved === undefined) return undefined
+  const { before, ...rest } = moved
+  const future = plan.future.filter(each => !building.has(each.revision))
+  const isSame = hasSameRevisions(moved.spaces.past, plan.past) && hasSameRevisions(moved.spaces.future, future)
+  if (!isSame || moved.withdrawn !== undefined) return undefined
+  // If the plan needs a copy of the old state for rollback, that copy must already exist. Only a new process can create it.
+  if (plan.rollback?.by === 'copy') return before === undefined ? undefined : moved
+  return before === undefined ? rest : retainOldState(rest, before, nowMs)
+}
+
+function moveMetaToPlannedVersion(
+  { object, steps, rollBack, undoneExtensions }: HostPlan,
+  meta: StateMeta
+): StateMeta | undefined {
+  if (object.version === meta.current) return meta
+  // Most rollbacks need a new process, which unloads the faulty code. A twin upgrade is the exception and is rolled back in this process,
+  // because a new process would still run the new version's code.
+  if (undoneExtensions !== undefined) return undefined
+  if (rollBack !== undefined)
+    return rollBack === 'exact' && object.revision !== meta.revision
+      ? applyExactRollbackToMeta(meta, object)
+      : undefined
+  let moved: StateMeta | undefined = meta
+  for (const step of steps) {
+    if (step.to <= meta.current) continue
+    moved =
+      moved.current === step.from && step.transform === 'mapping' ? applyTwinUpgradeToMeta(moved, step) : undefined
+    if (moved === undefined) return undefined
+  }
+  return moved.current === object.version ? moved : undefined
+}
+
+function hasSameRevisions(spaces: Readonly<Record<string, string>>, plans: HostPlan['past']): boolean {
+  return plans.length === Object.keys(spaces).length && plans.every(each => spaces[each.revision] !== undefined)
+}
+
+/**
+ * Returns the `meta` record after a twin upgrade. Writing this record is the whole upgrade (§8). The new version's simulation object
+ * becomes the object, and the old object continues to serve the old version. Both keep their states, so no call's result changes (R10) and
+ * no data is lost (R22).
+ */
+export function applyTwinUpgradeToMeta(meta: StateMeta, step: UpgradeStep): StateMeta | undefined {
+  const { [String(step.toRevision)]: built, ...future } = meta.spaces.future
+  if (built === undefined || meta.revision !== step.fromRevision) return undefined
+  return {
+    ...unmarkUniqueWrites(meta, built),
+    current: step.to,
+    chainId: step.chainId,
+    revision: step.toRevision,
+    generation: meta.generation + 1,
+    spaces: { object: built, past: { ...meta.spaces.past, [String(step.fromRevision)]: meta.spaces.object }, future },
+    outgrown: { ...meta.outgrown, [String(step.fromRevision)]: { current: meta.current, chainId: meta.chainId } }
+  }
+}
+
+/**
+ * Returns the `meta` record after a lossless rollback (R22). If the upgrade kept the contract, the old class reuses the current state.
+ * After a twin upgrade, the old version's past simulation object becomes the object again. Simulation objects between the two versions
+ * become future simulation objects.
+ */
+export function applyExactRollbackToMeta(meta: StateMeta, object: ObjectPlan): StateMeta | undefined {
+  const { version: current, chainId, revision } = object
+  if (revision === meta.revision) return { ...meta, current, chainId, generation: meta.generation + 1 }
+  const { [String(revision)]: kept, ...others } = meta.spaces.past
+  const isNewer = ([other]: [string, string]): boolean => Number(other) > revision
+  const between = Object.fromEntries(Object.entries(others).filter(isNewer))
+  const past = Object.fromEntries(Object.entries(others).filter(each => !isNewer(each)))
+  if (kept === undefined || revision > meta.revision) return undefined
+  const { [String(revision)]: _isTheObject, ...outgrown } = meta.outgrown ?? {}
+  return {
+    ...markUniqueWrites(meta, [meta.spaces.object, ...Object.values(between)], meta.current),
+    outgrown,
+    current,
+    chainId,
+    revision,
+    generation: meta.generation + 1,
+    spaces: {
+      object: kept,
+      past,
+      future: { ...meta.spaces.future, ...between, [String(meta.revision)]: meta.spaces.object }
+    }
+  }
+}
+
+/**
+ * Returns the `meta` record after a lossless rollback of extensions, which only add to a contract. The old class reuses the current state,
+ * as after the rollback of a patch.
+ */
+export function rollBackExtensionsInMeta(meta: StateMeta, object: ObjectPlan): StateMeta | undefined {
+  const { revision } = object
+  const past = Object.fromEntries(Object.entries(meta.spaces.past).filter(([each]) => Number(each) < revision))
+  return applyExactRollbackToMeta({ ...meta, revision, spaces: { ...meta.spaces, past } }, object)
+}

@@ -1,0 +1,206 @@
+// The `meta` record in the database says which version a state has, and which key spaces hold its data (§10). Classes and programs use the
+// same record.
+
+import { InstarError, invariant, omitUndefined, type StateMeta, type StateSpaces } from '@instar/core'
+import type { FacadeCode } from '../code/facade.js'
+import type { LoadedCode } from '../code/load-code.js'
+import type { HostRuntimeInit } from '../host-types.js'
+import type { DatabaseWithDirectory } from '../state/database.js'
+import { buildInitialState } from '../state/initial-state.js'
+import { WriteLayer } from '../state/write-layer.js'
+import { putMetaRecord, readMetaRecord, type StoredMetaRecord, writeStateMarkerFile } from '../state/meta.js'
+import { createKeySpaceNamer, toKeySpacePrefix } from '../state/key-spaces.js'
+import { writeBatchSynced } from '../state/store.js'
+import {
+  dropStaleFutureStates,
+  findPastStatesForRollback,
+  mapFutureBundlesByRevision,
+  retainOldState,
+  retainTwinStates
+} from './retained-states.js'
+
+/** An open state database, and the host plan that says which versions it must serve. */
+export interface MetaRecordContext extends DatabaseWithDirectory, Pick<HostRuntimeInit, 'network' | 'plan' | 'random'> {
+  readonly signal: AbortSignal
+  readonly nowMs: number
+}
+
+type SimulationObjectsCode = Pick<LoadedCode, 'past' | 'future'>
+
+/**
+ * Reads the `meta` record, checks that it belongs to this network, and creates the directory's marker file. Returns `undefined` if there
+ * has never been a state.
+ * @throws InstarError StateDamaged, WrongNetwork
+ */
+export async function readValidatedMetaRecord({
+  db,
+  directory,
+  network
+}: MetaRecordContext): Promise<StoredMetaRecord | undefined> {
+  const stored = await readMetaRecord(db, directory)
+  if (stored === undefined) return undefined
+  if (stored.meta.network !== network)
+    throw new InstarError(
+      'WrongNetwork',
+      `The state in ${directory} belongs to network ${stored.meta.network.slice(0, 12)}, not to ${network.slice(0, 12)}.`,
+      { detail: { directory } }
+    )
+  await writeStateMarkerFile(directory)
+  return stored
+}
+
+/** Stores the `meta` record together with the writes in `layer`, in one synced batch. */
+export async function writeMetaRecord(
+  init: MetaRecordContext,
+  stored: StoredMetaRecord,
+  layer = new WriteLayer()
+): Promise<StoredMetaRecord> {
+  init.signal.throwIfAborted()
+  putMetaRecord(layer, stored)
+  await writeBatchSynced(init.db, layer)
+  return stored
+}
+
+/**
+ * Returns the first `meta` record of a new peer.
+ * @param space the key space of the object's state, if that state already exists
+ */
+export function createInitialMetaRecord(
+  { plan, network, random }: MetaRecordContext,
+  space?: string
+): StoredMetaRecord {
+  const { version: current, chainId, revision, record: steps, program } = plan.object
+  const isNew = (space === undefined && program?.onUpgrade !== undefined) || undefined
+  const spaces = { object: space ?? createKeySpaceNamer(1, random)('object', revision), past: {}, future: {} }
+  return {
+    className: plan.className,
+    meta: { format: 1, network, current, chainId, revision, generation: 1, spaces, ...omitUndefined({ steps, isNew }) }
+  }
+}
+
+/** Returns the `meta` record for a copy of the current state. It omits all other states, such as backups and partly built states. */
+export function keepOnlyCurrentState(meta: StateMeta): StateMeta {
+  const { before: _before, prepared: _prepared, kept: _kept, walked: _walked, unique: _unique, ...current } = meta
+  return current
+}
+
+/**
+ * Makes the `meta` record ready for serving calls, once the state has the plan's version. If `simulations` is given, also creates the
+ * missing states of these simulation objects.
+ * @throws InstarError StateDamaged or HostFailed if the record does not match the plan
+ */
+export async function finaliseMetaRecord(
+  init: MetaRecordContext,
+  simulations: SimulationObjectsCode | undefined
+): Promise<StoredMetaRecord> {
+  const found = await readValidatedMetaRecord(init)
+  invariant(found !== undefined, 'only a record that exists is settled')
+  // Drop the partial results of an unfinished upgrade, because they become stale as soon as the host serves a call.
+  const { prepared, walked, ...meta } = dropStaleFutureStates(found.meta, init.plan)
+  const stored = { ...found, meta }
+  assertRecordMatchesPlan(init, stored)
+  if ((prepared ?? walked) !== undefined) await writeMetaRecord(init, stored)
+  return simulations === undefined ? stored : reconcileSimulationStates(init, simulations, stored)
+}
+
+/**
+ * Adds and removes simulation objects to match the plan, and creates or drops their states. Also releases the copy of the old state, if the
+ * plan no longer allows a rollback to that copy.
+ *
+ * A failed simulation object stays out of service until a plan omits it (§7).
+ */
+async function reconcileSimulationStates(
+  init: MetaRecordContext,
+  code: SimulationObjectsCode,
+  stored: StoredMetaRecord
+): Promise<StoredMetaRecord> {
+  const { plan } = init
+  const { before, withdrawn, futureBundles, ...meta } = stored.meta
+  const stillWithdrawn = {
+    past: pickFailureCauses(code.past, withdrawn?.past),
+    future: pickFailureCauses(code.future, withdrawn?.future)
+  }
+  const past = code.past.filter(each => stillWithdrawn.past[each.revision] === undefined)
+  const future = code.future
+    .filter(each => stillWithdrawn.future[each.revision] === undefined)
+    // In a twin upgrade, the new state is built later, while the object serves calls. `meta` lists that state only once it is complete
+    // (§8).
+    .filter(each => each.model !== 'twin' || meta.spaces.future[each.revision] !== undefined)
+  const isNew = (spaces: Readonly<Record<string, string>>) => (each: FacadeCode) => spaces[each.revision] === undefined
+  const newPast = past.filter(isNew(meta.spaces.past))
+  const newFuture = future.filter(isNew(meta.spaces.future))
+  const dormant = findPastStatesForRollback(stored.meta, plan)
+  const statesBefore = Object.keys(meta.spaces.past).length + Object.keys(meta.spaces.future).length
+  const statesAfter = past.length + future.length + Object.keys(dormant).length
+  const gone = statesBefore + newPast.length + newFuture.length - statesAfter
+  const forgiven = countWithdrawn(withdrawn) - countWithdrawn(stillWithdrawn)
+  const dropBefore = before !== undefined && plan.rollback?.by !== 'copy'
+  const areBundlesRecorded = plan.future.every(({ revision, bundle }) => futureBundles?.[revision] === bundle)
+  if (newPast.length + newFuture.length + gone + forgiven === 0 && !dropBefore && areBundlesRecorded) return stored
+
+  const generation = meta.generation + 1
+  const name = createKeySpaceNamer(generation, init.random)
+  const pick = (codes: readonly FacadeCode[], old: Readonly<Record<string, string>>): Record<string, string> =>
+    Object.fromEntries(codes.map(each => [each.revision, old[each.revision] ?? name(each.role, each.revision)]))
+  const spaces: StateSpaces = {
+    object: meta.spaces.object,
+    past: { ...dormant, ...pick(past, meta.spaces.past) },
+    future: pick(future, meta.spaces.future)
+  }
+  const layer = new WriteLayer()
+  await addInitialStates(init, newPast, spaces.past, layer)
+  await addInitialStates(init, newFuture, spaces.future, layer)
+  const left = retainTwinStates({ ...meta, generation }, spaces.past, init.nowMs)
+  const conformed: StateMeta = {
+    ...(dropBefore ? retainOldState(left, before, init.nowMs) : left),
+    spaces,
+    ...omitUndefined({
+      futureBundles: mapFutureBundlesByRevision(plan),
+      withdrawn: countWithdrawn(stillWithdrawn) === 0 ? undefined : stillWithdrawn,
+      before: before === undefined || dropBefore ? undefined : before
+    })
+  }
+  return writeMetaRecord(init, { className: stored.className, meta: conformed }, layer)
+}
+
+function pickFailureCauses(
+  codes: readonly FacadeCode[],
+  causes: Readonly<Record<string, string>> = {}
+): Record<string, string> {
+  return Object.fromEntries(
+    codes.flatMap(({ revision }) => (causes[revision] === undefined ? [] : [[revision, causes[revision]]]))
+  )
+}
+
+function countWithdrawn(withdrawn: StateMeta['withdrawn']): number {
+  return withdrawn === undefined ? 0 : Object.keys(withdrawn.past).length + Object.keys(withdrawn.future).length
+}
+
+/** Runs the `initialize` function of each given object or simulation object, and adds its writes to `layer`. */
+export async function addInitialStates(
+  init: MetaRecordContext,
+  codes: readonly FacadeCode[],
+  spaces: Readonly<Record<string, string>>,
+  layer: WriteLayer
+): Promise<void> {
+  for (const { initialize, revision } of codes)
+    layer.merge(await buildInitialState(init.db, initialize, toKeySpacePrefix(spaces[revision] ?? '')))
+}
+
+function assertRecordMatchesPlan({ plan, directory }: MetaRecordContext, { className, meta }: StoredMetaRecord): void {
+  if (className !== plan.className) {
+    throw new InstarError(
+      'StateDamaged',
+      `The state in ${directory} has class ${className}, but this peer runs ${plan.className}. It belongs to another peer.`,
+      {
+        detail: { directory }
+      }
+    )
+  }
+  if (meta.revision !== plan.object.revision) {
+    throw new InstarError(
+      'HostFailed',
+      `Version ${meta.current} has contract revision ${plan.object.revision} in the plan, but ${meta.revision} in the state.`
+    )
+  }
+}

@@ -1,0 +1,114 @@
+import { type HostPlan, type KeptState, omitUndefined, type StateMeta, type StateSpaces } from '@instar/core'
+import { listKeySpaces } from '../state/key-spaces.js'
+
+type ReplacedState = Omit<KeptState, 'generation' | 'sinceMs'>
+
+/** Returns the fields of the `meta` record that describe one version's state. They are saved with a backup of that state, and restored with it. */
+export function pickStateVersionFields({
+  current,
+  chainId,
+  revision,
+  spaces,
+  steps,
+  isNew
+}: ReplacedState): ReplacedState {
+  return { current, chainId, revision, spaces, ...omitUndefined({ steps, isNew }) }
+}
+
+/** A hard limit on retained old states, whatever the operator configures. The list must stay short, because every `meta` update rewrites it. */
+const retainedStatesMax = 64
+
+/** Adds an old state to the list of states that the operator can restore. The state stays listed until the retention policy releases it. */
+export function retainOldState(meta: StateMeta, oldState: ReplacedState, sinceMs: number): StateMeta {
+  const generation = Math.max(meta.generation, (meta.kept?.at(-1)?.generation ?? 0) + 1)
+  const state: KeptState = { generation, ...pickStateVersionFields(oldState), sinceMs }
+  return { ...meta, kept: [...(meta.kept ?? []), state].slice(-retainedStatesMax) }
+}
+
+/**
+ * Makes the newest retained state of a version the target of a rollback (`meta.before`). A revert needs this, because the commit has moved
+ * that state to the list of retained states.
+ */
+export function useRetainedStateForRollback(meta: StateMeta, { chainId }: HostPlan['object']): StateMeta {
+  const { kept = [] } = meta
+  const found = kept.findLast(each => each.chainId === chainId)
+  if (meta.before !== undefined || found === undefined) return meta
+  // Fall back to the current states of past simulation objects. Only an upgrade with the rollback mode `copy` has kept the old ones.
+  const spaces = { ...found.spaces, past: { ...meta.spaces.past, ...found.spaces.past } }
+  const before = { ...pickStateVersionFields(found), spaces }
+  return { ...meta, before, kept: kept.filter(each => each !== found) }
+}
+
+/** Retains an object's old state after an upgrade, unless that state is still used to serve a version. */
+export function retainOldObjectState(meta: StateMeta, oldState: ReplacedState, sinceMs: number): StateMeta {
+  return listKeySpaces(meta.spaces).includes(oldState.spaces.object)
+    ? meta
+    : retainOldState(meta, { ...oldState, spaces: { object: oldState.spaces.object, past: {}, future: {} } }, sinceMs)
+}
+
+/**
+ * Updates the list of retained states after this host stops serving some old versions. After a twin upgrade, an old version has a complete
+ * state of its own. That state is retained, so that the operator can restore it.
+ *
+ * @param served the states that are still in use for old versions, by contract version
+ */
+export function retainTwinStates(
+  meta: StateMeta,
+  served: Readonly<Record<string, string>>,
+  sinceMs: number
+): StateMeta {
+  let kept = meta
+  const still: Record<string, { readonly current: number; readonly chainId: string }> = {}
+  for (const [revision, was] of Object.entries(meta.outgrown ?? {})) {
+    const object = meta.spaces.past[revision]
+    if (served[revision] !== undefined) still[revision] = was
+    else if (object !== undefined)
+      kept = retainOldState(
+        kept,
+        { ...was, revision: Number(revision), spaces: { object, past: {}, future: {} } },
+        sinceMs
+      )
+  }
+  const { outgrown: _replaced, ...rest } = kept
+  return Object.keys(still).length === 0 ? rest : { ...rest, outgrown: still }
+}
+
+/** Returns the value of `StateMeta.futureBundles` for a plan. */
+export function mapFutureBundlesByRevision({ future }: HostPlan): StateMeta['futureBundles'] {
+  return future.length === 0 ? undefined : Object.fromEntries(future.map(({ revision, bundle }) => [revision, bundle]))
+}
+
+/**
+ * Drops the state of a future simulation object if the plan has different code for it than the code that wrote the state. Otherwise a twin
+ * could mistake an empty state for its finished state. The states of later contracts are dropped too, because they were built on the
+ * dropped state.
+ */
+export function dropStaleFutureStates(meta: StateMeta, { future, steps }: HostPlan): StateMeta {
+  const upgrades = steps.filter(step => step.from >= meta.current && step.toRevision !== step.fromRevision)
+  const planned = [...upgrades.map(({ toRevision, bundle }) => ({ revision: toRevision, bundle })), ...future]
+  const changed = planned.find(({ revision, bundle }) => (meta.futureBundles?.[revision] ?? bundle) !== bundle)
+  if (changed === undefined) return meta
+  const below = (byRevision: Readonly<Record<string, string>>) =>
+    Object.fromEntries(Object.entries(byRevision).filter(([revision]) => Number(revision) < changed.revision))
+  const { spaces, withdrawn } = meta
+  return {
+    ...meta,
+    spaces: { ...spaces, future: below(spaces.future) },
+    futureBundles: below(meta.futureBundles ?? {}),
+    ...omitUndefined({ withdrawn: withdrawn && { ...withdrawn, future: below(withdrawn.future) } })
+  }
+}
+
+/**
+ * Returns the states of past simulation objects that the plan does not serve, but that a rollback serves again. This happens during the
+ * trial of a version that has a reverse transform and no past simulation object.
+ */
+export function findPastStatesForRollback(
+  { spaces }: StateMeta,
+  { past, steps, rollback }: HostPlan
+): StateSpaces['past'] {
+  if (rollback?.by !== 'transform' || past.length > 0) return {}
+  // The previous version needs no simulation state, because the rollback makes that version the object again.
+  const { [String(steps.at(-1)?.fromRevision)]: _target, ...older } = spaces.past
+  return older
+}

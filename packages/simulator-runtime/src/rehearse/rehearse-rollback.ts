@@ -1,0 +1,91 @@
+import { InstarError, messageOf, omitUndefined, type HostPlan, type StateMeta } from '@instar/core'
+import type { BinaryLevelDatabase } from '@instar/disk/level'
+import { applyHostPlanToState, type ApplyHostPlanInit } from '../open/apply-plan.js'
+import { iterateEntryChunks, iterateStoredEntries } from '../state/merged-entries.js'
+import { stripKeySpacePrefix, toKeySpacePrefix } from '../state/key-spaces.js'
+import { toPrefixKeyRange } from '../state/view.js'
+import { verifyEntriesAreReadable } from './verify-state.js'
+
+/** The results of a rehearsed rollback, run right after the upgrade. */
+export interface RollbackRehearsalResult {
+  /** How long the rollback took. In a real rollback, calls would be paused for this long. */
+  readonly pauseMs: number
+  readonly entries: number
+  /**
+   * The number of entries that differ from the state before the upgrade. An author can declare that a rollback loses some data.
+   */
+  readonly differs: number
+}
+
+interface RollbackRehearsalInit extends Omit<ApplyHostPlanInit, 'nowMs' | 'onProgress'> {
+  /** The host plan for the rollback. */
+  readonly plan: HostPlan
+  readonly before: StateMeta
+}
+
+/**
+ * Rolls back a copy of the state, exactly as after a failed trial. Then checks that the old class can read every entry of the result.
+ *
+ * @throws InstarError TransformFailed, TransformTimeout, DiskFull, StateDamaged, Stopped
+ */
+export async function rehearseStateRollback(init: RollbackRehearsalInit): Promise<RollbackRehearsalResult> {
+  const { db, plan, code, before, signal } = init
+  const begun = performance.now()
+  try {
+    const meta = await applyHostPlanToState({ ...init, nowMs: 0, onProgress: () => undefined })
+    const pauseMs = performance.now() - begun
+    const { entries } = await verifyEntriesAreReadable(init, meta.spaces.object, code.object, signal, 'The rollback')
+    return {
+      pauseMs,
+      entries,
+      differs: await countDifferences(db, before.spaces.object, meta.spaces.object, signal)
+    }
+  } catch (error) {
+    signal.throwIfAborted()
+    throw toRollbackRehearsalError(error, plan)
+  }
+}
+
+/** Explains the failure of a rehearsed reverse transform. Returns other errors unchanged. */
+export function toRollbackRehearsalError(error: unknown, back: HostPlan): Error {
+  if (!(error instanceof InstarError) || !error.code.startsWith('Transform')) return error as Error
+  const what = `If the trial failed, this peer could not roll back to version ${back.object.version}: ${messageOf(error)}`
+  const detail = { reason: 'rollbackTest', ...omitUndefined({ how: error.detail['how'] }) }
+  return new InstarError(error.code, what, { cause: error, detail })
+}
+
+/** Counts the entries in which two states differ. It reads both at the same time, in the order of their keys. */
+async function countDifferences(
+  db: BinaryLevelDatabase,
+  one: string,
+  other: string,
+  signal: AbortSignal
+): Promise<number> {
+  let count = 0
+  const a = iterateKeySpace(db, one)
+  const b = iterateKeySpace(db, other)
+  try {
+    let [left, right] = [(await a.next()).value, (await b.next()).value]
+    while (left !== undefined || right !== undefined) {
+      signal.throwIfAborted()
+      const order =
+        left === undefined ? 1 : right === undefined ? -1 : left.key < right.key ? -1 : left.key > right.key ? 1 : 0
+      if (order !== 0 || left?.value.equals(right?.value ?? Buffer.of()) !== true) count++
+      if (order <= 0) left = (await a.next()).value
+      if (order >= 0) right = (await b.next()).value
+    }
+    return count
+  } finally {
+    await a.return(undefined)
+    await b.return(undefined)
+  }
+}
+
+/** Yields the entries of a state, without the state's key prefix. */
+async function* iterateKeySpace(
+  db: BinaryLevelDatabase,
+  space: string
+): AsyncGenerator<{ key: string; value: Buffer }, undefined> {
+  for await (const part of iterateEntryChunks(iterateStoredEntries(db, toPrefixKeyRange(toKeySpacePrefix(space)))))
+    for (const [key, value] of part) yield { key: stripKeySpacePrefix(key), value }
+}

@@ -1,0 +1,119 @@
+import type { StateMeta, StateSpaces } from '@instar/core'
+import type { BinaryLevelDatabase } from '@instar/disk/level'
+import { byteKeyToBuffer, type ByteKey } from './write-layer.js'
+import { toPrefixKeyRange, toPrefixUpperBound } from './view.js'
+
+const dataPrefix: ByteKey = 'd!'
+const deleteBatchSize = 500
+
+/** The key range that contains the states of the object and of all simulation objects. Sessions, timers and the outbox lie outside this range. */
+export const allStatesKeyRange = toPrefixKeyRange(dataPrefix)
+
+/** Returns the key prefix of a key space. A key space is the named range of database keys that holds one state. */
+export function toKeySpacePrefix(space: string): ByteKey {
+  return `${dataPrefix}${space}!`
+}
+
+/** Strips the prefix that identifies the state from a database key. */
+export function stripKeySpacePrefix(key: ByteKey): ByteKey {
+  return key.slice(key.indexOf('!', dataPrefix.length) + 1)
+}
+
+/** Returns the key prefix for the bookkeeping notes of a state build. The notes are deleted later, together with unused states. */
+export function toBuildNotesPrefix(space: string): ByteKey {
+  return toKeySpacePrefix(`${space}.notes`)
+}
+
+/**
+ * Returns the name of the key space for entries that lose data in a rollback. A reverse transform saves them there for the operator while
+ * it builds `space`.
+ */
+export function toSetAsideKeySpace(space: string): string {
+  return `${space}.lossy`
+}
+
+/**
+ * Creates names for the states that one upgrade attempt will build. Each name contains a random number, so that attempts never share a
+ * name. A reused name could expose stale data, because a power loss can undo a deletion.
+ */
+export function createKeySpaceNamer(
+  generation: number,
+  random: () => number
+): (role: 'object' | 'past' | 'future', revision: number) => string {
+  const attempt = Math.floor(random() * 0x1_0000_0000).toString(36)
+  return (role, revision) => `${generation}.${attempt}.${role}.${revision}`
+}
+
+/**
+ * Returns the name of the undo range. This key range stores the values that timers and an object's calls to itself had before the trial. An
+ * empty value marks a key that did not exist then. The host deletes the range once a rollback is no longer possible.
+ */
+export function toUndoKeySpace({ spaces }: StateMeta): string {
+  return `${spaces.object}.timers`
+}
+
+/** Returns all key spaces to which the `meta` record refers. Any other key space may be deleted. */
+export function collectReferencedKeySpaces(meta: StateMeta): ReadonlySet<string> {
+  const { before, prepared, walked, kept = [], unique = {} } = meta
+  return new Set([
+    ...listKeySpaces(meta.spaces),
+    ...(before === undefined ? [] : [...listKeySpaces(before.spaces), toUndoKeySpace(meta)]),
+    ...Object.keys(unique),
+    ...kept.flatMap(each => listKeySpaces(each.spaces)),
+    ...(prepared === undefined ? [] : [prepared.object, prepared.past]),
+    ...(walked === undefined ? [] : collectReferencedKeySpaces(walked.meta))
+  ])
+}
+
+/**
+ * Deletes all states in the database for which `isNamed` returns false. It deletes some entries at a time, with pauses in between, and
+ * stops when `signal` aborts.
+ *
+ * @param isNamed called immediately before a state would be deleted
+ */
+export async function deleteUnusedKeySpaces(
+  db: BinaryLevelDatabase,
+  isNamed: (space: string) => boolean,
+  options: {
+    readonly signal: AbortSignal
+    readonly pause: (tookMs: number) => Promise<void>
+    /** Wraps each write. Needed if commands write to the database at the same time. */
+    readonly aside?: (write: () => Promise<void>) => Promise<void>
+  }
+): Promise<number> {
+  const { aside = (write: () => Promise<void>) => write() } = options
+  let deleted = 0
+  let from = dataPrefix
+  for (;;) {
+    const space = options.signal.aborted ? undefined : await findNextKeySpace(db, from)
+    if (space === undefined) return deleted
+    const prefix = toKeySpacePrefix(space)
+    from = toPrefixUpperBound(prefix)
+    if (isNamed(space)) continue
+    deleted++
+    // Each chunk begins where the previous one has ended. A search from the start would have to skip all entries that are already deleted.
+    for (let gte = byteKeyToBuffer(prefix); ;) {
+      const begunMs = performance.now()
+      const lte = (await db.keys({ gte, lt: byteKeyToBuffer(from), limit: deleteBatchSize }).all()).at(-1)
+      if (lte === undefined) break
+      if (options.signal.aborted) return deleted
+      await aside(() => db.clear({ gte, lte }))
+      await options.pause(performance.now() - begunMs)
+      gte = lte
+    }
+  }
+}
+
+async function findNextKeySpace(db: BinaryLevelDatabase, from: ByteKey): Promise<string | undefined> {
+  const [key] = await db
+    .keys({ gte: byteKeyToBuffer(from), lt: byteKeyToBuffer(toPrefixUpperBound(dataPrefix)), limit: 1 })
+    .all()
+  if (key === undefined) return undefined
+  const text = key.toString('latin1', dataPrefix.length)
+  return text.slice(0, text.indexOf('!'))
+}
+
+/** Lists the key spaces of the object and of its simulation objects. */
+export function listKeySpaces({ object, past, future }: StateSpaces): string[] {
+  return [object, ...Object.values(past), ...Object.values(future)]
+}

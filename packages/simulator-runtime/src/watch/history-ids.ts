@@ -1,0 +1,57 @@
+// A subscriber must find out that the state was rolled back or restored, even if it reconnects days later. So each watched version has a
+// random history id in the database. Each batch that rolls the state back deletes these ids, and a new id is created for the next
+// subscriber.
+
+import { randomBytes } from 'node:crypto'
+import { useAndClose } from '@instar/core'
+import { openStateDatabase } from '../state/database.js'
+import { WriteLayer } from '../state/write-layer.js'
+import { writeBatchSynced, type StateStore } from '../state/store.js'
+
+const historyKey = 'history'
+
+/** Adds the deletion of all history ids to a batch that rolls the state back, so that subscribers get a reset. */
+export function resetHistoryIdsInBatch(layer = new WriteLayer()): WriteLayer {
+  layer.entries.set(historyKey, null)
+  return layer
+}
+
+/** Deletes the history ids of a state that was restored from a backup, so that subscribers get a reset. No host may have the state open. */
+export async function resetSubscriptionHistory(directory: string): Promise<void> {
+  await useAndClose(await openStateDatabase(directory), db => writeBatchSynced(db, resetHistoryIdsInBatch()))
+}
+
+/** The random ids by which subscribers detect that the state was rolled back. Each contract revision has its own id. */
+export class SubscriptionHistoryIds {
+  readonly #store: StateStore
+  readonly #ids: Map<number, string>
+
+  /**
+   * Loads the stored history ids.
+   * @param isServed whether the host serves a revision. Other revisions lose their id, because they may later be served again without their
+   *   data.
+   */
+  constructor(store: StateStore, isServed: (revision: number) => boolean) {
+    const stored = JSON.parse(store.read(historyKey)?.toString() ?? '[]') as Array<[number, string]>
+    this.#store = store
+    this.#ids = new Map(stored.filter(([revision]) => isServed(revision)))
+    if (this.#ids.size < stored.length) this.#save()
+  }
+
+  getOrCreate(revision: number): string {
+    let id = this.#ids.get(revision)
+    if (id === undefined) {
+      id = randomBytes(9).toString('base64url')
+      this.#ids.set(revision, id)
+      this.#save()
+    }
+    return id
+  }
+
+  /** Stores the ids in the background. If a crash loses a new id, subscribers only get an unnecessary reset. */
+  #save(): void {
+    const layer = new WriteLayer()
+    layer.entries.set(historyKey, Buffer.from(JSON.stringify([...this.#ids])))
+    void this.#store.tryCommit(layer)
+  }
+}
