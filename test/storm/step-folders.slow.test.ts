@@ -33,7 +33,7 @@ const build = (settings: ProgramCommandSettings) =>
 
 /** Builds the folder as the next release. Only a refusal can be tested, because the storm has no trust documents for a proposal. */
 function tryRelease(author: SimulatedAuthor, knowledge: PlannerContext, program: ProgramCommandSettings) {
-  const view = { ...knowledge, published: { ...knowledge.published, readProgramsAhead: () => undefined } }
+  const view = { ...knowledge, published: { ...knowledge.published, prefetchPrograms: () => undefined } }
   const { nowMs, schedule, ...terms } = author.terms({})
   const options = { ...terms, schedule: schedule.strategy, data: 'peer', program }
   const io = { cwd, env: {}, now: () => nowMs }

@@ -69,11 +69,11 @@ function createRoster(seq: number, failedCount: number, isJoining = false): Anno
     receivedAtMs: index
   }))
   return {
-    heard: () => (isJoining ? [] : heard),
+    listAll: () => (isJoining ? [] : heard),
     passedOn: () => heard,
-    own: () => undefined,
+    ownEnvelope: () => undefined,
     namedPeers: new Set(),
-    isPassedOn: () => true,
+    isRelayable: () => true,
     isJoining: () => isJoining
   } as unknown as Announcements
 }

@@ -58,7 +58,7 @@ function know(members: ReadonlyArray<readonly [Phase, Variant?]>) {
       ...entry
     })
   }
-  const history = { signersOf: () => [], failureAt() {}, movedMs() {} } as never
+  const history = { signersOf: () => [], failureAt() {}, lastStepAtMs() {} } as never
   return { state, now, status: sampleStatus, history }
 }
 
