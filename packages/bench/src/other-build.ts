@@ -21,7 +21,10 @@ export function labelAsOtherBuild(subject: string): string {
   return `${subject} (${otherBuild})`
 }
 
-/** Divides the results of each subject by those of the same subject in the other build. Leaves out subjects that only one build has. */
+/**
+ * Divides the results of each benchmark subject by the results of the same subject in the other build of Instar (`--against`). Leaves out
+ * subjects that exist in only one build.
+ */
 export function compareWithOtherBuild({
   samples,
   caseOf = name => name,

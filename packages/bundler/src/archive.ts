@@ -40,8 +40,8 @@ async function unpack(file: string, root: string): Promise<string> {
     content.resume()
   }
   await reading
-  // Create symbolic links last, so that no entry is written through one. If an entry's path leads through a link, a folder already exists
-  // there, and creating the link fails.
+  // Create symbolic links last, to prevent a symlink attack, in which an entry is written through a link. If an entry's path leads through
+  // a link, the entry has already created a folder at the link's path. Creating the link then fails.
   for (const [at, { name, linkname }] of links) {
     try {
       symlinkSync(linkname, at)
@@ -50,12 +50,13 @@ async function unpack(file: string, root: string): Promise<string> {
       throw new Error(`an entry would be written through the link ${name}; use another archive`, { cause })
     }
   }
-  // Strip a single top-level folder. Most archives have one whose name changes with each release, but commands and deltas need stable paths.
+  // Strip a single top-level folder. Most archives have such a folder, and its name changes with each release. But the program's commands
+  // and the delta transfers between releases need stable paths.
   const [only, ...others] = readdirSync(root, { withFileTypes: true })
   return !listsRoot && only?.isDirectory() === true && others.length === 0 ? join(root, only.name) : root
 }
 
-/** Creates the folder or file of an entry. A symbolic link is only added to `links`. */
+/** Creates the folder or file for one entry of the archive. A symbolic link is not created yet, but only added to `links`. */
 async function extractEntry(
   root: string,
   header: Header,

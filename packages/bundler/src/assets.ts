@@ -27,7 +27,7 @@ import { extractAuthorCode } from './source-map.js'
 export interface AssetsInit extends Omit<BuildBundleInit, 'outDir'> {
   /** The folder of the assets, relative to the folder of `entry`. */
   readonly folder: string
-  /** The file that defines the class, relative to the same folder. Default: `entry`. */
+  /** The file that defines the class, relative to the folder of `entry`. Default: `entry`. */
   readonly definedIn?: string
   /** Called with the path of each folder before the build lists it, even if the folder is missing. */
   readonly onFolder?: (path: string) => void
@@ -86,7 +86,7 @@ export function mayHaveAssets({ entry, files }: BuiltBundle): boolean {
   return /\bassets\b/.test(extractAuthorCode(new TextDecoder().decode(files.get(entry))))
 }
 
-/** Returns the files that the gateway serves, sorted by path. */
+/** Builds the assets, and returns the files that a peer's HTTP gateway serves, sorted by path. */
 async function buildAssets(root: string, init: AssetsInit) {
   const found = loadFolder(root, init)
   const prefix = `${pinnedAssetUrlPrefix}${assetsIdPlaceholder}`
@@ -114,7 +114,10 @@ async function buildAssets(root: string, init: AssetsInit) {
   return { id, assets: sorted }
 }
 
-/** Loads the files below `root`, by the paths of their URLs. Skips hidden files and installed packages, and refuses probable secrets. */
+/**
+ * Loads the files below `root` into a map that is keyed by URL path. Skips hidden files and installed packages, and throws if a file
+ * probably holds a secret.
+ */
 function loadFolder(root: string, { entry, onFolder }: AssetsInit): Map<string, Buffer> {
   const validateFile = createProjectFileValidator(resolve(entry))
   const files = new Map<string, Buffer>()

@@ -14,7 +14,10 @@ export interface BuildBundleInit {
   readonly entry: string
   /** If given, the bundle is also written to this folder, as `manifest.json` and `files/`. */
   readonly outDir?: string
-  /** Whether variables keep their names, and the source map has the author's folder and sources. Do not publish such a bundle. */
+  /**
+   * If true, variables keep their names, and the source map contains the path of the author's folder and the source text. Do not publish
+   * such a bundle.
+   */
   readonly forDebugger?: boolean
   /** Called with the path of each file before the compiler reads it, even if the build then fails. */
   readonly onSource?: (path: string) => void

@@ -33,7 +33,8 @@ export class BuildPathScanner {
 
   /** Maps each file that contains a build path to that path. @param paths all files and links of the release */
   collectMatches(paths: ReadonlySet<string>): ReadonlyMap<string, string> {
-    // A release that was packed or moved was built at another path. A script's `#!` line reveals that path if the interpreter is part of the release.
+    // If a release was packed or moved, its build folder differs from its current location. A script's `#!` line reveals the build folder
+    // if the interpreter is part of the release.
     for (const [path, interpreter] of this.#interpreters) {
       const names = interpreter.split('/')
       const depth = names.findIndex((_, i) => i < names.length - 1 && paths.has(names.slice(i).join('/')))

@@ -5,9 +5,7 @@ import { InstarError, messageOf } from '@instar/core'
 import { createBaseCompilerOptions } from './build-bundle.js'
 import { createProjectFilesOnlyPlugin } from './project-files.js'
 
-/**
- * Leaves `@instar/check` out of the built module, because the specification and the checker must share one instance of it.
- */
+/** Leaves `@instar/check` out of the built module, because the specification and the checker must share one instance of that package. */
 const externalCheckPackagePlugin: Plugin = {
   name: 'check-kit',
   setup: build => {

@@ -1,15 +1,15 @@
-// Detects which members of `ctx` a module uses by searching its text, because an exact result would require running it. A false positive
-// only makes an older peer wait for an update of Instar, but a false negative makes calls fail on that peer. So in the author's files, any
-// use of a name counts, unless it is a member of `crypto`. Installed packages use the same names for other things, so there a name counts
-// only as a member of a field named `ctx` or `context`.
+// Detects which members of `ctx` a module uses. This searches the module's text, because an exact result would require running the module.
+// A false positive only makes an older peer wait for an update of Instar, but a false negative makes calls fail on that peer. So in the
+// author's files, any occurrence of a member's name is treated as a use, except as a member of `crypto`. Installed packages use the same
+// names for other things. So in their code, only a member of a field named `ctx` or `context` is treated as a use.
 
 import type { HostCapability } from '@instar/core'
 import type { ModuleMetadata } from './module-metadata.js'
 import { extractAuthorCode } from './source-map.js'
 
 /**
- * Searches a module's code for the `ctx` features that it needs, and adds them to `uses`. Also lists in `queued` the methods that it may
- * call through `ctx.after`.
+ * Searches a module's code for the `ctx` features that the module needs, and adds them to the metadata's `uses` field. Also lists, in the
+ * `queued` field, the methods that the module may call through `ctx.after`.
  * @param code the built module
  */
 export function addDetectedCapabilities(facts: ModuleMetadata, code: string): ModuleMetadata {
@@ -27,8 +27,8 @@ export function addDetectedCapabilities(facts: ModuleMetadata, code: string): Mo
 }
 
 /**
- * Removes each access to a `random…` member of the global `crypto`, or of an import from `node:crypto`. It looks up the names of those
- * imports, because the compiler has renamed them.
+ * Removes from the code each access to a `random…` member of `crypto`, such as `crypto.randomUUID`. This covers the global `crypto` and
+ * imports from `node:crypto`. The compiler has renamed those imports, so their names are read from the import statements.
  */
 function stripCryptoAccesses(code: string): string {
   const imports = [...code.matchAll(/\bimport\b([^;"]*)from\s*"(?:node:)?crypto"/g)]

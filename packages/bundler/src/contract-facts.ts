@@ -28,9 +28,9 @@ interface MethodSummary {
    * the arguments.
    */
   readonly input?: string
-  /** A hash of the JSON Schema of the result. Absent for the same reasons as `input`. */
+  /** A hash of the JSON Schema of the result. Absent if the validation library offers no JSON Schema, or if JSON Schema cannot express the result. */
   readonly output?: string
-  /** The messages of a gRPC method, which has no JSON Schemas. */
+  /** The request and response messages of a gRPC method. They replace the JSON Schemas, which a gRPC method does not have. */
   readonly grpc?: GrpcMethodSummary
 }
 
@@ -60,14 +60,14 @@ export interface ContractComparison {
   readonly difference?: string
   /** Present if the newer contract only adds to the older one. Each phrase names one addition. */
   readonly additions?: readonly string[]
-  /** Present together with `additions`: the commands that a peer may refuse until it has switched to the newer version. */
+  /** The commands that a peer may refuse until it has switched to the newer version. Present whenever `additions` is present. */
   readonly refusable?: readonly string[]
   /**
-   * The lines of an error message. They list each difference that an extension does not allow, with a stub of the converter that the author
-   * must write.
+   * The lines of an error message. They list each difference that an extension (an upgrade that only adds to the contract) does not allow.
+   * They also show a stub of the converter that the author must write.
    */
   readonly unexplained?: readonly string[]
-  /** The paths of the validators that cannot be inspected. The author must check by hand that they have not changed. */
+  /** The paths of the validators that cannot be inspected. The author must check by hand that these validators have not changed. */
   readonly uncompared: readonly string[]
 }
 
@@ -82,8 +82,8 @@ export function compareContracts(before: ContractSummary, after: ContractSummary
     refusable = []
   } = (before.types && after.types && compareContractTypes(before.types, after.types)) ?? {}
   const uncompared = [...new Set(differences.filter(each => each.isUncertain).map(each => each.path))]
-  // A validator that cannot be inspected does not count as a difference. But if the contracts differ otherwise, it prevents treating the
-  // newer one as an extension.
+  // A validator that cannot be inspected does not count as a difference on its own. But if the contracts also differ in another way, such a
+  // validator prevents the newer contract from counting as an extension (a contract that only adds to the older one).
   const [ofTypes] = [
     ...differences.filter(each => !each.isUncertain).map(({ path, what }) => `${path} ${what}`),
     ...additions.map(each => `it adds ${each}`)

@@ -16,7 +16,10 @@ let lastYieldMs = 0
 /** All calls share this buffer. That is safe, because no call awaits between reading a chunk and using its bytes. */
 const buffer = Buffer.allocUnsafeSlow(bundleChunkBytes)
 
-/** Returns the size and the hashes of a file. Holds only one chunk in memory. Its buffer is reused, so `onChunk` must not retain it. */
+/**
+ * Returns the size and the hashes of a file. Holds only one chunk in memory at a time. The chunk's buffer is reused, so `onChunk` must not
+ * retain the buffer.
+ */
 export async function hashFile(
   path: string,
   onChunk?: (chunk: Buffer) => void,

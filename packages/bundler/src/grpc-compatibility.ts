@@ -1,8 +1,9 @@
 // Compares the descriptors of gRPC methods. The usual tool, `buf breaking`, is not used, because it is a native program that an install
 // script downloads.
 //
-// A change is compatible only if it adds fields or values of an open enum, or removes one and reserves its number. Protobuf itself
-// tolerates more changes. But after those, a caller could read a default value, or cents in place of dollars, without any error.
+// A change is compatible only if it adds fields or values of an open enum, or if it removes such a field or value and reserves its number.
+// Protobuf itself tolerates more changes. But after such a change, a caller could silently read a wrong value, such as a default value, or
+// cents in place of dollars.
 
 import type { GrpcDefinition, ProtoField, ProtoType } from '@instar/simulator-runtime'
 
@@ -25,9 +26,10 @@ export function summarizeGrpcMethod({ request, response, types }: GrpcDefinition
 }
 
 /**
- * Describes the first change between two versions of a method, in a clause that names the field. The names of messages do not matter.
+ * Describes the first change between two versions of a gRPC method. The result is a clause for an error message, and names the changed
+ * field. Renaming a message type does not count as a change.
  *
- * @param counted whether compatible changes count too
+ * @param counted `all` also reports compatible changes, and `incompatible` ignores them
  */
 export function describeGrpcMethodChange(
   before: GrpcMethodSummary,

@@ -3,8 +3,9 @@ import { findMatchingGrpcMethod, isGrpcPassThrough, isGrpcStream } from '@instar
 import { describeGrpcMethodChange, summarizeGrpcMethod } from './grpc-compatibility.js'
 
 /**
- * Checks that each gRPC method which an upgrade removes or changes is translated or disallowed. A new method needs that only if the upgrade
- * has a future simulation object, because without one no peer serves the new version on the old program.
+ * Checks that each gRPC method which an upgrade removes or changes is translated or disallowed. A new method must be translated or
+ * disallowed only if the upgrade has a future simulation object. Without that object, no peer serves the new version while it runs the old
+ * program.
  *
  * @throws TypeError that names the method and the field
  */

@@ -1,7 +1,7 @@
-// Makes a page load only the files of its own release. The release must be named in the URL, because a cookie would be shared by all tabs
-// of a browser. So the page loads each file by a pinned URL, whose prefix identifies the release, and relative imports inherit that prefix.
-// An import map pins the other imports: those with absolute paths, and those of inline scripts. Without the map, such a module would also
-// run twice, once under each URL.
+// Makes a page load only the files of its own release. A cookie cannot select the release, because all tabs of a browser share it. So the
+// page loads each file by a pinned URL: a URL whose prefix identifies the release. Relative imports inherit that prefix. An import map adds
+// the prefix to the other imports, which are those with absolute paths and those in inline scripts. Without the import map, a module that
+// is imported in both ways would also run twice, once under each URL.
 
 import { unescape } from 'node:querystring'
 import { maybeParseJson, pinnedAssetUrlPrefix, toUrlPath } from '@instar/core'
@@ -106,8 +106,8 @@ export class HtmlPage {
   }
 
   /**
-   * Adds the release's URL prefix to the paths in a part of an import map. Each key is also kept without the prefix, because absolute
-   * imports still use that form.
+   * Adds the release's URL prefix to the paths in a part of an import map. Each key appears both with and without the prefix, because
+   * imports by absolute path still use the key without the prefix.
    */
   #pinSpecifiers(value: unknown, prefix: string): unknown {
     if (typeof value === 'string')

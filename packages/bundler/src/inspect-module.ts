@@ -35,7 +35,7 @@ export async function inspectModule(
 
 /** A child process that has been started in advance to inspect one module. Call `run` or `cancel`, or the process keeps waiting. */
 export interface PreparedInspection {
-  /** See {@link inspectModule}. Call it at most once. */
+  /** Inspects the module, as {@link inspectModule} does. Call this at most once. */
   readonly run: (timeoutMs?: number) => Promise<ModuleMetadata>
   readonly cancel: () => void
 }

@@ -37,9 +37,9 @@ export interface ModuleMetadata {
   readonly simulations?: readonly ModuleMetadata[]
   readonly future?: SimulationModel
   readonly past?: SimulationModel
-  /** Present if the simulation objects are derived: the commands that a peer may refuse before its switch. */
+  /** The commands that a peer may refuse until it has switched to the new version. Present only if the simulation objects are derived. */
   readonly refusable?: readonly string[]
-  /** The methods of the contract that the code may call with `ctx.after`, as found by a text search of the code. */
+  /** The methods of the contract that the code may queue with `ctx.after`. They are found by a text search of the code. */
   readonly queued?: readonly string[]
   readonly transform: TransformKind
   /**
@@ -143,7 +143,7 @@ export function extractModuleMetadata(exported: unknown): ModuleMetadata {
   }
 }
 
-/** Lists the capabilities that the options of a class and its upgrade need. */
+/** Lists the runtime capabilities that a class and its upgrade need because of their options. */
 function listCapabilities(
   code: Partial<ClassDefinition>,
   upgrade: Partial<UpgradeDefinition> = {}
@@ -176,7 +176,7 @@ function summarizeDeclaredCalls(calls: unknown = []): DeclaredCallSummary[] | un
   const problem = 'its `calls` must be a list of contracts (defineContract), or of `{ contract, version }`'
   if (!Array.isArray(calls)) throw new TypeError(problem)
   const facts = calls.map((call: unknown) => {
-    // An entry is undefined if two modules import each other.
+    // An item of `calls` can be undefined because of a circular import.
     const { contract = call as Contract | undefined, version } = (call ?? {}) as Partial<
       Exclude<DeclaredCall, Contract>
     >
@@ -257,8 +257,8 @@ function inspectClass({
 }
 
 /**
- * Checks that a class's configuration validator allows unknown keys. All versions share one configuration, so it may already hold keys for
- * the next version.
+ * Checks that a class's configuration validator allows unknown keys. All versions share one configuration, so the configuration may already
+ * hold keys for the next version.
  */
 function assertConfigValidator(config: Partial<NonNullable<ClassDefinition['config']>>): void {
   const countIssues = (values: object): number => {
@@ -290,8 +290,8 @@ function inspectSimulation(simulation: SimulationDefinition, serves: Contract, d
 }
 
 /**
- * Checks that a simulation object has exactly one `$<command>` method for each command of the version that it mirrors (§7). TypeScript
- * reports this mistake too, but the author may not have run the compiler.
+ * Checks that a simulation object has exactly one shadow method, named `$<command>`, for each command of the version that it mirrors (§7).
+ * TypeScript reports this mistake too, but the author may not have run the compiler.
  */
 function assertShadows(delegate: Contract, prototype: Record<string, unknown>): void {
   const commands = Object.keys(delegate.methods).filter(name => delegate.methods[name]?.kind === 'command')

@@ -9,7 +9,7 @@ interface PageScriptsInit extends Omit<BuildBundleInit, 'outDir'> {
   readonly root: string
   /** The scripts that the pages load, such as `/app.ts`. */
   readonly sources: readonly string[]
-  /** The start of the URLs by which the compiled files refer to each other. */
+  /** The common prefix of the URLs by which the compiled files refer to each other. */
   readonly prefix: string
 }
 
@@ -67,7 +67,10 @@ const keepAbsoluteUrls: Plugin = {
     })
 }
 
-/** Replaces the hashes in the names of chunks with numbers. The compiler also hashes the paths of packages, which differ between machines. */
+/**
+ * Replaces the hashes in the names of chunks with numbers. The compiler's hashes also depend on the paths of packages, so the names would
+ * differ between machines.
+ */
 function numberChunks(root: string, outputs: readonly OutputFile[]): Map<string, Buffer> {
   const numbers = new Map(outputs.map(({ path }, i) => [basename(path), `${i}`.padStart(8, '0')]))
   const rename = (text: string): string =>

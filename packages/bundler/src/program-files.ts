@@ -22,9 +22,12 @@ import { createProjectFileValidator, isReadableByOthers } from './project-files.
 export interface ProgramFiles extends Omit<Bundle, 'files'> {
   /** The path of the folder or the `.tar.gz`. */
   readonly source: string
-  /** The paths that probably hold secrets: `.env` files, and files that only their owner can read while others can read the rest. */
+  /**
+   * The paths that probably hold secrets: `.env` files, and files that only their owner can read, although the program's other files are
+   * readable by others.
+   */
   readonly privatePaths: readonly string[]
-  /** For each file that contains the absolute path of its build folder, that path. */
+  /** Maps each file that contains the absolute path of its build folder to that absolute path. */
   readonly buildFolders: ReadonlyMap<string, string>
 }
 
@@ -68,7 +71,7 @@ export async function readProgramFiles(named: string, module?: string): Promise<
     const parsed = parseBundleManifest(manifestBytes)
     if (parsed.verdict !== 'accept') throw new Error(parsed.detail)
     const paths = [...manifest.files, ...(manifest.links ?? [])].map(each => each.path)
-    // Check the permissions of folders only if the source is a folder, because unpacking an archive does not preserve them.
+    // Check the permissions of folders only if the source is a folder and not an archive. Unpacking an archive does not preserve those permissions.
     const isInPrivateFolder = createPrivateFolderCheck(source)
     const isOwnerOnly = (each: string) => ownerOnly.has(each) || (isFolder && isInPrivateFolder(each))
     // Under a strict umask, all files are owner-only. Their permissions then do not indicate which files are secret.
@@ -98,7 +101,10 @@ export async function writeProgramFiles(dir: string, { manifest, manifestBytes, 
   await writeFile(join(dir, 'manifest.json'), manifestBytes)
 }
 
-/** Returns a function that checks whether only the owner can read a folder between `root` and a relative path. */
+/**
+ * Returns a function that takes a path relative to `root`. The function checks whether any folder between `root` and that path is readable
+ * only by its owner.
+ */
 function createPrivateFolderCheck(root: string): (path: string) => boolean {
   const known = new Map([['.', false]])
   const check = (path: string): boolean => {

@@ -46,7 +46,7 @@ interface WithFiles {
   readonly processes?: Readonly<Record<string, WithFiles>>
 }
 
-/** Replaces `files` in a program and in each of its processes. */
+/** Replaces the `files` setting of a program, and of each of its processes, with the result of `replace`. */
 function replaceFiles({ files, processes, ...others }: WithFiles, replace: (folders: Folders) => object): object {
   const folders = typeof files === 'string' ? { any: files } : { ...files }
   if (Object.values<unknown>(folders).some(folder => typeof folder !== 'string'))

@@ -1,5 +1,5 @@
-// An author imports `prices.proto.ts` to get the methods of `prices.proto`. Each build writes that module from the `.proto` file. It is an
-// ordinary file, so that editors, the compiler and the author's own tests see its types and methods.
+// An author imports `prices.proto.ts` to get the methods of `prices.proto`. Each build generates that TypeScript module from the `.proto`
+// file. The module is an ordinary file on disk, so that editors, the compiler and the author's own tests see its types and methods.
 
 import { randomUUID } from 'node:crypto'
 import { existsSync, readFileSync, realpathSync, renameSync, writeFileSync } from 'node:fs'
@@ -68,7 +68,8 @@ export function loadProto(path: string, admit: (path: string) => string): Protob
     const found = [...listFolderAndAncestors(dirname(origin || path)), ownFiles]
       .map(folder => resolve(folder, target))
       .find(each => existsSync(each))
-    // Many imports only define options for other tools. So a missing file matters only if a type is missing too.
+    // Do not fail yet if an imported file is missing, because many imports only define options for other tools. A missing file matters only
+    // if a type is missing too.
     if (found === undefined) missing.add(target)
     return found === undefined ? null : admit(found)
   }

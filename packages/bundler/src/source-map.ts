@@ -1,5 +1,5 @@
-// A bundle ends in a source map (ECMA-426) of the author's own files. Installed packages are left out: their paths and their own maps
-// differ between machines, and their map would be larger than the bundle.
+// A bundle ends in a source map (ECMA-426) that covers only the author's own files. Installed packages are left out for two reasons. Their
+// paths and their own source maps differ between machines, and a map that covered them would be larger than the bundle.
 
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -9,9 +9,9 @@ import { decode, encode, type SourceMapSegment } from '@jridgewell/sourcemap-cod
 import type { Metafile, Plugin } from 'esbuild'
 
 /**
- * Turns the compiler's map into the last line of a bundle. Its paths are relative to the author's module.
+ * Turns the compiler's source map into a comment for the last line of a bundle. The paths in the map are relative to the author's module.
  *
- * @param debuggedFolder the folder of that module. If given, the map contains this path and the text of the files
+ * @param debuggedFolder the folder of the author's module. If given, the map contains this folder's path and the text of the source files
  */
 export function toSourceMapComment(compiled: string, metafile: Metafile, debuggedFolder?: string): string {
   const whole = JSON.parse(compiled) as { sources: string[]; mappings: string }
@@ -58,7 +58,10 @@ export function extractAuthorCode(code: string): string {
   return own
 }
 
-/** An esbuild plugin that ignores the source maps of already compiled input files, because another copy of the project may lack those maps. */
+/**
+ * An esbuild plugin that ignores the source maps of already compiled input files, because another copy of the project may lack those maps,
+ * and would then build a different bundle.
+ */
 export const ignoreInputSourceMapsPlugin: Plugin = {
   name: 'without-input-maps',
   setup: build =>

@@ -9,9 +9,12 @@ export interface CallsInit<C extends Contract> {
    * these calls, such as a token. They also send the browser's cookies and other headers. The function must make the same calls each time.
    */
   readonly opening?: (service: StubOf<AtomicOf<C>>, browser: TestBrowser) => Promise<unknown>
-  /** Functions that generate arguments. They also apply to later versions, until the arguments of their method change. */
+  /** Functions that generate arguments. Each method's function also applies to later versions, until a version changes the method's arguments. */
   readonly arguments?: SpecifiedArguments<C, C>
-  /** Excludes valid calls that no real caller makes. A filter also applies to later versions, until the arguments of its method change. */
+  /**
+   * Filters that exclude calls which are valid, but which no real caller makes. Each method's filter also applies to later versions, until
+   * a version changes the method's arguments.
+   */
   readonly assume?: SpecifiedAssumptions<C>
 }
 

@@ -50,7 +50,8 @@ export interface CheckUpgradeInit {
   readonly versions: VersionDefinitions | ReadonlyArray<string | URL>
   /**
    * The results of `defineSpecification`, `defineNetwork` and `defineCalls`, as definitions or modules. Patches, extensions and derived
-   * upgrades need no specification. If another upgrade has none, the check skips the rules that require one.
+   * upgrades need no specification. If any other kind of upgrade has no specification, the check skips the rules that require a
+   * specification.
    */
   readonly specifications?:
     | ReadonlyArray<Specification | NetworkSpecification | CallsSpecification | undefined>
@@ -132,7 +133,7 @@ function planGeneratedTests({ budget = {}, path }: CheckUpgradeInit, hasNetwork:
   const units = (kind: GeneratedTest['kind'], length: number) =>
     Array.from({ length }, (_, number) => ({ kind, number }))
   const rehearsed = Math.min(inMemoryTestCount, 2 * histories) / (hasNetwork ? 4 : 1)
-  // Interleave single-node and network histories, so that both kinds get their share if the time runs out.
+  // Interleave single-node tests and network tests, so that some of each kind have run if the time runs out.
   const mixed = ({ number }: GeneratedTest): GeneratedTest =>
     number % 4 === 0 ? { kind: 'history', number: number / 4 } : { kind: 'network', number }
   return [
@@ -231,8 +232,8 @@ async function explainFailure(failed: FailedTest): Promise<CheckFailure> {
 }
 
 /**
- * Whether each rerun of a failed test gives the same transcript. This detects randomness from outside `ctx.random`, which can come from any
- * library and can look like any kind of violation.
+ * Whether each rerun of a failed test gives the same transcript. A different transcript reveals randomness that is not from `ctx.random`.
+ * Such randomness can come from any library, and can look like any kind of violation.
  */
 async function failsDeterministically({ examiner, unit, failure }: FailedTest): Promise<boolean> {
   for (let run = 0; run < rerunsMax / 2; run++)

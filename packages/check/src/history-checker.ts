@@ -19,8 +19,8 @@ import type { CheckFailure } from './report.js'
 import { withoutSecondMember, type CheckedVersions } from './versions.js'
 
 /**
- * One history (a generated sequence of calls and events) to check. A `rehearsal` checks only the specifications and converters, without
- * running the real upgrade. A `network` has several nodes.
+ * One history (a generated sequence of calls and events) to check. A test of kind `rehearsal` checks only the specifications and
+ * converters, without running the real upgrade. A test of kind `network` runs several nodes.
  */
 export interface GeneratedTest {
   readonly kind: 'rehearsal' | 'history' | 'network'
@@ -70,8 +70,8 @@ const runTwicePeriod = 8
 /** One in this many generated tests reloads the modules at each restart. Reloads are rare, because old copies stay in memory. */
 const reloadPeriod = 10
 /**
- * Histories cycle with this period, and in the second half of each cycle the node is the only member. Only then can the check verify a
- * query that calls all members. The number is prime, so that both halves get all kinds of histories.
+ * Generated tests form cycles of this length. In the second half of each cycle, the tested node is the network's only member. Only then can
+ * the check verify a query that calls all members. The length is prime, so that every kind of test occurs in both halves.
  */
 const singleMemberPeriod = 13
 
@@ -79,7 +79,7 @@ export function formatTestPath({ kind, number }: GeneratedTest): string {
   return `${{ rehearsal: 's', history: '', network: 'n' }[kind]}${number}`
 }
 
-/** Returns the test that a `path` in a report identifies. @throws TypeError if the text is not such a path */
+/** Returns the generated test that an id identifies. A report gives this id in its `path` field. @throws TypeError if the text is not such an id */
 export function fromTestPath(path: string): GeneratedTest {
   const [, kind, digits] = /^([sn]?)(\d+)$/.exec(path) ?? []
   if (digits === undefined) throw new TypeError(`${path} is not a path from a report.`)

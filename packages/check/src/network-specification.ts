@@ -16,13 +16,13 @@ export interface NetworkInit {
    * description of the problem.
    */
   readonly atRest?: (nodes: readonly RestingNode[], history: NetworkHistory) => true | string | Promise<true | string>
-  /** The virtual time that the check waits before `atRest`, so that timers can finish their work. Default: 15,000. */
+  /** The virtual time that the check waits before it calls `atRest`, so that timers can finish their work. Default: 15,000. */
   readonly restMs?: number
-  /** The largest difference between the nodes' clocks. Only some histories use it. Default: 0. */
+  /** The largest difference between the nodes' clocks. Only some of the generated tests skew the clocks. Default: 0. */
   readonly clockSkewMs?: number
   /**
-   * The events that the check leaves out, because the service does not claim to survive them. A history has at most one `join` or `remove`.
-   * Before a `remove`, the check ends all faults and waits for running work.
+   * The events that the check leaves out, because the service does not claim to survive them. A generated test has at most one `join` or
+   * `remove`. Before a `remove`, the check ends all faults and waits for running work.
    */
   readonly without?: ReadonlyArray<'crash' | 'disconnect' | 'rollBack' | 'join' | 'remove'>
 }
@@ -31,13 +31,19 @@ export interface NetworkInit {
 export interface NetworkClient {
   /** The client's name, one of three fixed names. The nodes see it as `ctx.caller`. */
   readonly name: string
-  /** A positive number that no other action of the history has. Put it into written values, to recognize them in results. */
+  /**
+   * The id of the running action: a positive number that is unique within the generated test. Put it into the values that the action
+   * writes, to recognize those values in results.
+   */
   readonly action: number
   /** The current members that run the checked class. */
   readonly nodes: readonly string[]
   /** Returns a random item. */
   readonly pick: <T>(items: readonly T[]) => T
-  /** Returns a stub for calling a node, by default a random one. The action ends if no such node is up and serves the contract. */
+  /**
+   * Returns a stub for calling a node, by default a random one. If no matching node is up and serves the contract, this throws, which ends
+   * the action.
+   */
   readonly at: <C extends Contract>(contract: C, node?: string) => StubOf<C>
 }
 
@@ -48,7 +54,7 @@ export interface ClientCall<Args = readonly unknown[], Result = unknown> {
   readonly method: string
   readonly args: Args
   readonly startMs: number
-  /** `Infinity` while the call runs. */
+  /** The time at which the call ended. `Infinity` while the call is still running. */
   readonly endMs: number
   /**
    * `refused` means that the call had no effect. `unknown` means that the call is still running, or that it failed but may still take
@@ -58,15 +64,15 @@ export interface ClientCall<Args = readonly unknown[], Result = unknown> {
   /** Present if the outcome is `ok`. */
   readonly result?: Result
   /**
-   * The nodes that were down, disconnected or switching versions during the call, or did not serve the called version. While the membership
-   * changes, the set contains all nodes.
+   * The nodes that were down, disconnected or switching versions during the call, or that did not serve the called version. While the
+   * membership changes, the set contains all nodes.
    */
   readonly disturbed: ReadonlySet<string>
 }
 
 type CallOf<F> = F extends (...args: infer Args) => infer Result ? ClientCall<Args, Awaited<Result>> : never
 
-/** The record of a test network's run so far, for use in `answers` and `atRest`. */
+/** The record of a test network's run so far. The specification's functions `answers` and `atRest` receive it. */
 export interface NetworkHistory {
   /** Returns the clients' calls of one method, in the order of their start. */
   readonly calls: <C extends Contract, M extends keyof StubOf<C>>(
@@ -75,7 +81,7 @@ export interface NetworkHistory {
   ) => ReadonlyArray<CallOf<StubOf<C>[M]>>
   /** Returns the last time at which a node ran a class with this contract, or `-Infinity`. */
   readonly lastRanMs: (contract: Contract) => number
-  /** The largest amount by which a node's clock is ahead of the network's clock in this history. */
+  /** The largest amount by which a node's clock is ahead of the network's clock in this generated test. */
   readonly clockSkewMs: number
 }
 
@@ -84,7 +90,10 @@ export interface RestingNode {
   readonly name: string
   /** Whether the node serves calls of this contract. */
   readonly serves: (contract: Contract) => boolean
-  /** Returns a stub for calling the node. `answers` validates these calls too. An error that `atRest` does not catch fails the check. */
+  /**
+   * Returns a stub for calling the node. The specification's `answers` function also validates the calls made through this stub. If a call
+   * throws and `atRest` does not catch the error, the check fails.
+   */
   readonly at: <C extends Contract>(contract: C) => StubOf<C>
 }
 
@@ -110,5 +119,5 @@ export function defineNetwork(init: NetworkInit): NetworkSpecification {
   return { ...init, instar: 'network' }
 }
 
-/** The name of the node that joins during a history. */
+/** The name of the node that joins the network during a generated test. */
 export const joiningNodeName = 'newcomer'

@@ -47,7 +47,7 @@ export function formatValueInFull(value: unknown): string {
   if (typeof value === 'bigint') return `${value}n`
   if (typeof value === 'number') return String(value)
   if (typeof value === 'function' || typeof value === 'symbol') return `a ${typeof value}`
-  // Escape combining accents, because a decomposed letter looks like the composed one.
+  // Escape combining accents, because a letter followed by a combining accent looks the same as the precomposed accented letter.
   if (typeof value === 'string')
     return JSON.stringify(value).replace(/[\u0300-\u036f]/g, mark => `\\u0${mark.charCodeAt(0).toString(16)}`)
   if (typeof value !== 'object' || value === null) return JSON.stringify(value)

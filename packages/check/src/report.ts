@@ -7,11 +7,11 @@ export interface CheckFailure extends CheckViolation {
   /** The shortest known sequence of calls and events that shows the mistake, with all states and the first wrong response. */
   readonly transcript: string
   readonly seed: number
-  /** Together with the seed, this path identifies the generated test that revealed the mistake. */
+  /** The seed and this `path` together identify the generated test that revealed the mistake. */
   readonly path: string
 }
 
-/** The numbers of histories, calls and events that a check has run. */
+/** The numbers of histories (generated tests), calls and events that a check has run. */
 export interface CheckCounts {
   /** The number of generated sequences of calls and events that ran on the real code. */
   readonly histories: number
@@ -24,7 +24,7 @@ export interface CheckReport extends CheckCounts {
   /** False if the check found a mistake, or if its budget was too small to run any test. */
   readonly passed: boolean
   readonly failure?: CheckFailure
-  /** The first failure that could not be reproduced when its history ran again. It does not fail the check. */
+  /** The first failure that did not occur again when the same generated test was repeated. Such a failure does not make the check fail. */
   readonly unrepeated?: CheckFailure
   readonly seed: number
   /** Versions whose upgrade needs a specification and has none. Rules that require a specification were skipped for these versions. */
@@ -35,7 +35,7 @@ export interface CheckReport extends CheckCounts {
   readonly attempts: readonly string[]
 }
 
-/** The advice for an author whose code gives different results in two runs of the same history. */
+/** The advice for an author whose code gives different results in two runs of the same generated test. */
 export const determinismAdvice =
   'Replace Math.random and the random functions of crypto with ctx.random(), ctx.randomBytes() or ctx.randomUUID(). Take the time from ctx.now(), and keep all data in ctx.state.'
 

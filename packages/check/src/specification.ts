@@ -16,7 +16,10 @@ type ArgumentsGiven<C extends Contract, M extends keyof C['methods']> = Argument
   StandardSchemaV1.InferInput<C['methods'][M]['input']>
 >
 
-/** A command that ran at one version. The specification's shadow function receives it to update the other version's state value. */
+/**
+ * Describes a command that ran at one version. The specification's `shadows` function for the command receives this description, and
+ * applies the command's effect to the other version's state value.
+ */
 export interface SpecifiedCall<C extends Contract, M extends keyof C['methods'], Value> {
   /** The validated arguments of the command. */
   readonly args: ArgumentsOf<StandardSchemaV1.InferOutput<C['methods'][M]['input']>>
@@ -30,7 +33,10 @@ export interface SpecifiedCall<C extends Contract, M extends keyof C['methods'],
   readonly caller: string
 }
 
-/** Maps each command of one version to a pure function that returns the other version's updated state value (R9). */
+/**
+ * For each command of one version, a pure function that applies the command's effect to the other version's state value, and returns the
+ * new value (R9).
+ */
 export type SpecifiedShadows<C extends Contract, Own, Other> = {
   readonly [M in CommandNames<C>]: (other: Other, call: SpecifiedCall<C, M, Own>) => Other
 }
@@ -52,8 +58,8 @@ export type SpecifiedRefusals<C extends Contract, Old, New> = {
 export type ArgumentsArbitrary<Given> = (arbitraries: typeof fc) => fc.Arbitrary<Given>
 
 /**
- * Functions that generate arguments, by method. If both versions have a method with the same name, the function is used for both. Arguments
- * that a validator rejects are dropped.
+ * The functions that generate test arguments, keyed by method name. If both versions have a method with the same name, they share one
+ * function. The check discards generated arguments that the method's validator rejects.
  */
 export type SpecifiedArguments<From extends Contract, To extends Contract> = {
   readonly [M in keyof From['methods'] | keyof To['methods']]?: ArgumentsArbitrary<
@@ -88,9 +94,9 @@ export interface SpecificationInit<From extends Contract, To extends Contract, O
     readonly new: SpecifiedShadows<To, New, Old>
   }
   readonly disallow?: {
-    /** Calls to the old version that may be refused while the new version runs. */
+    /** The calls to the old version that the peer may refuse while it runs the new version. */
     readonly old?: SpecifiedRefusals<From, Old, New>
-    /** Calls to the new version that may be refused while the old version runs. */
+    /** The calls to the new version that the peer may refuse while it runs the old version. */
     readonly new?: SpecifiedRefusals<To, Old, New>
   }
   /** Functions that generate arguments. Without them, arguments are derived from the validators. */
@@ -100,7 +106,7 @@ export interface SpecificationInit<From extends Contract, To extends Contract, O
    * validators, because a published version cannot change.
    */
   readonly assume?: { readonly old?: SpecifiedAssumptions<From>; readonly new?: SpecifiedAssumptions<To> }
-  /** Makes the check also run several nodes. If several specifications have a network, the check uses the last one. */
+  /** Makes the check also run tests with several nodes. If several specifications define a network, the check uses the last one. */
   readonly network?: NetworkSpecification
 }
 
@@ -126,7 +132,7 @@ export function defineSpecification<From extends Contract, To extends Contract, 
     format: 1,
     from: upgrade.from,
     to: upgrade.to.contract,
-    // The cast is safe, because each view only gets back values that it has produced itself.
+    // The cast is safe, because the specification's functions only receive state values that the same specification has produced.
     init: init as unknown as SpecificationInit<Contract, Contract, unknown, unknown>
   }
 }

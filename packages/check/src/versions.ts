@@ -20,24 +20,30 @@ import type { Specification } from './specification.js'
 
 export type VersionDefinitions = TestVersions
 
-/** A class, with the ids that `ctx.members` lists in a single-node history. The first id is the node's own. */
+/**
+ * A class definition, together with the member ids that `ctx.members` lists when a generated test runs on a single node. The first id is
+ * that node's own id.
+ */
 export type CheckedClass = ClassDefinition & { readonly members: readonly string[] }
 
-/** A derived upgrade or an extension. */
+/** A derived upgrade, or an extension (an upgrade that only adds to the contract). Instar generates the simulation objects of both. */
 export interface DerivedUpgradeStep extends DerivedSimulations {
-  /** The version to which the step leads. */
+  /** The version that this upgrade or extension leads to. */
   readonly version: number
   readonly isExtension: boolean
 }
 
-/** The versions to check. Versions with the same contract share a revision, which is the version that last changed the contract (§6). */
+/**
+ * The versions to check. The revision of a version is the version that last changed its contract (§6), so versions with the same contract
+ * have the same revision.
+ */
 export interface CheckedVersions {
   readonly versions: VersionDefinitions
   /** For each version, the version that last changed its contract. Index 0 is version 1. */
   readonly revisions: readonly number[]
   readonly classes: ReadonlyMap<number, CheckedClass>
   readonly network: NetworkSpecification | undefined
-  /** The results of `defineCalls`, by revision. */
+  /** The author's descriptions of how clients call each contract (from `defineCalls`), keyed by the version that introduced the contract. */
   readonly calls: ReadonlyMap<number, CallsSpecification>
   /** The specifications of the upgrades, keyed by the version that each upgrade leads to. */
   readonly specifications: ReadonlyMap<number, Specification>
@@ -51,8 +57,8 @@ export interface CheckedVersions {
 }
 
 /**
- * The id of the second member in a single-node history. It sorts after the node's own id, so a class that takes the first member as its
- * leader still accepts writes.
+ * The id of an additional member that `ctx.members` lists in a test with a single node. This id sorts after the node's own id. So if a
+ * class takes the first member as its leader, the tested node is the leader and accepts writes.
  */
 export const secondMemberId = 'sibling'
 
@@ -88,7 +94,8 @@ export function prepareCheckedVersions(
         each.instar === 'upgrade' &&
         !specifications.has(i + 1) &&
         areSameContracts(each.from, specification.from) &&
-        // For a derived upgrade, compare the types too, because it often has the same methods as the upgrade after it.
+        // A derived upgrade often has the same method names as the upgrade after it. So compare the types too, in order to match the
+        // specification to the right upgrade.
         (each.derivation === undefined ? areSameContracts : haveSameTypes)(each.to.contract, specification.to)
     )
     if (at === -1) {
@@ -107,8 +114,8 @@ export function prepareCheckedVersions(
 }
 
 /**
- * Throws if a plain class keeps the methods but changes their types. `instar release` would refuse it with the same list of differences.
- * `validateContractSequence` reports changed methods.
+ * Throws if a version without upgrade code keeps the method names of the previous contract, but changes their types. `instar release` would
+ * refuse that version with the same list of differences. If the methods themselves differ, `validateContractSequence` reports that instead.
  */
 function assertNoChangedTypes(old: Contract, next: Contract): void {
   const { differences } = compareContractTypes(serialiseContractTypes(old), serialiseContractTypes(next))
@@ -142,7 +149,10 @@ function findRevision(classes: CheckedVersions['classes'], contract: Contract): 
   )
 }
 
-/** Returns the same versions for a node that is the only member. If the author has defined a network, the members stay unchanged. */
+/**
+ * Returns a copy of the checked versions in which `ctx.members` lists only the node itself. If the author has defined a test network, the
+ * members stay unchanged.
+ */
 export function withoutSecondMember(lineage: CheckedVersions): CheckedVersions {
   if (lineage.network !== undefined) return lineage
   const classes = [...lineage.classes].map(
@@ -162,8 +172,8 @@ export function classOfRevision(lineage: CheckedVersions, revision: number): Che
 }
 
 /**
- * Returns whether the contract version `revision` has a complete state of its own while version `current` runs. Only the running object and
- * the simulation objects of twin upgrades have such a state.
+ * Returns whether `revision` (a version that changed the contract) has a complete state of its own while the peer runs version `current`.
+ * That is true only for the running version, and for a version that a twin upgrade runs side by side with it.
  */
 export function hasCompleteState(lineage: CheckedVersions, revision: number, current: number): boolean {
   if (revision === current) return true
@@ -203,8 +213,8 @@ export function reverseDefinitionOf(
 }
 
 /**
- * Returns whether a peer can roll back an upgrade without losing data. True for twin upgrades and for patches, which keep the contract
- * (§8).
+ * Returns whether a peer can roll back an upgrade without losing data. True for twin upgrades, which run both classes side by side, and for
+ * patches, which keep the contract (§8).
  */
 export function hasLosslessRollback(definition: ClassDefinition | UpgradeDefinition | undefined): boolean {
   if (definition?.instar === 'upgrade' && definition.map !== undefined) return true

@@ -6,16 +6,17 @@
  * - `sequence`: a response does not match the earlier calls (R7)
  * - `disallow`: a call was refused, although it must be served (R8)
  * - `identity`: an event such as the upgrade changed a response (R10)
- * - `shadow`: a shadow method (`$m`) changed its state in one way, but returned calls with a different effect
- * - `simulation`: a simulation object failed and was withdrawn
+ * - `shadow`: a shadow method (`$m`, which mirrors another version's command) changed its state in one way, but returned calls with a
+ *   different effect
+ * - `simulation`: a simulation object failed, so the peer stopped serving its version
  * - `transform`: a transform gives different results when it is repeated or interrupted
  * - `converter`: `up` or `down` of a derived upgrade throws, gives an invalid value, or does not restore an old value
- * - `erasure`: an old client erases a new field by writing back a record
+ * - `erasure`: an old client reads a record and writes it back, which erases a field that only the new version has
  * - `retry`: a retried command ran twice
  * - `interleaving`: a query saw the changes of an unfinished command
  * - `determinism`: the same generated test gave different responses in two runs
  * - `answer`: in a network, a client's call breaks the author's property `answers`
- * - `rest`: a network at rest breaks the author's property `atRest`
+ * - `rest`: a network in which all activity has ended breaks the author's property `atRest`
  * - `load`: the code cannot be started
  */
 export type FlawKind =

@@ -45,7 +45,10 @@ export class CliCommand extends Commander {
     return this
   }
 
-  /** Adds `--keys`. The handler always gets a folder: that of the option, that of INSTAR_KEYS, or the default. */
+  /**
+   * Adds `--keys`. The command's handler always receives a keystore folder: the value of `--keys`, or else INSTAR_KEYS, or else the default
+   * folder.
+   */
   keysOption(help: string): this {
     this.#hasKeys = true
     return this.option('--keys <dir>', `${help} (default: $INSTAR_KEYS, or ${defaultKeystoreFolder} in this folder)`)
@@ -56,19 +59,19 @@ export class CliCommand extends Commander {
     return this.option('-y, --yes', 'do not ask for confirmation')
   }
 
-  /** Refuses these global options, and leaves them out of the help. */
+  /** Makes the command reject these global options, and leaves them out of its help. */
   withoutGlobals(...flags: ReadonlyArray<'--data' | '--timeout'>): this {
     this.unusedGlobals = flags
     return this
   }
 
-  /** Refuses the options in `flags` if the option `mode` is given, because they have no effect with it. */
+  /** Makes the command reject the options in `flags` if the option `mode` is given, because they have no effect together with `mode`. */
   notWith(mode: string, flags: readonly string[]): this {
     this.#checks.push(() => this.refuseOptions(this.#isGiven(mode) ? flags : [], `with ${mode}`))
     return this
   }
 
-  /** Refuses the options in `flags` unless the option `mode` is given, because they have no effect without it. */
+  /** Makes the command reject the options in `flags` unless the option `mode` is given, because they have no effect without `mode`. */
   onlyWith(mode: string, flags: readonly string[]): this {
     this.#checks.push(() => this.refuseOptions(this.#isGiven(mode) ? [] : flags, `without ${mode}`))
     return this
@@ -88,7 +91,7 @@ export class CliCommand extends Commander {
     return this.getOptionValueSourceWithGlobals(new Option(flag).attributeName()) === 'cli'
   }
 
-  /** Shows these options only with `--help --all`, under their headings. Call it after the last of them is added. */
+  /** Shows these options only with `--help --all`, each under its heading. Call this method after all of these options have been added. */
   rareOptions(headings: Readonly<Record<string, readonly string[]>>): this {
     for (const [heading, names] of Object.entries(headings))
       for (const option of this.options) if (names.includes(option.name())) option.helpGroup(heading)

@@ -2,7 +2,8 @@ import type { OutputLines, TextStyle } from './output/lines.js'
 import type { PeerNames } from './output/peer-names.js'
 
 /**
- * What a command needs from its process: the terminal, the environment and the clock. Tests pass a fake. All texts are printed unchanged.
+ * What a command needs from its process: the terminal, the environment and the clock. Tests pass a fake. This interface prints all texts
+ * unchanged, without removing control characters.
  */
 export interface ProcessIo {
   readonly out: (text: string) => void

@@ -53,8 +53,8 @@ export function createProcessIo(): ProcessIo {
 const journalWarningPrefix = '<4>'
 
 /**
- * Whether standard error goes to systemd's journal. JOURNAL_STREAM holds the device and inode of the journal's socket. They must match,
- * because a process with redirected output inherits the variable too.
+ * Whether standard error goes to systemd's journal. JOURNAL_STREAM holds the device and inode numbers of the journal's socket, and standard
+ * error must have the same numbers. The variable alone proves nothing, because a process with redirected output inherits it too.
  */
 function isJournalStream(named: string | undefined): boolean {
   if (named === undefined) return false
@@ -83,7 +83,8 @@ function onKey(listener: (key: string) => void): () => void {
 const parentPollIntervalMs = 500
 
 function onInterrupt(listener: () => void): () => void {
-  // The launcher forwards each signal as SIGUSR2. A signal to the whole process group thus arrives twice, but must count once.
+  // The launcher script forwards each signal to this process as SIGUSR2. So a signal to the whole process group arrives twice: once
+  // directly and once forwarded. Count both kinds, in order to call the listener only once for such a pair.
   const counts = { direct: 0, passed: 0 }
   const interrupt = (): void => {
     if (++counts.direct > counts.passed) listener()
@@ -96,8 +97,9 @@ function onInterrupt(listener: () => void): () => void {
   process.on('SIGTERM', interrupt)
   if (launcher !== undefined) process.on('SIGUSR2', passed)
   const parent = Number(launcher ?? process.ppid)
-  // npx sends SIGTERM only to the shell that runs this command, and the shell does not pass it on. When the shell ends, this process gets a
-  // new parent. So treat a new parent like SIGTERM. The same holds for a launcher that was killed.
+  // Detect the end of the parent process, and treat it like SIGTERM. npx sends SIGTERM only to the shell that runs this command, and the
+  // shell exits without passing the signal on. This process then gets a new parent id. The parent id also changes if the launcher script is
+  // killed.
   const checkParent = (): void => {
     if (counts.direct + counts.passed === 0 && process.ppid !== parent) interrupt()
   }

@@ -59,8 +59,8 @@ function printError(thrown: unknown, argv: readonly string[], io: Io): void {
 }
 
 /**
- * Formats the questions that the user must answer before signing, followed by the user's command line with the answering options added. It
- * redacts a ticket, because CI servers keep their logs.
+ * Formats the questions that the user must answer before signing. Then repeats the user's command line, and adds the options that answer
+ * the questions. The value of `--ticket` is redacted, because CI servers keep their logs.
  */
 function formatOpenQuestions({ questions, options, code }: OpenQuestionsError, argv: readonly string[]): OutputLines {
   const words = argv.map((word, i) => {
@@ -81,8 +81,8 @@ function formatOpenQuestions({ questions, options, code }: OpenQuestionsError, a
 }
 
 /**
- * Formats an unexpected error with its stack. The message is printed on one line, because it can contain text from another peer that
- * imitates further messages.
+ * Formats an unexpected error with its stack. The message is printed on one line, because it can contain text from another peer, whose line
+ * breaks could forge further messages (log injection).
  */
 function formatUnexpectedError(thrown: unknown): OutputLines {
   const frames = thrown instanceof Error ? (thrown.stack ?? '').split('\n').filter(line => /^ +at /.test(line)) : []

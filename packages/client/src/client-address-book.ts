@@ -8,8 +8,8 @@ const addressesPerPeerMax = 8
 export class ClientAddressBook {
   readonly #addresses = new Map<string, string[]>()
   /**
-   * The peers that calls have targeted, with their addresses from the caller or from a lookup. They are stored apart, so that they stay
-   * reachable when the main map is full.
+   * The addresses of the peers that this client has called. They come from the caller or from a lookup. They are stored apart from
+   * `#addresses`, so that these peers stay reachable when that map is full.
    */
   readonly #callTargets = new Map<string, readonly string[]>()
   readonly #members = new Set<string>()
@@ -41,14 +41,14 @@ export class ClientAddressBook {
     setAndEvictOldest(this.#callTargets, peer, [...all].slice(0, addressesPerPeerMax), callTargetsMax)
   }
 
-  /** Marks a peer as a member, because the ticket or another member lists it. Ignores a peer that was never added by its address. */
+  /** Marks a peer as a member, because the ticket or another member lists it. Does nothing if `addAddress` has stored no address for the peer. */
   markAsMember(peer: string): void {
     if (this.#addresses.has(peer)) this.#members.add(peer)
   }
 
   /**
-   * Records the peers that a member reports as revoked. A client cannot verify the report, and a revoked peer may report the others in
-   * return. So a peer counts as revoked only if most of the other connected members report it.
+   * Records the peers that a member reports as revoked. A client cannot verify the report, and a revoked peer may retaliate by reporting
+   * honest members. So the client treats a peer as revoked only if most of the other connected members report that peer.
    */
   recordRevocations(from: string, revoked: readonly string[], isConnected: (peer: string) => boolean): void {
     if (!this.#members.has(from)) return

@@ -64,14 +64,14 @@ export interface UntypedCall extends DescribeOptions {
   readonly retry?: boolean
 }
 
-/** A query to watch without a contract. */
+/** A query to watch, for a caller that does not have the typed contract. */
 export interface UntypedWatch extends ObjectOptions, WatchOptions {
   readonly className: string
   readonly method: string
   readonly args: readonly unknown[]
 }
 
-/** Selects a contract: the one that `describe` returns, or the one that an {@link UntypedCall} uses. */
+/** Selects a contract by class and version, either for `describe` or for an {@link UntypedCall}. */
 export interface DescribeOptions extends CallOptions {
   /** The name of the class. Default: the class that the peer runs. */
   readonly className?: string
@@ -123,7 +123,7 @@ export class Client {
     openSession
   }
   readonly #caller = new RpcCaller(this.#callerInit)
-  /** Sends address lookups. It is a separate caller, so that lookups do not appear in `counters`. */
+  /** Sends address lookups. It is separate from `#caller`, so that lookups do not appear in `counters`. */
   readonly #locator = new RpcCaller(this.#callerInit)
   readonly #watcher = new QueryWatcher(this.#callerInit)
   readonly #reconnectTimer: NodeJS.Timeout
@@ -142,7 +142,7 @@ export class Client {
     this.#reconnectTimer = setInterval(() => this.#reconnect(), this.#timeouts.reconnectMs).unref()
   }
 
-  /** Use the function `connect`. @hidden */
+  /** Internal: call the exported function `connect` instead. @hidden */
   static async connect(options: ConnectOptions): Promise<Client> {
     assertNodeVersion(process.versions.node)
     const { network, addresses, token } = { ...resolveTicket(options), ...omitUndefined({ token: options.token }) }
@@ -173,11 +173,11 @@ export class Client {
   }
 
   /**
-   * Returns a typed stub that sends each call to any live member that serves the version. If that peer fails, the client tries another peer.
-   * It does not do so for a command that may already have run.
+   * Returns a typed stub that sends each call to any live member that serves the version. If that peer fails, the client tries another
+   * peer, unless the call is a command that may already have run.
    *
-   * Each peer has its own state, so commands and flows are available only if they are marked `anyPeer`. All queries are available. Calling
-   * any other method fails locally with `InvalidInput`.
+   * The stub offers all queries. It offers a command or a flow only if the method is marked `anyPeer`, because each peer has its own state.
+   * Calling any other method fails locally with `InvalidInput`.
    */
   any<C extends Contract>(contract: C, options: ObjectOptions): ClientOf<AnyPeerOf<C>> {
     return createAnyPeerStub(
@@ -211,8 +211,8 @@ export class Client {
   }
 
   /**
-   * Lists the methods of a version at one peer. For each disallowed method, the list gives the reason (R8). Fails if the peer does not
-   * serve the version.
+   * Lists the methods of a version at one peer. If a simulation object disallows a method, the list gives the reason (R8). Fails if the
+   * peer does not serve the version.
    *
    * @throws CallError
    */

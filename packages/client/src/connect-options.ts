@@ -19,7 +19,7 @@ export interface ConnectOptions {
   readonly log?: ClientLog
   readonly timeouts?: Partial<ClientTimeouts>
   readonly limits?: Partial<ChannelLimits>
-  /** Replaces libp2p, for tests. */
+  /** A replacement for the libp2p dialler, used in tests. */
   readonly dialler?: Dialler
 }
 

@@ -9,7 +9,7 @@ export type CallerIdentity =
   | { readonly kind: 'http'; readonly member: string }
   | { readonly kind: 'http'; readonly listener: 'local' | 'public' }
 
-/** Returns the name of a caller. Clients that share a token have different names, except over HTTP. */
+/** Returns the name of a caller. Over libp2p, clients that share a token still have different names. Over HTTP, they share one name. */
 export function toCallerName(caller: CallerIdentity): string {
   switch (caller.kind) {
     case 'member':
@@ -27,7 +27,7 @@ export function isHttpCaller(name: string): boolean {
   return name.startsWith('http:')
 }
 
-/** Whether this is a name that all HTTP callers without a token share. */
+/** Whether this name stands for HTTP callers without a token. All such callers at one listener share the same name. */
 export function isAnonymousCaller(name: string): boolean {
   return name.startsWith('http:(')
 }
@@ -40,7 +40,7 @@ export function toVisibleCallerName(name: string): string {
   return /^(?:http:)?(token:[^:]+)/.exec(name)?.[1] ?? name.replace(/^http:member:/, '')
 }
 
-/** Whether messages identify this caller by its token or its HTTP listener, and not by a peer id. */
+/** Whether messages for people name this caller by its token or by its HTTP listener. All other callers are named by their peer id. */
 export function isTokenOrHttpCaller(name: string): boolean {
   return isHttpCaller(toVisibleCallerName(name)) || toVisibleCallerName(name).startsWith('token:')
 }

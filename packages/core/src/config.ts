@@ -5,8 +5,8 @@ import type { MaintenanceWindow } from './descriptor/maintenance-window.js'
 export interface PeerConfig {
   readonly peer: string
   /**
-   * The name of the class to run, at the version where this peer joins the network. Read only at the first start. Not needed if the network
-   * has a single class.
+   * The name of the class that this peer runs. If the class was renamed, this is its name in the version at which the peer joins. The value
+   * is read only when the peer starts for the first time. It is not needed if the network has a single class.
    */
   readonly className: string | undefined
   readonly groups: readonly string[]
@@ -23,7 +23,7 @@ export interface PeerConfig {
   /** The peers listed in the operator's ticket or configuration. A new peer uses their announcements to find the version that the network runs. */
   readonly namedPeers: ReadonlySet<string>
   readonly timing: Timing
-  /** The policy of the configuration file; see `effectivePolicy`. */
+  /** The policy that the configuration file sets. Settings made at run time override it; see `effectivePolicy`. */
   readonly policy: LocalPolicy
   /** Whether this peer keeps all bundles, so that other peers can catch up from any version (§14). */
   readonly archive: boolean
@@ -32,49 +32,55 @@ export interface PeerConfig {
    * announces nothing.
    */
   readonly isVisitor?: boolean
-  /** How long the peer holds a call during an upgrade before the call fails. Default: no limit. */
+  /** How long the peer keeps a call waiting during an upgrade before the call fails. Default: no limit. */
   readonly holdMs?: number
-  /** Present if the operator allows programs. `platform` selects their files, for example `linux-x64`. */
+  /** Present if the operator allows programs. `platform`, such as `linux-x64`, selects which files of a program the peer uses. */
   readonly programs?: { readonly platform: string }
-  /** Present if the operator has opted in to updates of Instar. `platform` selects their archives. */
+  /** Present if the operator has opted in to updates of Instar itself. `platform` selects which archive of an update the peer uses. */
   readonly updates?: { readonly platform: string }
 }
 
-/** A peer's timeouts, delays and intervals, in milliseconds. */
+/** A peer's timeouts, delays and intervals in milliseconds, and a few other limits. */
 export type Timing = Readonly<Record<keyof typeof defaultTiming, number>>
 
 /** The default timeouts, delays and limits. */
 export const defaultTiming = Object.freeze({
   /**
-   * Schedules stop waiting for a peer that has been silent for this long. With a lower value, a peer that only restarts can lose its
-   * position in the roll-out order.
+   * Schedules stop waiting for a peer that has been silent (stopped or unreachable) for this long. With a lower value, a peer that is
+   * merely restarting can lose its position in the roll-out order.
    */
   unreachableAfterMs: 2 * 60_000,
   /**
-   * The time from a lost connection until the search for the member (the roll call) ends and reports it as silent (§13). Slow connections
-   * need a higher value.
+   * After a connection is lost, peers search for the member (the roll call). If the search has not found the member after this time, the
+   * member is reported as silent (§13). Slow connections need a higher value.
    */
   lostAfterMs: 30_000,
-  /** A peer that is silent for longer than this is removed from the roster, if it is not a member, is revoked or was declared gone. */
+  /**
+   * A silent (stopped or unreachable) peer is removed from the roster, the list of known peers, after this time. That applies only to
+   * non-members, revoked members and members that were declared gone.
+   */
   departedAfterMs: 30 * 86_400_000,
-  /** An upgrade waits until the other peers serve the new version, but ignores peers that have been silent for longer than this (§1). */
+  /**
+   * A peer upgrades only once the other peers serve the new version. It does not wait for peers that have been silent (stopped or
+   * unreachable) for longer than this (§1).
+   */
   introduceGraceMs: 10 * 60_000,
   /**
-   * The maximum interval between evaluations of the lifecycle rules. Polling is needed because some changes, such as another peer going
-   * silent, produce no event.
+   * The maximum interval between evaluations of the lifecycle rules, which decide the peer's next upgrade step. Polling is needed because
+   * some changes, such as another peer going silent, produce no event.
    */
   lookEveryMs: 30_000,
   cleanEveryMs: 10 * 60_000,
   /** The delay before the first retry. It doubles with each further failure, up to `retryMaxMs`. */
   retryMinMs: 1_000,
   retryMaxMs: 5 * 60_000,
-  /** A version fails after this many attempts in which its process was killed from outside, as Linux does when memory runs out. */
+  /** A version fails after this many attempts in which its process was killed from outside, for example by the out-of-memory killer of Linux. */
   upgradeAttemptsMax: 5,
   /** When a switch to a new host process begins, running calls get this much time to finish. */
   drainMs: 10_000,
   loadMs: 30_000,
   transformMs: 30 * 60_000,
-  /** On a slow machine, this factor multiplies the time limits, both the built-in ones and those of a release; see time-limits.ts. */
+  /** All time limits are multiplied by this factor, both the built-in ones and those of a release. Raise it on a slow machine; see time-limits.ts. */
   limitFactor: 1,
   heapMiB: 512,
   /**
@@ -84,7 +90,7 @@ export const defaultTiming = Object.freeze({
   stallMs: 10_000,
   /** A program that does not respond for this long is restarted. The peer runs its `ready` check twelve times in this period. */
   programSilenceMs: 60_000,
-  /** An update of Instar fails if the new release hangs for this long, or reaches no other member in this time. */
+  /** An update of Instar fails if the new release hangs for this long, or if it reaches no other member within this time. */
   updateSilenceMs: 120_000,
   /** A host process that uses more memory than this, buffers included, is killed and restarted. */
   memoryMiB: 1536
@@ -99,8 +105,8 @@ export function computeBackoffMs(timing: Pick<Timing, 'retryMinMs' | 'retryMaxMs
 }
 
 /**
- * Whether a failed attempt to load code or convert the state makes the version fail. The peer retries only if the cause may be its machine,
- * such as a killed process.
+ * Whether the peer gives up on a version after a failed attempt to load the code or to convert the state. The peer retries only if the
+ * cause may lie in its own machine, for example if the process was killed.
  */
 export function isFinalFailure(
   { upgradeAttemptsMax }: Timing,
@@ -116,11 +122,14 @@ export function isFinalFailure(
  * begun, and never prevents a rollback.
  */
 export interface LocalPolicy {
-  /** If true, the peer starts no upgrades. With `unload`, it also runs no code of a newer version, regardless of `keepOut`. */
+  /**
+   * If true, the peer starts no upgrades. The value `unload` has the same effect, and also keeps the peer from running any code of a newer
+   * version, regardless of `keepOut`.
+   */
   readonly hold: boolean | 'unload'
   /** Whether the peer loads and installs only versions that the operator has approved one by one; see `needsOperatorConsent`. */
   readonly ask: boolean
-  /** Whether the operator approves every version in advance. Schedules such as `manual` wait for an approval. */
+  /** Whether the operator approves every version in advance. Schedules that wait for an approval, such as `manual`, then proceed without asking. */
   readonly approve: boolean
   /** Whether the peer upgrades without waiting for schedules. `highestVersion` and `windows` still apply. */
   readonly goNow: boolean
@@ -129,8 +138,8 @@ export interface LocalPolicy {
   /** The highest version that the peer is allowed to upgrade to. Default: no limit. */
   readonly highestVersion?: number
   /**
-   * Applies to versions that `hold` or `highestVersion` block. If true, the peer loads none of their code. If false, the peer still
-   * rehearses them and serves them with simulation objects.
+   * Decides how the peer treats versions that the settings `hold` or `highestVersion` block. If true, the peer loads no code of these
+   * versions. If false, the peer still rehearses these versions and serves them with simulation objects.
    */
   readonly keepOut: boolean
   /** The maintenance windows in which upgrades can begin. If omitted, upgrades can begin at any time. */

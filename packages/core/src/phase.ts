@@ -75,7 +75,7 @@ export function describePhase(phase: Phase): string {
 export interface PastFailure {
   readonly phase: Phase
   readonly isExcused?: true
-  /** The id of the newest signed resume order that the peer had applied before the failure. */
+  /** The id of the newest signed order to resume the version that the peer had applied before the failure. */
   readonly afterResume?: string
 }
 
@@ -102,7 +102,7 @@ export function isIntroducedPhase(phase: Phase): boolean {
   return phase === 'introduced' || phase === 'waiting' || phase === 'probation' || isSwitchingPhase(phase)
 }
 
-/** Whether the host is loading or serving the version in this phase, and the upgrade to it has not begun. */
+/** Whether a peer in this phase is loading or serving the version, and has not yet begun to upgrade to it. */
 export function isLoadedBeforeUpgrade(phase: Phase): boolean {
   return phase === 'introducing' || (isIntroducedPhase(phase) && !isSwitchingPhase(phase))
 }

@@ -1,5 +1,5 @@
-// Announcements also reach peers that are not members, and the output of a service can contain passwords. So text from outside the core may
-// enter it only in the private field `withOutput` of a `Reason`. Every plain string in the core is written by Instar itself, and is safe to
+// Announcements also reach peers that are not members, and the output of a service can contain passwords. So text from outside may enter
+// the core only in the private field `withOutput` of a `Reason`. Every plain string in the core is written by Instar itself, and is safe to
 // publish. No decision depends on the text of a reason.
 
 import type { ErrorCode, InstarError } from './errors.js'
@@ -8,8 +8,8 @@ import { stripFullStop } from './format.js'
 import { isLegacyHaltCause } from './legacy-messages.js'
 
 /**
- * Matches the name of a program's process, which is also its host name. This is a regular expression and not a schema, because scheduling
- * functions load this file in a sandbox without packages.
+ * Matches the name of a program's process, which is also the process's network hostname. This is a regular expression and not a schema,
+ * because scheduling functions load this file in a sandbox without packages.
  */
 export const processNamePattern = /^[a-z0-9][a-z0-9_.-]{0,62}$/i
 
@@ -79,8 +79,8 @@ export interface Reason {
   /** The public text, which contains only messages and values that Instar has produced. Other peers and callers receive this text. */
   readonly words: string
   /**
-   * The private, longer text, which quotes the service's output or names a caller. Among other peers, only support members receive it, and
-   * only with `shareOutput`.
+   * The private, longer text, which quotes the service's output or names a caller. It is sent only to support members (members that may
+   * read other peers' errors), and only if `shareOutput` is set.
    */
   readonly withOutput?: string
   /**
@@ -133,7 +133,10 @@ export function errorToReason({ code, message, detail }: InstarError, otherwise:
   )
 }
 
-/** An error can come from the process that runs the author's code, so its details can hold any value. */
+/**
+ * The value must be validated, because an error can come from the process that runs the author's code. The details of such an error can
+ * hold any value.
+ */
 function isFailureCode(value: unknown): value is FailureCode {
   return typeof value === 'string' && Object.hasOwn(publicFailureMessages, value)
 }
@@ -158,8 +161,8 @@ export function reasonCodeOf(words: ReasonOrText | undefined): ReasonCode | unde
 }
 
 /**
- * Embeds a reason in a longer sentence. `frame` builds that sentence from the reason without its full stop. The result keeps the reason's
- * code, and its public and private texts stay separate.
+ * Embeds a reason in a longer sentence. `frame` receives the reason's text without its full stop, and returns the sentence. The result
+ * keeps the reason's code, and its public and private texts stay separate.
  */
 export function embedReasonInSentence(inner: Reason, frame: (clause: string) => string): Reason
 export function embedReasonInSentence(inner: ReasonOrText, frame: (clause: string) => string): ReasonOrText

@@ -4,8 +4,8 @@ import { defaultReadyTimeoutMs, type Program } from './descriptor/program.js'
 /** The ways in which the rules treat classes, programs and replicated programs differently. */
 export interface ServiceTraits {
   /**
-   * The code may convert its state when it opens that state. So a peer skips only bad versions, and does not assume that the old code can
-   * still read the state.
+   * The code may convert its state in place when it opens that state. So a peer skips a version only if the version is bad, and never just
+   * to catch up. The peer also does not assume that the old code can still read the state.
    */
   readonly convertsState: boolean
   /**
@@ -25,15 +25,15 @@ export interface ServiceTraits {
    */
   readonly isProbedByDefault: boolean
   /**
-   * A release can ship new program files and reuse the previous definition module. The descriptor is then the authority on what runs, and
-   * not the module.
+   * A release can ship new program files, and reuse the previous module that defines the program. The signed descriptor then determines
+   * what runs, and the module does not.
    */
   readonly hasOwnRelease: boolean
   /** The running code has a check that delays its upgrade while it has work in progress. */
   readonly hasSettledCheck: boolean
   /** The service uses databases, so a database outage can make a trial fail even if the code is correct. */
   readonly hasDatabases: boolean
-  /** The names of the configuration values without which the service does not start. A class has its own validator instead. */
+  /** The names of the configuration values that a program needs in order to start. Empty for a class, which validates its configuration itself. */
   readonly requiredConfig: readonly string[]
   /** How long the service may take to become ready. */
   readonly readyMs: number
@@ -58,7 +58,10 @@ export interface ServiceTraitsSource {
   readonly program?: Omit<Program, 'files' | 'processes'> | undefined
 }
 
-/** Returns the traits of the code to which an upgrade leads. Without an upgrade, all are false. */
+/**
+ * Returns the traits of the code that an upgrade installs. If `upgrade` is undefined, returns the traits of a class, in which all flags are
+ * false.
+ */
 export function serviceTraitsOf(upgrade: ServiceTraitsSource | undefined): ServiceTraits {
   const program = upgrade?.program
   if (program === undefined) return classTraits

@@ -1,5 +1,5 @@
-// An operator can raise every time limit that can make a release fail, for one machine. Each of the peer's own limits has a field in
-// `Timing`. All other limits come from the release or are built in, and are multiplied by `timing.limitFactor`.
+// On their own machine, an operator can raise every time limit that can make a release fail. Each of the peer's own limits has a field in
+// `Timing`. All other limits come from the release or are built in. The operator raises those with the multiplier `timing.limitFactor`.
 
 import type { Timing } from './config.js'
 

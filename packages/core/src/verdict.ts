@@ -17,7 +17,7 @@ export function accept<T>(value: T): Verdict<T> {
   return { verdict: 'accept', value }
 }
 
-/** Returns the verdict for bytes that cannot be verified now, because newer metadata could make them valid. */
+/** Returns the verdict for bytes that cannot be verified yet, but that newer metadata could make valid. */
 export function ignore(code: string, detail: string): Verdict<never> {
   return { verdict: 'ignore', code, detail }
 }

@@ -87,12 +87,14 @@ async function handleRequest(
   const [path = ''] = (incoming.url ?? '').split('?')
   response.setHeaders(securityHeaders)
   const file = incoming.method === 'GET' ? staticFiles.get(path) : undefined
-  // The secret is sent in a header, not in a cookie. A browser sends cookies to all ports of a host, and so also to the programs of other users.
+  // The secret is sent in a header, not in a cookie. A browser sends cookies to all ports of a host, so a cookie would also reach the
+  // servers of other users on this machine.
   const hasSecret = timingSafeEqual(
     hash('sha256', authorization, 'buffer'),
     hash('sha256', `Bearer ${secret}`, 'buffer')
   )
-  // Check `Host` and `CommandOrigin`, because another web site can send requests to loopback, or make its own name resolve to 127.0.0.1 (DNS rebinding).
+  // Check the `Host` and `Origin` headers. Another web site can send requests to loopback (CSRF), or make its own name resolve to 127.0.0.1
+  // (DNS rebinding).
   if (!loopbackHost.test(host) || origin !== `http://${host}`)
     sendError(response, 403, 'Only the page itself may send requests, and only to 127.0.0.1.')
   else if (file !== undefined) {

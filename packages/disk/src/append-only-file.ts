@@ -72,8 +72,9 @@ export class AppendOnlyFile {
   }
 
   /**
-   * Truncates the file to remove a failed write. After a failed flush, the kernel may report lost bytes as written. All earlier writes were
-   * flushed successfully, so the file is consistent again once the last write is removed.
+   * Truncates the file to remove a failed write. After a failed flush, the bytes of that write cannot be trusted, because the kernel may
+   * report them as written although they were lost. All earlier writes were flushed successfully, so the file is consistent again once the
+   * last write is removed.
    */
   async #removeFailedWrite(): Promise<void> {
     const handle = this.#handle

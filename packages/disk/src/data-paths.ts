@@ -36,24 +36,21 @@ export function dataPaths(directory: string) {
     state: join(root, 'state'),
     /** A file with the path of the program's data folder, if the peer adopted an existing folder without moving it. */
     stateBinding: join(root, 'state.binding'),
-    /** The folder volumes of a program. */
+    /** The volumes of a program that are folders, rather than databases. */
     volumes: join(root, 'volumes'),
-    /**
-     * Holds the files from container images that belong to a user other than root. This folder is created when the peer first prepares a
-     * container.
-     */
+    /** Holds those files of container images whose owner is not root. This folder is created when the peer first prepares a container. */
     images: join(root, 'images'),
     /** The list of file owners from a backup. After a restore, the peer applies these owners to the files, and deletes the list. */
     owners: join(root, 'owners.jsonl'),
-    /** Records which processes of the most recent versions have listened on a port. */
+    /** Records which ports the processes of the most recent versions have opened, so that later starts can wait for those ports. */
     processes: join(root, 'processes.json'),
     /** The service's home folder in the sandbox. */
     home: join(root, 'home'),
     /** A marker file that exists once the peer has run with a sandbox. */
     sandboxed: join(root, 'sandboxed'),
-    /** The saved rows of a program's own databases. */
+    /** The saved contents of the databases that only this peer's program uses. */
     databases: join(root, 'databases'),
-    /** The Idempotency-Keys of HTTP callers, with the stored responses. */
+    /** The `Idempotency-Key` header values that HTTP callers have sent, each with its stored response. */
     httpKeys: join(root, 'http-keys'),
     /** The history of each member's progress through the most recent releases. */
     history: join(root, 'history.json'),

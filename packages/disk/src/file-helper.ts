@@ -1,5 +1,5 @@
 // A container's files belong to subordinate user ids, so the peer's user cannot read them. A helper process in the containers' user
-// namespace can. Once this process has such a helper, functions that need those files run in the helper
+// namespace can read them. Once this process has such a helper, functions that need those files run in the helper
 // (program/src/helper/file-helper.ts).
 
 import { errorCodeOf } from '@instar/core'
@@ -30,8 +30,8 @@ export function setFileHelper(helper: FileHelper): void {
 }
 
 /**
- * Returns the file helper, so that the caller can retry there after a permission error. Rethrows any other error, or if this process has no
- * helper.
+ * Returns the file helper, so that the caller can retry an operation in the helper process after a permission error. Rethrows `error` if it
+ * is not a permission error, or if this process has no helper.
  */
 export function fileHelperOrRethrow(error: unknown): FileHelper {
   if (fileHelper === undefined || !['EACCES', 'EPERM'].includes(errorCodeOf(error))) throw error

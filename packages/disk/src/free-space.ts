@@ -43,7 +43,7 @@ export class FreeSpaceMonitor {
 
   async #check(): Promise<void> {
     const { freeSpace = measureFreeDiskBytes, folder, leaveFreeBytes } = this.#init
-    // If the free space cannot be measured, the task continues. If the disk becomes full, the task's writes fail.
+    // If the free space cannot be measured, let the task continue. At worst, the disk fills up and the task's writes fail.
     const free = await freeSpace(folder).catch(() => Infinity)
     if (this.#timer === undefined) return
     const safeMs = Math.min(checkIntervalMs.max, checkIntervalMs.min + (free - leaveFreeBytes) / bytesPerMsMax)
@@ -79,7 +79,7 @@ export function isDiskFull(folder: string): boolean {
     const { bavail, bsize } = statfsSync(folder)
     return bavail * bsize < mebibyte
   } catch {
-    // The folder may not exist yet.
+    // The free space cannot be measured, for example because the folder does not exist yet.
     return false
   }
 }

@@ -28,8 +28,8 @@ import { fileHelperOrRethrow } from './file-helper.js'
 type Path = string | Buffer
 
 /**
- * Whether entries can be pinned through `/proc`. Node's permission model hides `/proc`, but a process under that model needs no protection,
- * because it has no more rights than the service.
+ * Whether files and folders can be pinned, that is, accessed through `/proc/self/fd`. Node's permission model hides `/proc`. But a process
+ * under that model needs no protection from symlinks, because it has no more rights than the service.
  */
 const canPin = process.platform === 'linux' && !('permission' in process) && existsSync('/proc/self/fd')
 /** The octal constant is Linux's `O_PATH`. With this flag, opening needs no permission on the entry, and has no side effect on a pipe or a device. */
@@ -72,15 +72,18 @@ function withHelperFallback<A extends Path[]>(name: string, work: (...paths: A) 
   }
 }
 
-/** Runs a command through the file helper and returns its output. This reads from a container's folder that the peer's user may not access. */
+/**
+ * Runs a command in the file helper process, and returns its output. This is used to read a container's folder that the peer's user may not
+ * access.
+ */
 function runCommandInHelper(error: unknown, folder: Path, words: readonly string[]): string | undefined {
   const helper = fileHelperOrRethrow(error)
   return on(folder, pinned => helper.runSync(Number(basename(pinned.toString())), words))
 }
 
 /**
- * Pins an ordinary file or folder, checks that its path contains no link, and runs `work` on it. The path that `work` receives is valid
- * until `work` returns, or until its promise settles.
+ * Pins (opens and holds) an ordinary file or folder, checks that its path contains no symlink, and runs `work` on it. The path that `work`
+ * receives is valid until `work` returns, or until its promise settles.
  */
 function on<T>(path: Path, work: (pinned: Buffer) => T): T {
   const wanted = toBytes(path)
@@ -93,8 +96,8 @@ function on<T>(path: Path, work: (pinned: Buffer) => T): T {
 }
 
 /**
- * Pins the parent folder of a path, and runs `work` on the entry inside it. The entry itself may be a link, so `work` must not follow it:
- * `lstat` is safe, but `chmod` is not.
+ * Pins (opens and holds) the parent folder of a path, and runs `work` on the entry inside that folder. The entry itself may be a symlink,
+ * so `work` must not follow it: `lstat` is safe, but `chmod` is not.
  */
 function at<T>(path: Path, work: (entry: Buffer) => T): T {
   const bytes = toBytes(path)
@@ -170,8 +173,9 @@ async function removeEntries(folder: Buffer): Promise<void> {
 }
 
 /**
- * Opens a file or folder without following a final link, and runs `work` on the pinned path. Unlike `symlinkSafeFs.on`, it does not check the
- * parent folders, so use it only if no service can replace them.
+ * Pins a file or folder: opens it without following a symlink in the last path component, and passes `work` a path that keeps referring to
+ * the opened entry. Unlike `symlinkSafeFs.on`, this function does not check the parent folders for symlinks. So use it only if no service
+ * can replace those folders.
  */
 export function withPinnedEntry<T>(path: Path, work: (pinned: Buffer) => T): T {
   if (!canPin) return work(Buffer.from(path))

@@ -14,32 +14,36 @@ import type { StateRehearsalRequest, StateRehearsalResult } from './state-rehear
 import type { SwitchOptions, SwitchResult } from './switch.js'
 
 /**
- * Runs the service of one peer by carrying out the core's effects (§10). One driver runs classes, and one runs programs. Both store the
- * state's metadata in the same format, so `loadStateVersion` works before the peer knows which driver it needs. A driver reports an unexpected
- * exit as a {@link ServiceExit}.
+ * Runs the service of one peer by carrying out the actions (effects) that the core requests (§10). One driver runs classes, and one runs
+ * programs. Both store the state's metadata in the same format, so `loadStateVersion` works before the peer knows which driver it needs. A
+ * driver reports an unexpected exit as a {@link ServiceExit}.
  */
 export interface Driver extends CallPort {
   /**
-   * Loads the code of these plans in isolation, and runs it on an empty state (§2). Calls to the running service are not affected.
+   * Loads the code that these host plans specify in isolation from the service, and runs that code on an empty state (§2). Calls to the
+   * running service are not affected.
    * @throws InstarError
    */
   rehearse(plans: readonly HostPlan[], signal: AbortSignal): Promise<RehearsedCodeFeatures>
   /** Tries an upgrade on a copy of the real state, while the service keeps running. Never rejects. */
   rehearseState(rehearsal: StateRehearsalRequest): Promise<StateRehearsalResult>
-  /** Makes the service run this plan. If that fails, the previous plan is served again (P2). Only one switch may run at a time. */
+  /**
+   * Switches the service to the code and versions that this host plan specifies. If the switch fails, the service runs the previous plan
+   * again (P2). Only one switch may run at a time.
+   */
   switchTo(plan: HostPlan, options?: SwitchOptions): Promise<SwitchResult>
   /** Runs a health probe. Never rejects. */
   probe(probe: ProbeEffect, signal: AbortSignal): Promise<ProbeOutcome>
   /**
-   * Deletes old states, except those whose generation numbers are in `stay`. Returns the remaining ones, or undefined if the service is
-   * down.
+   * Deletes the backups of earlier versions' states, except those whose generation numbers are in `stay`. Returns the remaining backups, or
+   * undefined if the service is down.
    * @param isAsked true if the operator has requested the cleanup. The copies that only speed up the next release are then deleted too.
    */
   keepStates(stay: readonly number[] | 'all', isAsked?: boolean): Promise<readonly OldState[] | undefined>
   /**
    * Runs `work` while no process has the state open. Calls and switches wait meanwhile.
    *
-   * @param signal ends the wait for a program's first start (R25)
+   * @param signal cancels the wait for a program to finish its first start, during which it may still be migrating its data (R25)
    * @throws InstarError Stopped if the service is down, and the errors of `work` and of the restart
    */
   whileClosed<T>(
@@ -50,7 +54,10 @@ export interface Driver extends CallPort {
   checkConfig(values: ConfigValues): Promise<string | undefined>
   /** Lists the configuration values that the running code does not read. */
   unreadConfig(values: ConfigValues): Promise<readonly string[]>
-  /** Returns the plan that the service runs. During a switch or a restart, returns the plan that it ran last. */
+  /**
+   * Returns the host plan that the service is running, which specifies its code and versions. During a switch or a restart, returns the
+   * plan that the service ran last.
+   */
   lastServed(): ServedPlan | undefined
   /** Stops the service, and reports an exit that does not count as a crash of any version. Does nothing during a switch. */
   stopService(cause: string): Promise<void>
@@ -62,7 +69,8 @@ export interface Driver extends CallPort {
 export interface CallPort {
   /**
    * Resolves with the bytes of the result. The call waits during a switch, and the waiting time is deducted from `header.remainingMs`
-   * (§12). If the host exits, a call with a session can be resent to the next host.
+   * (§12). If the host process exits, a call that belongs to a session can be resent to the next host process, because sessions deduplicate
+   * retries.
    *
    * @throws CallError, and nothing else
    */
@@ -71,23 +79,29 @@ export interface CallPort {
   readonly serving: boolean
 }
 
-/** The header of a call that the router has accepted. `revision` says which version of the class serves the call at this peer (§6). */
+/**
+ * The header of a call that the router has accepted. `revision` selects the code that serves the call at this peer. It is the version that
+ * introduced the called contract (§6).
+ */
 export type HostCallHeader = CallHeader & {
   readonly revision: number
   readonly caller: string
   /** True if the peer itself makes this call, to check the health of the service (§15). */
   readonly isProbe?: true
   /**
-   * Set only for the rerun of a watched query. Returns whether this outcome counts towards the version's health. Only a limited number of
-   * reruns count, and each call of this function uses up one.
+   * Set only if a query is rerun for a subscription. Returns whether this outcome counts towards the version's health. Only a limited quota
+   * of reruns counts, and each call of this function consumes one unit of the quota.
    */
   readonly takeJudged?: ((outcome: 'success' | 'error') => boolean) | undefined
 }
 
-/** The effect with which the core requests a health probe of the service. */
+/** The request (an effect) that the core issues to have the driver run a health probe of the service. */
 export type ProbeEffect = Extract<Effect, { effect: 'probe' }>
 
-/** A plan that a driver serves, with the methods of each version and the state's metadata. */
+/**
+ * The host plan that a driver is running, which specifies the code and versions to serve. It comes with the methods of each version and the
+ * state's metadata.
+ */
 export interface ServedPlan {
   readonly plan: HostPlan
   readonly facades: readonly FacadeDescription[]
@@ -104,7 +118,10 @@ export interface ServiceExit {
   readonly cause: string
   /** The name of the process that has exited, if the service is a program with several processes. */
   readonly process?: string | undefined
-  /** Absent if the service was terminated from outside. `suspect` is the revision whose code has failed, and `by` is the call that was running. */
+  /**
+   * Details of the crash. Absent if the service was terminated from outside. `suspect` identifies the code that has failed by its revision
+   * (the version that introduced its contract). `by` is the call that was running.
+   */
   readonly crash?:
     | { readonly suspect?: number | undefined; readonly by?: FailedCall | undefined; readonly isFirstStart?: boolean }
     | undefined

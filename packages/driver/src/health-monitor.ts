@@ -60,7 +60,10 @@ type Baseline = Readonly<Record<keyof CallWindows, CallStats> & { answers: Respo
 const reportEveryMs = 1000
 /** The delay before an error is reported, so that a burst of errors causes only one report. */
 const errorDelayMs = 100
-/** A call that misses its deadline counts as an error if it has run this long. A shorter deadline is the caller's own choice. */
+/**
+ * A call that misses its deadline counts as an error only if it has run at least this long. If the caller chose a shorter deadline, missing
+ * it is not the service's fault.
+ */
 const hangThresholdMs = 5000
 
 /**
@@ -69,9 +72,9 @@ const hangThresholdMs = 5000
  */
 export class CallHealthMonitor {
   readonly #init: CallHealthMonitorInit
-  /** Counts the calls of the running version and of older ones. */
+  /** Counts the calls to the running version and to older versions. */
   #running: CallWindows
-  /** Counts the calls of each newer version that a simulation object serves. */
+  /** Counts the calls to each newer version, which a simulation object serves until the upgrade. */
   readonly #simulated = new Map<number, CallWindows>()
   readonly #routes = new RouteFailureTracker()
   /** The version of the running code. Undefined before the first call of `changed`. */
@@ -97,8 +100,8 @@ export class CallHealthMonitor {
   }
 
   /**
-   * Returns the statistics window that counts a call, if any. Call this when the call begins, so that its response counts for the version
-   * that handled it.
+   * Returns the statistics window in which to record a call, or undefined if the call is not recorded. Use this method when the call
+   * begins, so that the response is attributed to the version that handled the call.
    */
   selectWindow({
     revision,
@@ -110,8 +113,8 @@ export class CallHealthMonitor {
   }
 
   /**
-   * Counts the response to a call. For the error rate, an error that the contract declares counts as a success, and a call with invalid
-   * input is ignored.
+   * Records the response to a call. In the error rate, an error that the contract declares is treated as a success. A call with invalid
+   * input is left out of the error rate.
    */
   recordResponse(
     window: CallStatsWindow | undefined,
@@ -127,7 +130,7 @@ export class CallHealthMonitor {
       window.count(1)
       window.countResponse(elapsedMs, true)
     } else if (!isFaultOfCode(failure, elapsedMs)) {
-      // A program's redirect also arrives as `Failed`, so the HTTP status decides whether the call was accepted.
+      // A redirect from a program is also reported with the error code `Failed`, so the HTTP status decides whether the call was accepted.
       const { code, status = 400 } = failure
       if (code === 'Failed') window.count(1)
       if (code === 'Failed' || code === 'InvalidInput') window.countResponse(elapsedMs, status < 400)
@@ -143,8 +146,8 @@ export class CallHealthMonitor {
   }
 
   /**
-   * Returns a function that counts a new TCP connection. It never counts an error, because the peer does not know the protocol and cannot
-   * interpret a rejection.
+   * Returns a function that records a new TCP connection as one call. A connection is never recorded as an error, because the peer does not
+   * know the protocol and so cannot interpret a rejection.
    */
   trackConnection(): (elapsedMs: number, isAnswered: boolean) => void {
     const window = this.#runningWindowsAfterWarmUp()?.incoming
@@ -162,10 +165,11 @@ export class CallHealthMonitor {
     this.#hasChanged = true
   }
 
-  /** Counts outgoing calls that the host with this plan has made. */
+  /** Records the outgoing calls that a host process has made. `plan` is the number of the host's plan, which identifies that process. */
   recordOutgoingCalls(plan: number, { version, calls, errors, lastError }: OutgoingCallCounts): void {
     const { host, running } = this.#init.state()
-    // Ignore reports from any host but the current one. During a switch, one host's calls would otherwise count for the other host's version.
+    // Ignore reports from all host processes except the current one. Otherwise, during a switch, the calls of one host process would be
+    // attributed to the version of the other.
     if (host.plan?.plan !== plan) return
     const windows = version > running ? this.#simulated.get(version) : this.#runningWindowsAfterWarmUp()
     if (windows === undefined || (errors > 0 && this.exemptIfDiskFault())) return
@@ -175,8 +179,8 @@ export class CallHealthMonitor {
   }
 
   /**
-   * Whether a full or missing disk explains a failure that has just happened. If so, the failure must not count, and this method reports
-   * the disk fault to the core, which extends a running trial.
+   * Returns whether a full or missing disk explains a failure that has just happened. If so, the caller must not count the failure against
+   * the version. This method then also reports the disk fault to the core, and the core extends any trial that is in progress.
    */
   exemptIfDiskFault(): boolean {
     if (!this.#init.isDiskAtFault()) return false
@@ -313,7 +317,10 @@ export class CallStatsWindow<Call = FailedCall> {
     this.lastError = lastError ?? this.lastError
   }
 
-  /** Records a response's latency, and whether the call was accepted. These statistics can make a trial inconclusive. */
+  /**
+   * Records a response's latency, and whether the service accepted the call. Bad values of these statistics can make a trial inconclusive,
+   * so that it neither passes nor fails.
+   */
   countResponse(elapsedMs: number, isAccepted: boolean): void {
     this.#current.answers++
     if (isAccepted) this.#current.accepted++
@@ -347,8 +354,8 @@ export class CallStatsWindow<Call = FailedCall> {
 }
 
 /**
- * Returns whether a call's outcome counts towards the version's health. For reruns of a watched query, only a limited number of successes
- * and code errors count.
+ * Returns whether a call's outcome counts towards the version's health. An ordinary call always counts. A query that is rerun for a
+ * subscription counts only up to a quota, and only if it succeeds or fails through a fault of the code.
  */
 function shouldCountOutcome(call: RoutedCall, elapsedMs: number, failure: CallFailure | undefined): boolean {
   if (call.takeJudged === undefined) return true

@@ -1,7 +1,10 @@
 import { acceptableMedianLatencyMs } from '@instar/core'
 
 const bucketsPerDoubling = 8
-/** The bucket that ends exactly at `acceptableMedianLatencyMs`. The first bucket ends at 1 ms, and the last one at 17 minutes. */
+/**
+ * The index of the bucket whose upper bound is exactly `acceptableMedianLatencyMs`. The first bucket ends at 1 ms, and the last one at 17
+ * minutes.
+ */
 const middleBucket = 10 * bucketsPerDoubling
 
 /** A histogram of call latencies. Each bucket ends 9 % later than the previous one. */

@@ -5,9 +5,12 @@ const routesMax = 500
 
 /** Finds the routes and methods that worked before a switch, and have had only errors since (§15). */
 export class RouteFailureTracker {
-  /** The routes that have worked, with the period of their last success, and their errors since then. */
+  /**
+   * The routes that have succeeded at least once. Each entry stores the measuring period of the route's last success (see `beginPeriod`),
+   * and the number of errors since then.
+   */
   readonly #working = new RouteTable<{ period: number; errors: number; onlyRedirects: boolean }>(routesMax)
-  /** The failing routes are kept outside the table, so that a flood of other routes cannot evict them. */
+  /** The routes that are failing. They are stored separately from `#working`, so that a flood of other routes cannot evict them. */
   readonly #failing = new Set<string>()
   #period = 0
   #isEvaluating = false
@@ -16,7 +19,10 @@ export class RouteFailureTracker {
     return [...this.#failing]
   }
 
-  /** Resets the error counts for another version or another attempt. `failingRoute` is a route that was already failing before the peer restarted. */
+  /**
+   * Starts a new measuring period, for another version or another upgrade attempt, and resets the error counts. `failingRoute` is a route
+   * that was already failing before the peer restarted.
+   */
   beginPeriod(isEvaluating: boolean, failingRoute: string | undefined): void {
     this.#period++
     this.#isEvaluating = isEvaluating
@@ -25,7 +31,7 @@ export class RouteFailureTracker {
     if (failingRoute !== undefined) this.#failing.add(failingRoute)
   }
 
-  /** Accepts the routes that fail now as the baseline, so that the next version is not blamed for them. */
+  /** Accepts the currently failing routes as the baseline, so that the next version is not blamed for their failures. */
   acceptFailingRoutes(): void {
     this.#isEvaluating = false
     for (const route of this.#failing) this.#working.delete(route)
@@ -33,8 +39,8 @@ export class RouteFailureTracker {
   }
 
   /**
-   * Records a success. A redirect may only be sending the user to a login page, so it counts only on a route that has had no other kind of
-   * success.
+   * Records a success. A redirect might merely send the user to a login page. So a redirect is ignored if the route has ever succeeded with
+   * another kind of response.
    */
   recordSuccess(route: string, isRedirect: boolean): void {
     const entry = this.#working.use(route, createEntry)

@@ -1,6 +1,9 @@
 // A *route* groups the requests that run the same code, such as `GET /invoices/<n>`. The trial and the replay both evaluate responses per route.
 
-/** Matches each part of a path that is more than a plain word. A long run of letters, or many capitals, may be a secret. */
+/**
+ * Matches each part of a path that may be an id or a secret, rather than a plain word. A part matches if it contains a digit or another
+ * unusual character, a long run of letters, or many capitals.
+ */
 const variablePathPart = /(?<![^/.])(?=[^/.]*?(?:[^/.A-Za-z_-]|[A-Za-z]{20})|(?=[^/.]{14})(?:[^/.A-Z]*[A-Z]){4})[^/.]+/g
 const patternCharactersMax = 120
 
@@ -27,14 +30,15 @@ interface Branch {
 const endMark = '/'
 
 /**
- * A bounded map from routes to values. The routes form a tree of paths. When the map is full, a new route evicts one from the branch with
- * the most children. So a flood of similar paths, such as junk requests or pages with names in their paths, mostly evicts those same paths.
+ * A bounded map from routes to values. The routes form a tree of paths. When the map is full, adding a route evicts another route from the
+ * branch with the most children. So a flood of similar paths, such as junk requests or pages with names in their paths, mostly evicts those
+ * same paths.
  */
 export class RouteTable<Value> {
   readonly #routesMax: number
   readonly #root = createBranch(undefined, '')
   readonly #leaves = new Map<string, { readonly branch: Branch; readonly value: Value }>()
-  /** The branches that have had several children. */
+  /** The branches that have, or once had, several children. */
   readonly #forks = new Set<Branch>()
   #uses = 0
 
@@ -46,7 +50,7 @@ export class RouteTable<Value> {
     return this.#leaves.get(route)?.value
   }
 
-  /** Counts a use of a route, and returns its value. A new route gets its value from `create`. */
+  /** Records a use of a route, and returns the route's value. For a new route, `create` supplies the value. */
   use(route: string, create: () => Value): Value {
     const leaf = this.#leaves.get(route) ?? this.#add(route, create())
     this.#uses++
@@ -66,7 +70,10 @@ export class RouteTable<Value> {
     }
   }
 
-  /** Returns the values of all routes, round-robin across the branches, so that many similar routes do not push a rare one to the end. */
+  /**
+   * Returns the values of all routes. The order is round-robin across the branches, so that many similar routes do not push a rare route to
+   * the end of the list.
+   */
   values(): Value[] {
     return listRoutesRoundRobin(this.#root).map(route => this.get(route) as Value)
   }
@@ -106,7 +113,7 @@ function listRoutesRoundRobin({ route, children }: Branch): string[] {
     .map(([, each]) => each)
 }
 
-/** Returns the oldest child that was used only once, or else the one whose last use is the oldest. */
+/** Returns the oldest child that was used only once. If there is none, returns the least recently used child. */
 function selectChildToEvict({ children }: Branch): Branch {
   for (const child of children.values()) if (child.uses === 1) return child
   return [...children.values()].reduce((oldest, each) => (each.lastUse < oldest.lastUse ? each : oldest))

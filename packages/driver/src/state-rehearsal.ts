@@ -26,14 +26,17 @@ export type StateRehearsalResult =
   /** `transient` is true if the failure was not the upgrade's fault, so a later attempt may succeed. */
   | { readonly ok: false; readonly error: InstarError; readonly transient: boolean }
 
-/** The measurements of a rehearsal. `diskBytes` is actual disk usage. All other sizes add up the lengths of keys, values and files. */
+/** The measurements of a rehearsal. `diskBytes` is actual disk usage. Every other size is a sum of the lengths of keys, values and files. */
 export interface StateRehearsalReport extends Omit<StateRehearsalSummary, 'atMs'> {
   readonly entriesAfter: number
   readonly copyMs: number
   readonly elapsedMs: number
-  /** The states whose entries were counted but not validated, because the class cannot decode individual entries. */
+  /** The classes that have no `readEntry` function. The entries of their states were counted, but could not be validated. */
   readonly unread: readonly string[]
-  /** The result of rehearsing the reverse transform. `differs` counts the entries or files that it did not restore to their original content. */
+  /**
+   * The result of rehearsing the reverse transform. `differs` counts the entries or files that the reverse transform did not restore to
+   * their original content.
+   */
   readonly back?: { readonly pauseMs: number; readonly entries: number; readonly differs: number }
 }
 
@@ -67,7 +70,7 @@ export async function rehearseOnCopy(
     const report = await run(folder, AbortSignal.any([rehearsal.signal, lowDiskSpace.signal]))
     return { ok: true, report: { ...report, elapsedMs: performance.now() - begunMs } }
   } catch (thrown) {
-    // If the disk became too full, the thrown error is only a consequence.
+    // If low disk space has aborted the rehearsal, report that cause. The thrown error is then only a consequence.
     const error: unknown = lowDiskSpace.signal.aborted ? lowDiskSpace.signal.reason : thrown
     const cause = error instanceof RehearsalNotRunError ? error.cause : error
     return {
@@ -100,7 +103,7 @@ const upgradeFaultCodes: ReadonlySet<ErrorCode> = new Set([
   'HostFailed'
 ])
 
-/** Whether the upgrade is blamed for an error. After any other error, the rehearsal can be repeated. */
+/** Whether an error of a rehearsal is the upgrade's fault. If it is not, the rehearsal can be retried. */
 export function isUpgradeAtFault(thrown: unknown, signal: AbortSignal): boolean {
   return thrown instanceof InstarError && !signal.aborted && upgradeFaultCodes.has(thrown.code)
 }

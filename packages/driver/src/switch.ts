@@ -16,15 +16,19 @@ interface SwitchSuccess {
   /** The metadata of the state database after the switch, including the running version (§10). */
   readonly meta: StateMeta
   /**
-   * The simulation objects that are still building their own state. Their versions are not served yet. The map changes while the host runs.
+   * The simulation objects that are still building their own state. The peer does not serve their versions yet. The map is updated while
+   * the host process runs.
    */
   readonly building: ReadonlyMap<number, TwinBuildProgress>
   /**
-   * Whether the new version's first start, which may include a migration, is still running after the switch. The driver reports its outcome
-   * later (R25).
+   * Whether the new version is still in its first start after the switch. The first start is the initial period in which the service may
+   * still be migrating its data. The driver reports the outcome of that start later (R25).
    */
   readonly isMigrating?: boolean
-  /** Whether the new version's first start can write data outside the snapshot that the switch has taken. */
+  /**
+   * Whether the new version can write data that the switch's snapshot does not cover during its first start, the initial period in which it
+   * may migrate its data.
+   */
   readonly writesOutside?: boolean
   readonly timings: SwitchTimings
 }
@@ -39,8 +43,8 @@ interface SwitchFailure {
   /** The metadata of the state. Set only if the peer still serves the previous versions. */
   readonly meta?: StateMeta
   /**
-   * The last known version of the state. If the new process upgraded the state and then exited, this is the new version (R13). The old
-   * version can then no longer run, and the caller must repeat the switch.
+   * The last known version of the state. If the new process upgraded the state and then exited, this is the new version (R13). In that
+   * case, the old version can no longer run, and the caller must repeat the switch.
    */
   readonly stateVersion?: number
   /** The migration steps that have already been applied to this state. */
@@ -96,8 +100,8 @@ export class SwitchStageTimer {
 }
 
 /**
- * Converts an unexpected error of a switch or a rehearsal to an `InstarError`. Among the codes that it assigns, only `HostFailed` blames
- * the version.
+ * Converts an unexpected error of a switch or a rehearsal to an `InstarError`. Of the error codes that this function assigns, only
+ * `HostFailed` is treated as the version's fault.
  */
 export function toDriverError(thrown: unknown, signal: AbortSignal): InstarError {
   if (thrown instanceof InstarError) return thrown

@@ -14,17 +14,23 @@ import { requestGrpcHealth } from '@instar/simulator-runtime/host'
 import { selfCheckHeaderValue } from './http/headers.js'
 import type { HttpSettings } from './http/settings.js'
 
-/** A listener to test, and how to reach its upstream service directly. */
+/** A listener to test, together with a way to reach the service behind it directly. */
 export interface CheckedListener extends ListenerAccessRules {
   /** The version that each check request sends in the header `instar-version`, if any. */
   readonly version?: number | undefined
-  /** The address of the program, or a function that returns whether the class passes the check. */
+  /**
+   * How to check the service directly. For a program, this is its address. For a class, it is a function that returns whether the class
+   * passes the health check.
+   */
   readonly service: { readonly host: string; readonly port: number } | (() => Promise<boolean>)
 }
 
 const attemptsMax = 3
 const responseTimeoutMs = 5000
-/** If a TCP server has neither sent data nor closed the connection after this time, it is assumed to wait for the client to send first. */
+/**
+ * How long to wait for a TCP server's greeting. If the server has neither sent data nor closed the connection by then, the check assumes
+ * that the server expects the client to send first.
+ */
 const greetingTimeoutMs = 1000
 
 /**
@@ -56,7 +62,7 @@ async function checkHttp(listener: CheckedListener, address: Address): Promise<s
         )
   const own = omitUndefined({ 'instar-version': version, 'instar-check': selfCheckHeaderValue })
   for (const kind of listAccessCases(listener)) {
-    // Check the service directly first. Through the listener, an error of the service would count as a failed call in the trial.
+    // Check the service directly first. If a failing service were called through the listener, its error would count as a failed call in the trial.
     if (!(await isServing(kind))) continue
     const request = {
       method: kind.method,
@@ -119,14 +125,14 @@ function waitForGreeting(address: Address, waitMs: number): Promise<'spoke' | 's
 
 // Lists the kinds of caller that an HTTP or gRPC listener must accept, for the trial of an update of Instar.
 //
-// The list is derived from the operator's settings, so the previous release need not have recorded anything. It duplicates the rules of
-// `http/access.ts` on purpose: with shared code, one bug would break both the listener and its check.
+// The list is derived from the operator's settings, so the previous release need not have recorded anything. This code duplicates the rules
+// of `http/access.ts` on purpose: with shared code, one bug would break both the listener and its check.
 
-/** A listener with the operator's rules for its callers. */
+/** A listener, together with the operator's rules on who may call it. */
 interface ListenerAccessRules extends Pick<HttpSettings, 'public' | 'requireToken' | 'origins'> {
   /** The listener's URL: `http://host:port` or `tcp://host:port`. */
   readonly url: string
-  /** The path of the check, for HTTP. */
+  /** The URL path of the health check, for HTTP. */
   readonly path: string
   /** Whether the check is a call of gRPC's health service. A program that lacks this service still responds with a status. */
   readonly isGrpc?: boolean
@@ -136,26 +142,27 @@ interface ListenerAccessRules extends Pick<HttpSettings, 'public' | 'requireToke
 
 /** A test request that imitates one kind of caller, such as a local caller or a web page. */
 interface AccessCase {
-  /** The name in failure messages. Other peers can read it, so it must not contain any of the operator's settings. */
+  /** The name of this test case in failure messages. Other peers can read the name, so it must not contain any of the operator's settings. */
   readonly name: string
   readonly method?: string
   readonly path?: string
-  /** The headers that are also sent in the direct check of the service. */
+  /** The headers that are sent both through the listener and in the direct check of the service. */
   readonly headers?: OutgoingHttpHeaders
   readonly credential?: OutgoingHttpHeaders
   /** The statuses that a working listener may return by itself, without reaching the service. */
   readonly excused?: readonly number[]
 }
 
-/** Returns one request for each kind of caller that the rules admit. */
+/** Returns one test request for each kind of caller that the listener's access rules admit. */
 export function listAccessCases({ url, path, isGrpc, secret, ...rules }: ListenerAccessRules): AccessCase[] {
   const token = { name: 'a caller with Instar-Token', credential: { 'instar-token': secret } }
   const bearer = { name: 'a caller with a bearer token', credential: { authorization: `Bearer ${secret}` } }
-  // The check shares its limits with real callers that have no token. They may have exhausted the limits, so 429 and 503 are accepted.
+  // This test request shares its quotas with real callers that have no token. Those callers may have exhausted the quotas, so the statuses
+  // 429 and 503 are accepted.
   const local = { name: 'a local caller without a token', excused: [429, 503] }
   const stranger = { ...local, name: 'a public caller' }
-  // Paths under `/.instar/` always need a token, so the public caller requests another path. Status 404 there shows that the listener has
-  // admitted the caller.
+  // Paths under `/.instar/` always need a token, so the test case of a public caller requests a made-up path instead. Status 404 for that
+  // path shows that the listener has admitted the caller.
   if (path.startsWith('/.instar/')) Object.assign(stranger, { path: '/instar-check', excused: [404, ...local.excused] })
   const takesLocal = rules.requireToken !== true && /^http:\/\/(127\.|0\.0\.0\.0:|\[::1?\])/.test(url)
   const direct = [token, bearer, ...(takesLocal ? [local] : []), ...(rules.public === true ? [stranger] : [])]

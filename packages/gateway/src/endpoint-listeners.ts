@@ -39,7 +39,7 @@ const hostsWithLoopback = ['0.0.0.0', '::', '127.0.0.1']
 export class EndpointListeners {
   /** The URLs of `--http` and `--tcp`, which lead to the main endpoint. */
   mainUrls: readonly string[] = []
-  /** The URLs of the setting `http.versions`, which also lead to the main endpoint. */
+  /** The URLs of the per-version listeners from the setting `http.versions`. Like `mainUrls`, they lead to the program's main endpoint. */
   versionUrls: readonly string[] = []
   readonly #init: EndpointListenersInit
   readonly #open = new Map<string, { readonly endpoint: BoundEndpoint; readonly listener: RunningListener }>()
@@ -72,7 +72,8 @@ export class EndpointListeners {
       name,
       kind,
       port,
-      // If neither the command nor the environment uses the `{<endpoint>.host}` placeholder, the program chooses its own address.
+      // Report the IP address only if the program's command or environment uses the `{<endpoint>.host}` placeholder. Otherwise the program
+      // chooses its own address.
       ...omitUndefined({ host: run.includes(`{${name}.host}`) ? host : undefined }),
       listeners: name === mainEndpointName ? [...this.mainUrls] : [this.#open.get(name)?.listener.url ?? []].flat()
     }))
@@ -153,7 +154,7 @@ async function findRebindBlocker(
 ): Promise<string | undefined> {
   const { name, kind, binding = endpoint } = endpoint
   for (const { host, port } of [endpoint, binding]) {
-    // If the endpoint itself already occupies this port, test only the host, with port 0.
+    // If the endpoint already listens on this port, a test bind would fail. So bind to port 0 instead, which tests only the IP address.
     const isOwn = port === before?.port || port === before?.binding?.port
     const bindError = await findBindError({ kind, host, port: isOwn ? 0 : port })
     if (bindError !== undefined)

@@ -8,7 +8,7 @@ export interface MemberConnection {
   readonly peer: string
   /** Whether the calling member is this peer itself. */
   readonly isSelf: boolean
-  /** Call `socket.report` before each response that counts in the caller's error rate. */
+  /** The tunnelled connection. Call `socket.report` before sending each response that counts in the caller's error rate. */
   readonly socket: TunnelSocket
   /**
    * Returns the served version that has the caller's contract. Call it again for each request, because the result can change.
@@ -26,6 +26,9 @@ export interface MemberServer {
 /** How one kind of endpoint, such as HTTP or gRPC, serves and rejects connections between members. */
 export interface MemberProtocol {
   serve(endpoint: string): MemberServer
-  /** Sends an error to the local program in its own protocol, when its connection could not reach the member. The socket is paused. */
+  /**
+   * If the local program's connection could not reach the member, sends the error to that program, in the endpoint's protocol. The socket
+   * is paused when this method is called.
+   */
   refuse(socket: Socket, error: CallError): void
 }

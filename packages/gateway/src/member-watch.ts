@@ -17,7 +17,7 @@ export interface MemberWatchInit {
   readonly now: () => Now
   /** Runs when the result of `encodedMembers` has changed. */
   readonly onChange: () => void
-  /** Stops the watch. */
+  /** Aborting this signal stops watching the members. */
   readonly signal: AbortSignal
 }
 
@@ -37,7 +37,10 @@ export interface AdmittedMember {
   readonly member: MemberWithGroups
 }
 
-/** The cached result of a scan for the other members. It is valid until the log or the roster changes, or a certificate begins or expires. */
+/**
+ * The cached result of scanning the roster (this peer's list of all peers) for other members. It is valid until the version log or the
+ * roster changes, or until a certificate becomes valid or expires.
+ */
 interface RosterScan {
   readonly found: AdmittedMember[]
   readonly log: VersionLog
@@ -46,7 +49,10 @@ interface RosterScan {
   untilMs: number
 }
 
-/** Derives the list behind `ctx.members` from the roster: all admitted peers with a service, whether they are up or not (§9). */
+/**
+ * Derives the list that `ctx.members` returns from the roster (this peer's list of all peers). The list contains all admitted peers that
+ * have a service, whether they are up or not (§9).
+ */
 export class MemberWatch {
   readonly #init: MemberWatchInit
   #log: VersionLog | undefined
@@ -63,12 +69,12 @@ export class MemberWatch {
   /** Returns the encoded list for a host, or an empty string while the roster is being loaded. The first call starts the watch. */
   encodedMembers(): string {
     if (this.#init.state().isLoadingRoster === true) {
-      // Clear the cached log, so that the first call after the roster has loaded scans immediately.
+      // Clear the cached version log, so that the first call after the roster (the list of peers) has loaded triggers a scan immediately.
       this.#log = undefined
       return ''
     }
-    // Rescan immediately when the log has changed. A new version can rename a class, and its code must find the members under that name
-    // when it starts.
+    // Rescan immediately when the version log has changed. A new version can rename a class, and its code must find the members under that
+    // name when it starts.
     if (this.#log !== this.#init.state().log) this.#scan()
     return this.#encoded
   }
@@ -144,8 +150,8 @@ export class MemberWatch {
 }
 
 /**
- * Whether two entries describe a member identically. Labels are compared by identity, because the roster reuses their object while they
- * stay equal.
+ * Whether two entries describe a member identically. The labels are compared by reference, because the roster keeps the same labels object
+ * as long as the labels do not change.
  */
 function isSameMember({ className, name, member }: AdmittedMember, other: AdmittedMember | undefined): boolean {
   if (other?.className !== className || other.name !== name) return false

@@ -1,8 +1,9 @@
 // Proxies TCP connections to the running program, for servers that do not speak HTTP/1.1.
 //
 // The peer does not know the protocol, so it never resends bytes and cannot move a connection to the next version. During a switch, a new
-// connection waits until the next program is ready. An open connection is reset once it is idle, and its client must reconnect. An idle
-// connection may be a stalled transfer, which a clean close would make look complete. So the peer always resets.
+// connection waits until the next program is ready. An open connection is reset once it is idle, and its client must reconnect. The peer
+// always uses a TCP reset, and not a clean close. An idle connection may be a stalled transfer, and a clean close would make that transfer
+// look complete.
 
 import { once } from 'node:events'
 import { connect, createServer, type Server, type Socket } from 'node:net'
@@ -21,7 +22,7 @@ import type { MemberConnection } from './member-connection.js'
 export const tcpSettingsSchema = z.strictObject({
   /** `host:port`, or only `port` for loopback. */
   address: z.string(),
-  /** Whether the address may be one that other machines can reach. */
+  /** Whether `address` is allowed to be reachable from other machines. */
   public: z.boolean().optional()
 })
 
@@ -39,7 +40,7 @@ export function assertValidTcpSettings(settings: TcpSettings): void {
 
 export interface TcpListenerInit {
   readonly settings: TcpSettings
-  /** Default: the program's main endpoint. */
+  /** The name of the program's endpoint to which connections go. Default: the main endpoint. */
   readonly endpoint?: string | undefined
   readonly health: Pick<CallHealthMonitor, 'trackConnection'>
   readonly gate: Pick<ProgramGate, 'enter' | 'opened'>
@@ -54,7 +55,7 @@ export interface TcpListenerInit {
 
 const connectionsMax = 8192
 const retryMs = 50
-/** During a switch, a connection is reset once it has been idle for this long after the program's last bytes. */
+/** During a switch, a connection is reset if the program sent the last bytes on it, and this much time has passed since. */
 const quietMs = 250
 /** During a switch, a connection that never becomes idle is reset after this time. */
 const drainTimeoutMs = 1000
@@ -84,7 +85,10 @@ export class TcpListener {
     return this.url
   }
 
-  /** Serves a connection from the program of a member. A listener for members needs no `start`, and `stop` leaves their connections open. */
+  /**
+   * Serves a connection from the program of a member. A listener that serves only members does not need `start`. `stop` does not close the
+   * connections of members.
+   */
   acceptMember({ socket }: MemberConnection): void {
     this.#server.emit('connection', socket)
   }
@@ -128,7 +132,7 @@ export class TcpListener {
       const lease = gate.enter('any', () => proxied.cut(), { endpoint, onDrain: () => proxied.closeWhenQuiet() })
       if (lease === 'wait') await gate.opened(signal)
       else if (lease !== undefined && (await proxied.open(lease, signal))) return undefined
-      // The program has not started yet, or has just ended. No byte has been sent, so another attempt is safe.
+      // The program has not started yet, or has just ended. No byte has been sent to it, so it is safe to retry.
       else await pause(retryMs)
     }
     return `no program was ready within ${holdMs} ms`
@@ -144,7 +148,7 @@ class ProxiedConnection {
   /** When the program last sent bytes. Infinity if the caller has sent bytes since then, and may be waiting for a response. */
   #quietSinceMs = performance.now()
   #drainTimer: NodeJS.Timeout | undefined
-  /** Records the connection's outcome for the trial. Undefined once that is done. */
+  /** Records the connection's outcome for the trial. Set to undefined afterwards, so that the outcome is recorded only once. */
   #recorder: ConnectionRecorder | undefined
   #lastRequestMs = performance.now()
 
@@ -174,7 +178,7 @@ class ProxiedConnection {
       this.#quietSinceMs = Infinity
       this.#lastRequestMs = performance.now()
     })
-    // If the program closes the connection before the caller does, and has sent nothing, that counts as a rejection.
+    // If the program closes the connection before the caller does, and has sent nothing, record that the program has rejected the connection.
     for (const event of ['end', 'error']) program.on(event, () => caller.readable && this.#recordOutcome(false))
     program.on('data', () => {
       this.#quietSinceMs = performance.now()

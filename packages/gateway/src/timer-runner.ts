@@ -12,7 +12,7 @@ import { encodeValue } from '@instar/simulator-runtime/codec'
 import { anyTimerRevision, timerLimits, type TimerInfo } from '@instar/simulator-runtime/host'
 import type { Logger } from 'pino'
 
-/** The parts of a peer's engine that say which versions the peer serves. */
+/** The parts of a peer's engine that determine which versions the peer serves. */
 interface RouteSource {
   readonly state: Pick<PeerState, 'log' | 'running'>
   routes(): RoutingTable
@@ -25,19 +25,20 @@ export interface TimerRunnerInit {
   readonly refuseCommands: () => CallError | undefined
   readonly wallMs: () => number
   readonly log: Logger
-  /** Stops the runner. */
+  /** Aborting this signal stops the runner. */
   readonly signal: AbortSignal
 }
 
 /**
- * The maximum interval between polls for due timers. Polling detects clock jumps. It also finds blocked timers whose version is being
- * served again.
+ * The maximum interval between polls for due timers. Polling detects clock jumps. It also finds timers that were blocked because their
+ * version was not served, once that version is served again.
  */
 const pollEveryMs = 1000
 
 /**
- * Runs due timers: commands sequentially, and flows concurrently. They are treated like client calls. They wait during a host switch, count
- * in a version's health statistics, and are temporarily banned if they crash the host.
+ * Runs the service's due timers. Timers that call a command run sequentially, and timers that call a flow (a method with several steps) run
+ * concurrently. A timer's call is treated like a client's call: it waits during a host switch, counts in the version's health statistics,
+ * and is temporarily banned if it crashes the host.
  */
 export class TimerRunner {
   readonly #init: TimerRunnerInit
@@ -126,7 +127,8 @@ export function findTimerRoute(engine: RouteSource, revision: number): VersionRo
   if (revision === anyTimerRevision) return served.find(each => each.version === running)
   const own = served.find(each => each.revision === revision)
   if (own !== undefined) return own
-  // Fall back to a served version with the same contract. A repair can keep or restore a contract, and still have a different revision number.
+  // Fall back to a served version with the same contract. A repair (a version that supersedes bad ones) can keep or restore a contract, and
+  // still get a new revision number.
   const first = entries.find(each => each.version === revision)
   return first && served.findLast(each => findCalledContractId(log, each) === findCalledContractId(log, first))
 }

@@ -36,7 +36,7 @@ export class ClassDriver extends HostManager implements Driver {
   }
 
   async rehearse(plans: readonly HostPlan[], signal: AbortSignal): Promise<RehearsedCodeFeatures> {
-    // Skip the rehearsal of a patch under `instar dev`, which has just loaded the same code while the author waits.
+    // Under `instar dev`, skip the rehearsal of a patch. That command has just loaded the same code, and the author is waiting.
     if (this.#init.dev !== undefined && plans.every(isCodeOnlyPlan)) return {}
     const newest = Math.max(...plans.map(each => each.object.version))
     const found = await rehearseOnEmptyState(
@@ -57,7 +57,7 @@ export class ClassDriver extends HostManager implements Driver {
       ...rehearsal,
       stateDirectory,
       ...(watch && { watch }),
-      // Under `instar dev`, skip the check for lost data. That data is only for tests, so a loss must not block the author.
+      // Under `instar dev`, skip the check for lost data. The peer then holds only test data, so a loss must not block the author.
       ...(dev === undefined && omitUndefined({ counts })),
       running: planKeepsState(plan) ? serving : undefined,
       log: log.child({ rehearsal: plan.object.version }),
@@ -78,8 +78,8 @@ export class ClassDriver extends HostManager implements Driver {
   }
 
   /**
-   * Loads the code of a plan in isolation, on an empty state, and keeps it running until `work` ends. `isMuted` drops its output and
-   * errors.
+   * Loads the code of a plan in isolation, on an empty state, and keeps it running until `work` ends. If `isMuted` is set, the output and
+   * errors of that code are dropped.
    * @throws InstarError
    */
   async visit<T>(
@@ -115,7 +115,7 @@ export class ClassDriver extends HostManager implements Driver {
   }
 }
 
-/** Whether a plan neither converts a state nor has a simulation object. */
+/** Whether a host plan only replaces code: it converts no state, and includes no simulation object. */
 function isCodeOnlyPlan(plan: HostPlan): boolean {
   return plan.past.length + plan.future.length === 0 && planKeepsState(plan)
 }

@@ -48,7 +48,7 @@ export interface BuiltService {
   readonly exposed: readonly string[]
 }
 
-/** Builds a process and its bundles from each image of one release. It reads each image only once. */
+/** Turns each container image of a release into a process definition and its bundles. An image that several services use is read only once. */
 export class ImageServiceBuilder {
   readonly bundles = new Map<string, ProgramFiles>()
   readonly hints: string[] = []
@@ -81,7 +81,7 @@ export class ImageServiceBuilder {
     this.#images.set(key, { digest, variants })
     const [first, ...others] = variants
     const settings = resolveProcessSettings(first.settings, overrides, first.root)
-    // The platforms of the image must agree, because a descriptor has only one set of settings for all of them.
+    // The image must have the same settings on all its platforms, because the signed description of a release holds only one set of settings.
     for (const other of others) {
       const { env, ...rest } = resolveProcessSettings(other.settings, overrides, other.root)
       const both = `${first.platform} and ${other.platform}`
@@ -145,7 +145,8 @@ export class ImageServiceBuilder {
       const volume = earlier?.mounts?.[path]?.volume ?? (isData ? 'data' : toVolumeName(`${name ?? ''}${path}`))
       mounts[path] = { volume, ...omitUndefined({ subpath: earlier?.mounts?.[path]?.subpath }) }
     }
-    // A single image keeps volumes that it no longer declares. Without a compose file, the author would have no way to mount that data again.
+    // If the release is a single image, keep mounting the earlier volumes that the image no longer declares. Without a compose file, the
+    // author would have no way to mount that data again.
     for (const [path, { volume }] of Object.entries((name === undefined && earlier?.mounts) || {})) {
       if (volume === undefined || Object.values(mounts).some(each => each.volume === volume)) continue
       mounts[path] = { volume }

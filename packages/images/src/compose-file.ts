@@ -50,8 +50,8 @@ export interface ComposeFile {
   /** The `name` of each volume that has one, by its key. */
   readonly volumeNames: ReadonlyMap<string, string>
   /**
-   * The absolute paths of the env files and secret files, which must never be published. A path with a variable can lead to any folder, so
-   * its bare file name is listed too.
+   * The absolute paths of the env files and secret files, which must never be published. If a path contains a variable, the file could be
+   * in any folder. In that case, the list also holds the file name alone.
    */
   readonly envFiles: readonly string[]
   readonly hints: readonly string[]
@@ -210,7 +210,10 @@ function prepareNetworks({ networks }: MergedComposeFile, variables: ComposeVari
   )
 }
 
-/** Returns the keys of a service that a release uses, with each variable replaced by a marker or by its default. */
+/**
+ * Returns the fields of a service that a release uses. Each variable in them is replaced by its default, or by a marker that later becomes
+ * a placeholder.
+ */
 function prepareService(name: string, fields: Fields, variables: ComposeVariables): Fields {
   const fix = (key: string, value: unknown): unknown => withDefaults(`services.${name}.${key}`, value, variables)
   const mark = (value: unknown): unknown => mapJsonStrings(value, text => variables.mark(text))
@@ -243,7 +246,10 @@ function prepareService(name: string, fields: Fields, variables: ComposeVariable
   return Object.fromEntries(used.map(([key, value]) => [key, change(key, value)]))
 }
 
-/** Removes variables without a default from the host side of a port mapping. They need no value, because each operator binds the endpoints. */
+/**
+ * Removes variables without a default from the host side of a port mapping. Such variables need no value, because each operator chooses the
+ * host address and port.
+ */
 function withoutHostVariables(port: unknown, variables: ComposeVariables): unknown {
   const lacksValue = (text: unknown): boolean =>
     typeof text === 'string' && variables.substituteDefaults(text, () => '$').includes('$')
@@ -325,7 +331,7 @@ const usedKeys = new Set([
   'cpus'
 ])
 
-/** The keys of which a release uses only some subkeys. Each function lists the unused subkeys. */
+/** The compose keys that a release uses only in part. The function for each key lists the subkeys that are not used. */
 const partlyUsedKeys = new Map<string, (value: Deploy) => string[]>([
   [
     'deploy',

@@ -177,8 +177,8 @@ export class ComposeMountResolver {
   }
 
   /**
-   * Returns the name for a key under `volumes`. As under Docker, its `name` field takes precedence, unless the last release already named
-   * the volume after its key.
+   * Returns the name of the volume that is declared with this key under `volumes`. As under Docker, the volume's `name` field takes
+   * precedence over the key. But if the last release already used the key as the name, that name stays.
    */
   #labelOf(key: string | undefined): string | undefined {
     const { compose, earlierVolumes } = this.#init

@@ -16,8 +16,8 @@ const listedSchema = z.preprocess(
 const flagSchema = z.union([z.boolean(), z.stringbool()]).nullish()
 
 /**
- * Returns the networks of each service that has its own network namespace. If the networks isolate no service, they are left out, so that
- * such a release does not need Instar 0.5.0.
+ * Returns the networks of each service that has its own network namespace. If the networks isolate no service, the result omits them.
+ * Declaring networks needs Instar 0.5.0, and omitting them lets the release run on older peers.
  *
  * @param services the keys of each service, without variables
  * @param declared the value of `internal` for each network of the file

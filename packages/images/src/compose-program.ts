@@ -19,7 +19,7 @@ import type { ImageOverrides } from './image-process.js'
 import { completeImageProgram, type ImageProgram, type ImageReleaseInit } from './image-program.js'
 import { registryPrefix } from './image-store.js'
 
-/** The inputs for releasing a compose file. The file can publish files of its project, but never those in `privateFolders`. */
+/** The inputs for releasing a compose file. The release may publish files from the compose project, but never files in `privateFolders`. */
 type ComposeRelease = ImageReleaseInit & { readonly privateFolders: readonly string[] }
 
 /**
@@ -81,7 +81,8 @@ async function build(
       before.get(name)
     )
     builder.hints.push(...listContainerHints(name, rest.container))
-    // Do not wait for the service whose network namespace this one shares. That service may become ready only when this one opens its ports.
+    // If this service shares the network namespace of another service, do not wait for that owner. The owner may become ready only after
+    // this service has opened its ports.
     const isShared = (each: string) =>
       each === rest.container.networkOf && depends_on[each]?.condition === 'service_started'
     const after = Object.keys(depends_on).filter(each => !isShared(each) && services.some(other => other.name === each))
@@ -185,8 +186,9 @@ function listPortHints(endpoints: ProgramEndpoints): string[] {
 }
 
 /**
- * Marks the endpoints that may stay closed. Many compose files publish a port that opens only with certain settings, such as 443 with a
- * certificate. So only the main endpoint is required. A service with neither that endpoint nor a health check must open its first TCP port.
+ * Marks the endpoints whose port need not open at startup. Many compose files publish a port that opens only with certain settings, such as
+ * 443 with a certificate. So only two kinds of endpoint stay required: the main endpoint, and the first TCP port of a service that has
+ * neither the main endpoint nor a health check.
  */
 function markOptionalPorts(
   endpoints: ProgramEndpoints,

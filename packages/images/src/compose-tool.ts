@@ -134,9 +134,9 @@ export async function findDockerCompose(workplace: ImageBuildContext): Promise<C
 }
 
 /**
- * Rejects a compose file that uses `include`. In an included file, Compose 5.5.1 fills in a name without a value from the `.env` beside
- * that file, despite `--no-interpolate`. Its output shows neither that value's origin nor the key `include`, so this function searches the
- * file's text.
+ * Rejects a compose file that uses `include`, because it could leak secrets. If an included file names a variable without a value, Compose
+ * 5.5.1 takes the value from the `.env` beside that file, despite `--no-interpolate`. Compose's output shows neither where the value came
+ * from nor the key `include`, so this function searches the text of the file.
  */
 function assertNoInclude(file: string): void {
   if (/(^|[{,?])[ \t]*["']?include["']?\s*:/m.test(readFileSync(file, 'utf8').replace(/^\uFEFF/, '')))

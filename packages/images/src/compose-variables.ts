@@ -16,7 +16,7 @@ const marked = /\uE001(\d+)\uE002/g
 export class ComposeVariables {
   /** The names of the configuration values that each operator must set. */
   readonly required = new Set<string>()
-  /** The variables whose default has become part of the release. */
+  /** The variables that were replaced by their default value, which is therefore fixed in the release. */
   readonly fixed = new Set<string>()
   readonly #mayBeSet = new Set<string>()
   readonly #marked: Variable[] = []

@@ -8,25 +8,25 @@ import { toVolumeName, type ImageMounts } from './build-service.js'
 
 /** A bind mount of a folder of the author's machine. It becomes a volume, and its files are not published. */
 export interface BindMountedFolder {
-  /** The real path of the source. */
+  /** The path of the mounted folder on the author's machine, with symbolic links resolved. */
   readonly path: string
   readonly service: string
   readonly target: string
-  /** The mount that the service had at this target in the last release. */
+  /** The mount that the service had at the path `target` in the last release. */
   readonly earlier: ImageMounts[string] | undefined
 }
 
 /**
- * Whether a path is `folder` or a subpath of its volume. A folder that contains the project has no subpaths, because the project's location
- * differs between authors.
+ * Whether `path` belongs to the volume whose root is `folder`: it is that folder or lies inside it. If `folder` is a parent of the project
+ * folder, only `folder` itself belongs to the volume, because the project's location differs between authors.
  */
 export function isInVolumeRoot(project: string, folder: string, path: string): boolean {
   return folder === path || (isInsideFolder(folder, path) && (folder === project || !isInsideFolder(folder, project)))
 }
 
 /**
- * Returns the folders that become volumes, with the volumes' names, innermost first. Each bind-mounted folder is one of them, or a subpath
- * of one.
+ * Returns the folders that become volumes, each with its volume's name, innermost first. Every bind-mounted folder is either in the result
+ * or inside a folder of the result.
  */
 export function chooseVolumeRoots(
   project: string,
@@ -42,7 +42,8 @@ export function chooseVolumeRoots(
   const add = (path: string, volume: string): void => void roots.set(path, roots.get(path) ?? volume)
 
   for (const each of folders) if (earlierVolumes.includes(toName(each))) add(each.path, toName(each))
-  // An inner folder stays in its volume when the last mount of the outer folder is removed.
+  // If the last release mounted a folder as a subpath of an outer folder's volume, keep it in that volume, even if no service mounts the
+  // outer folder any more.
   for (const { path, earlier: { volume, subpath } = {} } of folders) {
     if (volume === undefined || subpath === undefined || !path.endsWith(`/${subpath}`)) continue
     const root = path.slice(0, -subpath.length - 1)

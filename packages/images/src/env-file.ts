@@ -15,7 +15,10 @@ export const envFileSchema = z.object({
 /** A variable name in an `env_file`. */
 interface EnvFileName {
   readonly name: string
-  /** False for a name without `=`. Compose sets such a variable only if its own environment has it. */
+  /**
+   * False for a name without `=`. Such a variable is optional, because Compose sets it only if it is defined in the environment in which
+   * Compose runs.
+   */
   readonly isRequired: boolean
 }
 
@@ -66,8 +69,8 @@ function looksLikeVariableName(name: string): boolean {
 /** Whether a line is probably the padded end of a base64 text, which looks like `NAME=`. */
 function looksLikeBase64Tail(line: string): boolean {
   if (line.length % 4 !== 0 || !/^[\w-]+==?$/.test(line)) return false
-  // A variable with an empty value has this form too. But its name uses only one case, camel case as in `myToken`, or sections as in
-  // `GITEA__mailer__USER`.
+  // A real variable with an empty value also looks like `NAME=`. Tell them apart by the name: a real name is all upper or lower case, is
+  // camel case as in `myToken`, or has sections as in `GITEA__mailer__USER`.
   const hasWords = /^[A-Z]?[a-z]{2,}(?:[A-Z][a-z]{2,})+=$/.test(line) || line.includes('__')
   return line.endsWith('==') || (/[a-z]/.test(line) && /[A-Z]/.test(line) && !hasWords)
 }

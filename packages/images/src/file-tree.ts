@@ -61,8 +61,8 @@ export async function applyLayer(
     // Skip the metadata of AUFS, which old layers keep in folders such as `.wh..wh.plnk`.
     if (name === undefined || parent.some(each => each.startsWith('.wh.'))) continue
     if (name.startsWith('.wh.')) {
-      // A whiteout does not follow links. If its parent has become a link, the parent's old entries are already gone, and those of the
-      // link's target must stay.
+      // A whiteout (a layer's marker for a deleted entry) must not follow symbolic links. If its parent folder has been replaced by a link,
+      // the folder's old entries are already gone, and the entries in the link's target must stay.
       const folder = findTreeNode(root, parent)
       if (folder?.kind === 'folder') applyWhiteout(folder, name === '.wh..wh..opq' ? undefined : name.slice(4), layer)
     } else if (header.type === 'directory' || header.name.endsWith('/'))

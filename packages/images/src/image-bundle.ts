@@ -17,15 +17,15 @@ import {
 import { walkTree, type TreeFileContent, type TreeFolder, type TreeNode } from './file-tree.js'
 
 /**
- * The most files that keep their own path in a bundle; the others go into packs. With this many, a manifest stays below both of its limits,
- * even if the paths are long.
+ * The maximum number of an image's files that a bundle stores as separate files. The other files are concatenated into pack files. This
+ * number keeps a manifest below both of its limits, even if the paths are long.
  */
 const unpackedFilesMax = 30_000
 const reservedFolder = posix.dirname(imageTreePath)
 
 /**
- * Writes the bundle of an image into a new folder. Most files keep their path, so that a peer reuses the unchanged ones, and signers see
- * what has changed. The bundle id depends only on the tree.
+ * Writes the bundle of an image into a new folder. Most files are stored separately under their path in the image, so that peers can reuse
+ * unchanged files, and signers can see what has changed. The bundle id depends only on the file tree.
  */
 export async function writeImageBundle(
   root: TreeFolder,
@@ -39,7 +39,7 @@ export async function writeImageBundle(
     mkdirSync(dirname(join(folder, path)), { recursive: true })
     return join(folder, path)
   }
-  // Each mode gives the owner read and write access, because the peer's user owns a bundle's files, and must be able to read and delete them.
+  // Give the owner read and write permission on each entry, because the peer's user owns a bundle's files, and must be able to read and delete them.
   const store = async (path: string, node: TreeNode): Promise<ImageEntry> => {
     if (node.kind === 'folder') return { kind: 'folder', path, mode: (node.mode & 0o1777) | 0o700, owner: node.owner }
     if (node.kind === 'symlink') return { kind: 'symlink', path, target: node.target, owner: node.owner }
@@ -88,8 +88,8 @@ export async function writeImageBundle(
 }
 
 /**
- * Finds the files that have hard links, and the files that keep their own path in the manifest. The latter are the largest files whose
- * names every machine can store.
+ * Returns two sets of files. `linked` holds the files that have hard links. `own` holds the files that the bundle stores separately instead
+ * of in a pack file: the largest files whose names are valid on every machine.
  */
 function classifyFiles(root: TreeFolder, filesMax: number): Record<'own' | 'linked', ReadonlySet<TreeFileContent>> {
   const [all, linked, names] = [new Set<TreeFileContent>(), new Set<TreeFileContent>(), new Set<string>()]
@@ -111,8 +111,8 @@ function classifyFiles(root: TreeFolder, filesMax: number): Record<'own' | 'link
 }
 
 /**
- * Returns the pack for a file that does not keep its own path. Files are grouped into 256 packs by folder. So a change affects few packs,
- * and each can be sent as a delta to its previous version.
+ * Returns the path of the pack file into which a file is concatenated if the bundle does not store it separately. The file's folder selects
+ * one of 256 packs. So a change affects few packs, and each pack can be sent as a delta against its previous version.
  */
 function choosePackPath(path: string): string {
   const number = createHash('sha256').update(posix.dirname(path)).digest('hex').slice(0, 2)

@@ -42,7 +42,8 @@ export function assignEndpointNames(ports: readonly ImagePort[], earlier: Progra
   const isShared = (port: ImagePort): boolean => ports.some(other => other !== port && isSame(port, other))
   const knownName = (port: ImagePort): string | undefined => {
     const same = Object.entries(earlier?.endpoints ?? {}).filter(([, old]) => isSame(port, old))
-    // If the port number is unambiguous, match by number alone, because the service may have been renamed.
+    // If only one port has this number in each release, match the old endpoint by number alone and ignore the service's name, because the
+    // service may have been renamed.
     const own = same.length === 1 && !isShared(port) ? same : same.filter(([, old]) => old.process === port.process)
     return port.name ?? own.find(([old]) => !given.includes(old) && (old !== mainEndpointName || mayBeMain(port)))?.[0]
   }

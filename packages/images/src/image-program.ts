@@ -46,8 +46,8 @@ export async function buildImageProgram(
 }
 
 /**
- * Chooses one of the image's exposed ports as its only endpoint. Every endpoint must open at the start, but images often expose ports that
- * they open only with extra settings.
+ * Chooses one of the image's exposed ports as the program's only endpoint. The other ports are left out, because every endpoint must open
+ * at startup, and images often expose ports that open only with extra settings.
  */
 function chooseExposedEndpoint(
   exposed: readonly string[],

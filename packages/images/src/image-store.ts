@@ -42,7 +42,7 @@ export async function isImageReference(reference: string): Promise<boolean> {
       if (header.type !== 'directory' && !/^(index\.json|manifest\.json|repositories)$/.test(names.join('/')))
         return /^(oci-layout$|(blobs\/sha256\/|sha256:)?[0-9a-f]{64}\b)/.test(names.join('/'))
   } catch {
-    // A missing or damaged file counts as no image. The code that reads a program's archive will report the error.
+    // Treat a missing or damaged file as not being an image. The caller then reads it as a program's archive, and that step reports the error.
   }
   return false
 }

@@ -110,8 +110,8 @@ function isAttestation({ annotations, platform }: OciDescriptor): boolean {
 }
 
 /**
- * Creates the error for a reference that does not select exactly one image. Taking the first entry would be wrong: after a second pull into
- * a layout, that is the old image.
+ * Creates the error for a reference that does not select exactly one image. Choosing the first image would be wrong: after a second pull
+ * into the same OCI layout, the first image is the old one.
  */
 function createAmbiguousImageError(name: string | undefined, known: readonly string[]): Error {
   const problem = name === undefined ? 'it does not hold exactly one image' : `${name} does not name exactly one image`
@@ -143,8 +143,8 @@ async function findDockerArchiveBlobs(store: LocalImageStore, name: string | und
 }
 
 /**
- * Follows the entries of an index to the configuration and layers of each platform. It skips a platform whose blobs are missing, as they
- * can be in an archive.
+ * Follows the entries of an image index to the configuration and layers of each platform. Skips a platform whose blobs are missing, which
+ * can happen in an archive.
  */
 async function collectBlobs(
   store: ImageStore,
@@ -194,8 +194,8 @@ const architectures: Readonly<Record<string, string>> = {
 }
 
 /**
- * Selects one index entry for each architecture. Official images have eight platforms, so by default the others are used only if both amd64
- * and arm64 are missing.
+ * Selects one index entry for each architecture. By default, only amd64 and arm64 are selected, because official images have eight
+ * platforms. Other architectures are selected only if the image has neither of these two.
  */
 function choosePlatforms(pointers: readonly OciDescriptor[], only: string | undefined): readonly OciDescriptor[] {
   const [first] = pointers
@@ -218,8 +218,8 @@ function choosePlatforms(pointers: readonly OciDescriptor[], only: string | unde
 }
 
 /**
- * Returns the number in a CPU variant such as `v8`; the lowest level runs on all machines. A missing variant means the baseline: `amd64` is
- * `amd64/v1`, and `arm64` is `arm64/v8`.
+ * Returns the level of a CPU variant, such as 8 for `v8`. The lowest level runs on all machines of an architecture. A missing variant means
+ * the baseline: `amd64` is `amd64/v1`, and `arm64` is `arm64/v8`.
  */
 function variantLevelOf({ architecture, variant }: ImagePlatform): number {
   return Number(/[\d.]+/.exec(variant ?? '')?.[0] ?? (architecture === 'arm64' ? 8 : 1))

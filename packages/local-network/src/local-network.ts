@@ -24,7 +24,7 @@ export interface PublishInit {
   /** When the peers upgrade. Default `eager`: as soon as possible. */
   readonly schedule?: string
   readonly deadline?: string
-  /** How long a peer monitors the newly loaded version before it can upgrade. Default `0s`: all peers load it at once. */
+  /** How long a peer monitors the newly loaded version before it can upgrade. With the default, `0s`, all peers load the version at the same time. */
   readonly probation?: string
   /** The minimum duration of the trial after the upgrade. Default `500ms`. */
   readonly stable?: string
@@ -36,7 +36,7 @@ export interface PublishInit {
   readonly retireBy?: string
   /** The first faulty version that peers should skip. This upgrade replaces that version and all later ones. */
   readonly supersedes?: number
-  /** Modules for peers that do not run the previous version, keyed by the version that those peers run. */
+  /** Upgrade modules for peers that run a version older than the previous one. The key is the version from which the module upgrades. */
   readonly from?: Readonly<Record<number, string>>
 }
 
@@ -73,7 +73,7 @@ export class LocalNetwork {
   readonly #clients: Client[] = []
   /** Cached invitations, keyed by class and groups. Signing a new invitation takes half a second. */
   readonly #invitations = new Map<string, Promise<TicketInvitation | undefined>>()
-  /** The secret of the token `client`. */
+  /** The secret of the access token that is named `client`. */
   #token: string | Promise<string> | undefined
   #proposals = 0
 

@@ -1,5 +1,6 @@
 // Runs the commands of `instar exec`. They run alongside the program's processes. If the program is down, they get their own network and
-// root file systems, and the processes on which they depend are started. The program then cannot start until the commands have exited.
+// root file systems, and the processes on which they depend are started. In that case, the program cannot start until the commands have
+// exited.
 
 import { addAbortListener } from 'node:events'
 import { constants } from 'node:os'
@@ -75,7 +76,7 @@ export function selectProcessPlan(program: ProgramPlan, name: string | undefined
   )
 }
 
-/** Runs the operator's commands for one runner. Call one method at a time, and none during a switch. */
+/** Runs the commands of `instar exec` for one `ProgramRunner`. Call one method at a time, and none during a switch. */
 export class ExecManager {
   readonly #runner: ProgramRunner
   #own: { readonly job: ProgramJob; readonly processes: ProgramProcesses } | undefined
@@ -89,7 +90,7 @@ export class ExecManager {
     return ((this.#own ?? this.#runner.started)?.processes.state.execs.length ?? 0) === 0
   }
 
-  /** The version whose files the commands use while its program is down. */
+  /** The version whose program is down, and cannot start, while commands of `instar exec` use its files. */
   get blockedVersion(): number | undefined {
     return this.#own?.job.version
   }
@@ -117,7 +118,7 @@ export class ExecManager {
     return { streams: command.streams, exited, resize: size => resizeTerminal(command.pid, size) }
   }
 
-  /** Kills all commands, and frees the files for the program. */
+  /** Kills all commands of `instar exec`, and releases their resources, so that the program can use its files again. */
   async end(why: string): Promise<void> {
     await (this.#own ?? this.#runner.started)?.processes.killExecs(why)
     await this.#own?.processes.close()

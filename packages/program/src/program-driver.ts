@@ -1,8 +1,8 @@
 // The driver of programs. It runs the program as separate processes, and needs a host process only for the code in the program's module
 // (program-module.ts).
 //
-// The driver serializes its operations, so it reports the exit of a process only between two switches. The other processes of the program
-// keep running, and the core's next switch to the same plan starts only the missing one.
+// The driver serializes its operations, so it reports the exit of a process only between two switches. After such an exit, the other
+// processes of the program keep running. The core then requests a switch to the same plan, which starts only the missing process.
 
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import {
@@ -68,7 +68,10 @@ export interface ProgramDriverInit extends Omit<StateRecordLocation, 'stateDirec
   /** Returns the recent reads that a rehearsal replays. Absent if the operator has disabled the replay. */
   readonly sample?: (() => readonly SampledRead[]) | undefined
   readonly onExit: (exit: ServiceExit) => void
-  /** Called with the outcome of the first start, once for each switch whose result has `isMigrating`. */
+  /**
+   * Called when a first start (the period in which a new version may still be migrating its data) has ended. This happens once for each
+   * switch whose result has `isMigrating`.
+   */
   readonly onFirstStart?: (version: number, outcome: FirstStartOutcome) => void
   readonly log: Logger
 }
@@ -92,7 +95,7 @@ export class ProgramDriver implements Driver {
   readonly #module: ProgramModule
   readonly #execs: ExecManager
   readonly #cleanup: BackgroundCleanup
-  /** The last plan whose version matches the version of the data, even if its program never started. */
+  /** The last plan that the driver has tried, among those with the same version as the data. Its program may never have started. */
   #lastTriedPlan: HostPlan | undefined
   #last: ServedProgram | undefined
   /** Whether the core considers the service to be running. */
@@ -103,7 +106,7 @@ export class ProgramDriver implements Driver {
   #noOverlapWarning: string | undefined
   #firstStart: Promise<FirstStartOutcome> | undefined
   #firstStartReported = Promise.resolve()
-  /** The last failure of a rollback that persisted even after the bad release was stopped. */
+  /** The error of the last rollback that still failed after the bad release was stopped. */
   #lastingFailure: ProgramSwitchFailure | undefined
   #hostStart: Promise<void> | undefined
 
@@ -159,7 +162,11 @@ export class ProgramDriver implements Driver {
     }
   }
 
-  /** Waits until any first start has ended, so that stopping the program cannot interrupt a migration (R25). @throws if `signal` aborts */
+  /**
+   * Waits for the end of any first start (the period in which a new version may still be migrating its data). Stopping the program then
+   * cannot interrupt a migration (R25).
+   * @throws if `signal` aborts
+   */
   async awaitFirstStart(signal: AbortSignal = this.#stopping.signal): Promise<void> {
     await unlessAborted(this.#firstStartReported, signal)
   }
@@ -176,7 +183,10 @@ export class ProgramDriver implements Driver {
     )
   }
 
-  /** Makes the next switch restart one process, or all. @throws InstarError if the name is unknown, or if a process could not start again (R27) */
+  /**
+   * Makes the next switch restart one process, or all.
+   * @throws InstarError if the name is unknown, or if a process would fail to start after the stop (R27)
+   */
   async markForRestart(name?: string): Promise<void> {
     const [{ runner, config }, processes] = [this.#init, this.processes(name)]
     if (runner.running !== undefined) await assertLaunchable({ ...runner.running.job, values: config() }, processes)
@@ -215,7 +225,8 @@ export class ProgramDriver implements Driver {
   async rehearseState(rehearsal: StateRehearsalRequest): Promise<StateRehearsalResult> {
     const { config, host, ...shared } = this.#init
     const init = { ...shared, ...rehearsal, visit: host.visit.bind(host) }
-    // A rehearsal uses the snapshots of the next switch, so it must begin between two switches. It then runs outside the queue, and blocks no switch.
+    // A rehearsal uses the snapshots that are prepared for the next switch, so it must not begin during a switch. Only its start is
+    // serialized. The rest runs outside the driver's queue, and blocks no switch.
     const [result] = await this.#serialize(
       () => [rehearseProgram({ ...init, values: config(), serving: this.#last })] as const
     )
@@ -245,7 +256,7 @@ export class ProgramDriver implements Driver {
     const warn = (err: unknown): undefined => {
       log.warn({ err }, 'could not clean up old states; the next cleanup tries again')
     }
-    // Do not wait for a running switch, which can take minutes. The next cleanup then deletes the states.
+    // Skip the deletion while a switch runs, because a switch can take minutes. The next cleanup then deletes the states.
     if (this.#switches === 0) await this.#serialize(() => this.#releaseStates(stay)).catch(warn)
     if (isAsked) await this.#cleanup.done
     if (this.#switches === 0 && stay !== 'all')
@@ -287,7 +298,7 @@ export class ProgramDriver implements Driver {
       await host.stop()
       await Promise.all([runner.stop(), this.#cleanup.cancel()])
       runner.gate.open()
-      // A failure is ignored: without the fingerprints, the next upgrade only takes longer.
+      // Ignore a failure to save the file fingerprints. Without them, the next upgrade only takes longer.
       if (this.#last) await oldStates.saveAllFingerprints(runner.environment).catch(() => undefined)
     })
   }
@@ -296,12 +307,15 @@ export class ProgramDriver implements Driver {
     this.#switches++
     return this.#serialize(work).finally(() => {
       this.#switches--
-      // Calls may have been queued for a host process, which the new plan did not start. Start one for them.
+      // Calls may have been queued for a host process, but the new plan may not have started one. Start a host process for these calls.
       if (this.#calls > 0) void this.#startHost()
     })
   }
 
-  /** Stops the program, runs `work`, and starts the program again. Returns undefined if another first start has begun in the meantime. */
+  /**
+   * Stops the program, runs `work`, and starts the program again. Returns undefined without running `work` if another first start, in which
+   * the program may migrate its data, has begun in the meantime.
+   */
   async #maybeRunWhileStopped<T>(work: () => Promise<T>): Promise<WhileClosedResult<T> | undefined> {
     if (!this.#isUp || this.#last === undefined)
       throw new InstarError('Stopped', 'The program is not running at this peer: see `instar status`.')
@@ -319,14 +333,17 @@ export class ProgramDriver implements Driver {
       working = work()
       await Promise.allSettled([working])
     })
-    // The core did not request this switch, so only this report tells it that the program is down.
+    // The driver has started this switch by itself, so the core does not see its result. Notify the core that the program is down.
     if (!switched.ok && !switched.restored) this.#reportExit({ plan, cause: switched.error.message })
     if (!switched.ok) throw switched.error
     invariant(working !== undefined, 'a successful switch has closed the state')
     return { result: await working, pauseMs: switched.timings.pauseMs }
   }
 
-  /** If an upgrade has begun a new first start, arranges to report its outcome, and returns its fields for the switch result. */
+  /**
+   * If an upgrade has begun a new first start (the period in which the program may still be migrating its data), arranges to report the
+   * outcome later. It then returns the fields that describe the first start in the switch result.
+   */
   #followFirstStart({ job, processes }: RunningProgram): Record<'isMigrating' | 'writesOutside', boolean> | undefined {
     const { firstStart } = processes
     if (firstStart === undefined || firstStart === this.#firstStart) return undefined
@@ -362,7 +379,7 @@ export class ProgramDriver implements Driver {
         { plan: plan.plan, stage: clock.stage, code: error.code },
         `the program was not switched: ${error.message}`
       )
-      // Restart the previous plan only if the state still has its version. The old version cannot run on an upgraded state (R13).
+      // Restart the previous plan only if the state is still at that plan's version. The old version cannot run on an upgraded state (R13).
       const canReturn =
         previous !== undefined && (recorded?.current ?? previous.object.version) === previous.object.version
       if (!this.serving) this.#isUp = canReturn && (await this.#serveAgain(previous, onRecord))
@@ -411,8 +428,8 @@ export class ProgramDriver implements Driver {
   }
 
   /**
-   * Stops the bad release, and retries a rollback whose preparation has failed. That release may have held a resource that the rollback
-   * needs, such as a port or all available processes (R27).
+   * If the preparation of a rollback has failed, stops the bad release and retries the rollback. The bad release may have held a resource
+   * that the rollback needs, such as a port or all available processes (R27).
    */
   async #maybeStopAndReplace(init: ProgramSwitchInit, thrown: unknown): Promise<StateMeta> {
     const { runner, host, log } = this.#init
@@ -454,7 +471,10 @@ export class ProgramDriver implements Driver {
     return meta
   }
 
-  /** Starts the translators of a plan whose program is running, and opens the gate for requests. Returns the newest state record. */
+  /**
+   * Starts the translators (which convert requests between versions) for a plan whose program is running, and lets the queued requests
+   * through. Returns the newest state record.
+   */
   async #release(plan: HostPlan, recorded: StateMeta, options?: SwitchOptions): Promise<StateMeta> {
     const { runner } = this.#init
     const program = runner.started
@@ -486,7 +506,8 @@ export class ProgramDriver implements Driver {
     const plan = this.#last?.plan
     if (plan === undefined || !isMissing()) return
     const crash = { ...exit.crash, suspect: plan.object.revision }
-    // Report the crash although the service is already down. The core may be in a long restart backoff for another process.
+    // Report the crash although the service is already down. Otherwise this process might have to wait for the long restart backoff of
+    // another process.
     if (!this.#isUp && exit.process !== undefined) this.#reportExit({ ...exit, plan, crash })
     await this.#markServiceDown({ ...exit, crash })
   }

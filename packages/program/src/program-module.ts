@@ -1,6 +1,6 @@
-// A program needs a host process only for the code in its module:
+// A program needs a host process (the child process that runs the author's code) only for the routes and translators in its module:
 //
-// - Translators run in a host for as long as the plan has any.
+// - Translators, which convert requests between versions, run in a host for as long as the plan has any.
 // - If a program has routes but no translators, a host reads the routes once, and ends.
 // - A call that is not HTTP, such as `instar call`, starts a host. That host ends with the next switch.
 
@@ -12,8 +12,8 @@ import type { WithIsolatedHost } from './rehearsal/replay-target.js'
 import { hasTranslators } from './switch/state-record.js'
 
 /**
- * The host process that runs the code in a program's module. The driver of classes implements this interface, and reports exits of that
- * process itself.
+ * The host process that runs the code in a program's module. The driver that runs classes also implements this interface. That driver
+ * reports exits of the host process itself.
  */
 export interface ModuleHost extends Driver {
   /** Queues new calls, drains the running ones, and waits until the host process has exited. */
@@ -33,13 +33,16 @@ export class ProgramModule {
     this.#host = host
   }
 
-  /** Loads the modules of a plan in isolation. */
+  /** Tests a plan's code modules by loading them in an isolated host process. */
   async rehearse(plan: HostPlan, signal: AbortSignal): Promise<void> {
     if (hasTranslators(plan)) await this.#host.visit(plan, signal, () => undefined)
     else await this.loadRoutes(plan, signal)
   }
 
-  /** Reads the routes of a program without translators. Call it before `serve`, while no callers wait. */
+  /**
+   * Loads and caches a program's routes. Does nothing if the plan has translators (simulation objects). Call it before `serve`, at a time
+   * when no callers are waiting.
+   */
   async loadRoutes(plan: HostPlan, signal: AbortSignal): Promise<void> {
     const { bundle } = plan.object
     if (hasTranslators(plan) || bundle === routelessBundleId || this.#routes.has(bundle)) return
@@ -47,8 +50,8 @@ export class ProgramModule {
   }
 
   /**
-   * Starts the translators of a plan, if it has any. Returns the served routes, and the newest state record, which the translators' host
-   * process may have changed.
+   * Starts the plan's translators (simulation objects), if it has any. Returns the served routes and the state record. The record is
+   * returned because the translators' host process may have changed it.
    */
   async serve(
     plan: HostPlan,

@@ -2,12 +2,13 @@
 // containers without a common network.
 //
 // A container has the same address on all its bridges, and so does the peer. A container's first interface has the route to the whole block
-// of 32 addresses. A container that is reachable only over another bridge gets a host route. Both sides choose their lowest common bridge.
+// of 32 addresses. If a second container is reachable only over another bridge, the first container gets a host route to it. Both
+// containers choose the lowest-numbered bridge that they share.
 
-/** The network namespace of a container. */
+/** The network settings of one container: its IP address, and the bridges to which it is connected. */
 export interface BridgeMember {
   readonly address: string
-  /** The numbers of its bridges, in ascending order. */
+  /** The numbers of the bridges to which the container is connected, in ascending order. */
   readonly bridges: readonly number[]
 }
 
@@ -25,7 +26,8 @@ export function toBridgeCommands(address: string, members: readonly RunningMembe
     ...bridges.flatMap(bridge => [
       `link add bridge${bridge} address 02:00:00:00:00:02 type bridge`,
       ...toInterfaceUpCommands(`bridge${bridge}`, address, bridge === 0),
-      // A namespace inherits `ip_forward` from the machine, and would then route between the bridges.
+      // Forbid routing between the bridges. A namespace inherits `ip_forward` from the machine, and could otherwise forward packets from
+      // one bridge to another.
       ...(bridges.length > 1 ? [`rule add iif bridge${bridge} prohibit`] : [])
     ]),
     ...members.flatMap((member, i) => [

@@ -3,8 +3,8 @@
 // The peer changes only the cgroup that it was started in, and only if that cgroup contains no other process. That is the case in a systemd
 // unit with `Delegate=yes`. The kernel allows processes only in leaf cgroups, so the peer first moves itself into a child cgroup.
 //
-// Node cannot spawn a process directly into a cgroup, and a move can wait for the kernel for many milliseconds. So only a command with
-// limits waits for its move. Other commands move while they start, and callers do not wait longer.
+// Node cannot spawn a process directly into a cgroup, and a move can wait for the kernel for many milliseconds. So the peer waits for the
+// move only if the command has limits. Other commands are moved in the background while they start, so their move does not delay callers.
 
 import { randomBytes } from 'node:crypto'
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs'
@@ -34,14 +34,14 @@ interface CommandCgroup {
 interface PlacedCommand extends Pick<ServiceCommand, 'reach'> {
   readonly group: string
   readonly isCheck: boolean
-  /** The id of the command in whose container this one starts. */
+  /** Set if this command starts inside a running container: the id of the command that runs that container. */
   readonly insideId: string | undefined
 }
 
 const controllers: readonly CgroupController[] = ['pids', 'memory', 'cpu']
 /** The most rounds of moving processes into a cgroup. Each round moves the children that were forked during the previous round. */
 const moveRoundsMax = 8
-/** A container younger than this counts as starting, so callers may be waiting for its readiness checks. */
+/** A container that is younger than this is treated as still starting. During that time, callers may be waiting for its readiness checks. */
 const containerStartupMs = 60_000
 
 /** The cgroups of one peer's commands. */
@@ -62,7 +62,7 @@ export class Cgroups {
 
   /**
    * Creates the cgroup of a command that is about to start. Never throws, but records errors in `failures`.
-   * @returns the cgroup, if the command must enter it by itself. Otherwise call `moveInto` after the start
+   * @returns the cgroup if the command must enter it by itself. If the result is undefined, call `moveInto` after the start
    */
   add(id: string, { group, reach, isCheck, insideId = '' }: PlacedCommand): ServiceCommand['cgroup'] {
     if (this.#usable.length === 0) return undefined
@@ -75,8 +75,9 @@ export class Cgroups {
       ofContainer: reach?.container?.limits ?? {}
     }
     const sinceMs = performance.now()
-    // Skip the slow cgroup move for a check without limits, unless its container is past its start. A check's processes exit with it. They
-    // can pile up only in a container, as zombies, and only over a long time.
+    // Moving a process into a cgroup is slow, so skip the move for a check command without limits. This is safe, because a check's
+    // processes exit with the check. In a container, however, they can slowly pile up as zombies. So once a container has finished
+    // starting, its checks are moved too.
     if (isCheck && !hasCgroupLimits(request) && sinceMs - (outer?.sinceMs ?? sinceMs) < containerStartupMs)
       return undefined
     return this.#attempt(controllers, () => {
@@ -105,7 +106,8 @@ export class Cgroups {
         left = members().filter(each => !moved.has(each))
       }
     } catch (thrown) {
-      // Record the failure only if the command has limits. Otherwise the status has no limit to report, and the next start retries the move.
+      // Record the failure only if the command has limits. Without limits, the peer's status has no unenforced limit to report, and the
+      // next start retries the move into the cgroup.
       if (hasCgroupLimits(request)) this.#fail(controllers, thrown)
     }
   }

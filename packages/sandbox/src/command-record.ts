@@ -62,8 +62,8 @@ export class CommandRecord {
   }
 
   /**
-   * Returns an id that is unique to this folder and the machine's current boot. If a data directory is copied, the id keeps the copy from
-   * killing the original peer's programs.
+   * Returns an id that is unique to this folder and the machine's current boot. If a data directory is copied, a peer that runs on the copy
+   * has a different id, and so does not kill the original peer's programs.
    */
   #ownerId(): string {
     const { dev, ino } = statSync(this.#directory, { bigint: true })

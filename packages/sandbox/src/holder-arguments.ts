@@ -12,7 +12,10 @@ export interface RootLayers {
   readonly owned?: string | undefined
   /** The folder of the writable layer, which no service can access. The changes are stored in its subfolder `data`. */
   readonly directory: string
-  /** Set if `image` is a folder of the service's data. The service could replace such a folder with a symbolic link. */
+  /**
+   * Set if `image` is a folder within the service's data. Such a folder needs protection against symlink attacks, because the service could
+   * replace it with a link.
+   */
   readonly isOfData?: boolean
 }
 
@@ -26,21 +29,22 @@ export interface NamespacesInit {
   readonly folder: string
   /** The overlay root file systems, by name. No other set of namespaces may use one of their directories at the same time. */
   readonly roots: ReadonlyMap<string, RootLayers>
-  /** Whether the overlays are mounted as `volatile`, so that their changes need not survive a power cut. */
+  /** Whether the overlays are mounted with the option `volatile`, which skips disk syncs. Their changes may then be lost in a power cut. */
   readonly isVolatile?: boolean
   /** The ports that are forwarded into the network namespace. If this list is set, the namespace also gets outbound network access. */
   readonly ports?: readonly ForwardedPort[] | undefined
 }
 
 /**
- * Builds the command line of the process that holds a program's namespaces. The caller must open each path of `mounted` without following
- * links, and pass them as file descriptors from 4 on.
- * @param holder the holder's command. Its arguments are the folder of the roots, the options of their overlays, and their names
+ * Builds the command line of the holder, the process that keeps a program's namespaces alive. The caller must open each path in the
+ * returned list `mounted` without following links, and pass the open files as file descriptors 4, 5 and so on.
+ * @param holder the command that runs the holder. This function appends three kinds of argument: the folder of the root file systems, their
+ *   overlay mount options, and their names
  */
 export function buildNamespaceHolderCommand(init: NamespacesInit, holder: readonly string[], isRoot: boolean) {
   const { bubblewrap, users, folder, roots, isVolatile } = init
   const launcherArgv = [...(users ?? []), ...bubblewrap]
-  // Root needs no user namespace. Without one, root's programs can still use the files of other users.
+  // A peer that runs as root needs no user namespace. Creating none also lets that peer's programs keep access to the files of other users.
   const user = isRoot || users ? [] : ['--unshare-user', '--uid', '0', '--gid', '0']
   const [top, mounted] = [join(folder, 'roots'), new Array<string>()]
   const mounts = [...roots].flatMap(([name, { image, owned, directory, isOfData }]) => [

@@ -40,7 +40,10 @@ export class HostOutput {
     if (streams.stderr !== null) this.#follow(streams.stderr, 'stderr')
   }
 
-  /** Logs advice if this text shows a failure on a path outside the sandbox. Many services go on running after such a failure. */
+  /**
+   * Logs advice if this output shows that the service failed to access a path outside the sandbox. Many services keep running after such a
+   * failure.
+   */
   maybeLogHint(text: string): void {
     const hint = this.#hints.size < hintsMax ? this.#started.hintFor(text.slice(0, lineCharactersMax)) : undefined
     if (hint === undefined || this.#hints.has(hint)) return

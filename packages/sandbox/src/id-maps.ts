@@ -1,4 +1,4 @@
-// Maps the ids of a container to the subordinate ids of a user.
+// Maps the user ids and group ids of a container to the subordinate ids of a Linux user, which /etc/subuid and /etc/subgid list.
 
 /** A user of the machine. */
 export interface LinuxUser {

@@ -28,7 +28,10 @@ interface Enforcement {
   readonly reason?: string | undefined
 }
 
-/** The restrictions of each program and migration. A limit that the operator has not set is absent. */
+/**
+ * The resource limits and privilege restriction of each program and migration, and whether the kernel enforces them. A limit that the
+ * operator has not set is absent.
+ */
 export interface ProgramLimitsStatus {
   readonly memoryMiB?: (Enforcement & { readonly max: number }) | undefined
   readonly cpus?: (Enforcement & { readonly max: number }) | undefined
@@ -45,7 +48,10 @@ export interface LauncherInit {
 }
 
 export interface LaunchCommand extends Omit<ServiceCommand, 'stdio' | 'cgroup'> {
-  /** The version and the source appear in the log with each line of output. The output of a `check` is not logged. The caller of an `exec` uses its streams. */
+  /**
+   * `version` and `source` are logged with each line of output. If `source` is `check`, the output is not logged. If `source` is `exec`,
+   * the caller uses the command's streams directly.
+   */
   readonly version: number
   readonly source: 'program' | 'migration' | 'rehearsal' | 'check' | 'exec'
   /** The name of the process, if the program has several. Each line of output begins with this name. */
@@ -161,7 +167,7 @@ export class Launcher {
     return pids && findWritableInodes(pids)
   }
 
-  /** Creates namespaces for several commands. The caller must close them. @throws with advice for the operator */
+  /** Creates namespaces for several commands. The caller must close them. @throws an error whose message has advice for the operator */
   async openNamespaces(init: Omit<NamespacesInit, 'bubblewrap' | 'folder'>): Promise<SharedNamespaces> {
     if (this.sandbox === undefined) throw new Error(`this peer has no sandbox, because ${this.#whyNoSandbox}`)
     mkdirSync(this.#directory, { recursive: true, mode: 0o700 })
@@ -177,7 +183,7 @@ export class Launcher {
     const ending = this.#record.list().map(async root => {
       const killAt = performance.now() + Math.max(graceMs, root.stopMs ?? 0)
       const tree = new ProcessTree(root, 'recorded')
-      // The peer may have crashed while it had suspended the program.
+      // Also send SIGCONT, because the peer may have crashed while the program was suspended.
       const processes = tree.signal(['SIGTERM', 'SIGCONT'])
       if (processes > 0) this.#log.warn({ processes }, 'stopping a program that is left over from an earlier start')
       await tree.waitUntilEmpty(() => performance.now() >= killAt)
@@ -278,7 +284,8 @@ export class Launcher {
       startTicks: this.#runLoggingErrors('read the start time', () => findProcessEntry(pid)?.startTicks)
     }
     const tree = new ProcessTree(root, 'child')
-    // In a sandbox, even an orphan stays below bubblewrap. That saves a scan of all processes.
+    // In a sandbox, even an orphaned process remains a descendant of bubblewrap. So listing the descendants is enough, and avoids a scan of
+    // all processes.
     const members = () => (this.sandbox === undefined ? tree.members() : listDescendantPids(pid))
     if (!entersCgroup) void cgroups.moveInto(id, pid, members)
     this.#runLoggingErrors('record the process id', () => this.#record.recordStart({ ...root, stopMs }))
@@ -287,7 +294,7 @@ export class Launcher {
       omitUndefined({ level: source === 'check' ? 'silent' : undefined, msgPrefix: process && `${process}: ` })
     )
     const streams = { stdin: started.child.stdin, stdout: started.child.stdout, stderr: started.child.stderr }
-    // Detach the streams from the child, so that only the caller of the `exec` can read or close them.
+    // For an `instar exec` command, detach the streams from the child, so that only the caller can read or close them.
     if (source === 'exec') Object.assign(started.child, { stdout: null, stderr: null })
     const output = new HostOutput(started, log, () => performance.now(), redact ?? (text => text), linesPerSecondMax)
     const onGone = ({ signal }: ProcessExit): string | undefined => {

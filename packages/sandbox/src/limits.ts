@@ -39,13 +39,16 @@ export interface CgroupRequest {
 
 /** The task limit and the peer's current task count. A task is a process or a thread. */
 interface TaskCounts {
-  /** The unit's TasksMax, or Infinity. */
+  /** The `TasksMax` setting of the peer's systemd unit, or Infinity. */
   readonly max: number
   readonly ofPeer: number
 }
 
 const cpuPeriodMicroseconds = 100_000
-/** How many additional tasks are reserved for the peer. Commands still get at least half of the systemd unit's `TasksMax`. */
+/**
+ * How many tasks (processes and threads) are reserved for the peer, on top of those that it already runs. Even so, commands may use at
+ * least half of the systemd unit's `TasksMax`.
+ */
 const peerReservedTasks = 256
 /**
  * Each command in a container runs under three wrapper processes: bubblewrap, nsenter and crun. These must not count against the

@@ -1,8 +1,9 @@
-// A rehearsal reads folders that live processes use: kept volumes, the operator's mounts and granted paths. A read-only mount does not
-// protect those processes, because it still lets a command connect to a Unix socket and write to a named pipe (R23).
+// A rehearsal reads folders that live processes use: kept volumes (which are never copied), the operator's mounts, and paths that the
+// operator has opened to the sandbox. A read-only mount does not protect those processes, because it still lets a command connect to a Unix
+// socket and write to a named pipe (R23).
 //
 // Linux finds the other end of a socket or pipe by its inode, and an overlay has inodes of its own. So a rehearsal sees each live folder
-// through a read-only overlay. That needs no scan, and also covers the sockets and pipes that appear later.
+// through a read-only overlay. This approach needs no scan for sockets, and also covers the sockets and pipes that appear later.
 //
 // An overlay cannot show a folder that has a mount below it. Such a folder is rebuilt on a tmpfs, with one mount for each entry.
 
@@ -15,12 +16,15 @@ interface MountPaths {
   readonly to: string
 }
 
-/** One part of a folder that live processes use, and how it is mounted for a rehearsal. For a `link`, `from` is the link's target. */
+/**
+ * One part of a folder that live processes use, and how that part is mounted for a rehearsal. If `kind` is `link`, `from` is the target of
+ * the symbolic link.
+ */
 export interface LiveMountPart extends MountPaths {
   readonly kind: 'overlay' | 'bind' | 'cover' | 'link' | 'rebuilt'
 }
 
-/** These file systems cannot have sockets or pipes, and most of them allow no overlay. */
+/** These file systems cannot contain sockets or named pipes, so they need no overlay. Most of them do not allow one anyway. */
 const socketlessFileSystems = /^(vfat|msdos|exfat|proc|sysfs|cgroup2?|autofs|devpts|mqueue)$/
 /** The most parts into which one mount is split. Each part delays the start of every command by a few milliseconds. */
 const partsMax = 500
@@ -53,9 +57,9 @@ export function splitLiveMount(mount: MountPaths, taken: ReadonlySet<string>, ma
   return split(mount)
 }
 
-// The script changes into each folder and mounts its working directory, so the live service cannot swap in a symbolic link after the check.
-// A folder that has vanished, or that the peer may not enter, stays empty. A read-only overlay needs two lower layers, so the script adds
-// an empty one.
+// The script changes into each folder, checks the real path, and then mounts the working directory. This prevents a symlink race, in which
+// the live service replaces the folder with a link after the check. A folder that has vanished, or that the peer may not enter, stays
+// empty. A read-only overlay needs two lower layers, so the script adds an empty one.
 const overlayScript = `
 i=0
 while [ "$1" != -- ]; do
@@ -72,7 +76,7 @@ export function toOverlayCommandPrefix(stage: string, folders: readonly string[]
   return folders.length === 0 ? [] : ['unshare', '--mount', '/bin/sh', '-c', overlayScript, stage, ...folders, '--']
 }
 
-/** Extracts the clause about a folder that cannot be isolated from an error message. Undefined if the message has no such clause. */
+/** Returns the part of an error message that says which folder cannot be isolated. Returns undefined if the message has no such part. */
 export function findIsolationFailure(error: string): string | undefined {
   return new RegExp(`${isolationErrorPrefix} .*\\w`).exec(error)?.[0]
 }

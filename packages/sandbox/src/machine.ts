@@ -130,7 +130,7 @@ function homesOfUser(): string[] {
   try {
     homes.push(userInfo().homedir)
   } catch {
-    // In a container, the user may have no entry in /etc/passwd.
+    // Ignore the error. In a container, the user may have no entry in /etc/passwd.
   }
   // Exclude `/` and folders such as /usr/sbin, which some system users have as their home.
   return homes.filter(path => isAbsolute(path) && !/^(\/usr)?\/(s?bin)?$/.test(path))

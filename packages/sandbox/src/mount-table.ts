@@ -1,4 +1,5 @@
-// Reads the mount tables of processes. Any user can read them, even for root's containers, whose open files are hidden.
+// Reads the mount tables of processes. Any user can read these tables, even for a container that root runs. In contrast, the open files of
+// such a container are hidden.
 
 import { existsSync, readdirSync } from 'node:fs'
 import { join, relative, resolve } from 'node:path'
@@ -8,7 +9,7 @@ import { listDescendantPids, readProc } from './process-table.js'
 /** One line of `/proc/<pid>/mountinfo`. */
 interface MountInfoEntry {
   readonly disk: string
-  /** The path within the file system that is mounted at `at`. */
+  /** The folder of the mounted file system that appears at the mount point `at`. */
   readonly root: string
   readonly at: string
   /** The name of the file system, such as `ext4`. */

@@ -1,12 +1,13 @@
-// The commands of one program can share a network and the roots of their images. A small process, the *holder*, keeps the Linux namespaces
-// for that, and each command enters them with `nsenter` before its sandbox is made:
+// The commands of one program can share a network and the root file systems of their images. A small process, the *holder*, keeps the
+// shared Linux namespaces alive, and each command enters them with `nsenter` before its sandbox is made:
 //
 //   peer ─┬─ bubblewrap ── holder
 //         ├─ pasta (for outbound traffic, if that is allowed)
 //         └─ nsenter, which becomes the bubblewrap of a command ── …
 //
 // A socket stays in the network namespace in which it was created. So the holder only creates sockets and passes them to the peer, which
-// forwards the data. Each root is an overlay. The holder mounts it once, because two mounts that write to one folder would damage it.
+// forwards the data. Each root file system is an overlay. The holder mounts it once, because two mounts that write to one folder would
+// damage it.
 //
 // Each container has an additional holder for its own network namespace. The first holder then has the bridges between those networks, and
 // no outbound access.
@@ -63,7 +64,7 @@ process.on('message', ({ id, kind, ...place }) => {
 })
 process.send({ id: 0, pid: process.pid })`
 
-/** The Linux namespaces that the commands of one program share, with their network and their root file systems. */
+/** The Linux namespaces that the commands of one program share. They contain the program's network and its root file systems. */
 export class SharedNamespaces {
   readonly #init: NamespacesInit
   readonly #holder: ChildProcess
@@ -86,7 +87,8 @@ export class SharedNamespaces {
       else if (made instanceof Socket) made.destroy()
       else (made as Server | UdpSocket | undefined)?.close()
     })
-    // Without the holder, no caller can reach the program. Closing the namespaces kills the program, so that the peer restarts it.
+    // If the holder (the process that keeps the namespaces alive) exits, no caller can reach the program. So close the namespaces. That
+    // kills the program, and the peer then restarts it.
     this.#holder.once('disconnect', () => void this.close())
   }
 
@@ -95,7 +97,8 @@ export class SharedNamespaces {
     if (findExecutable('nsenter', systemPath()) === undefined)
       throw new Error('`nsenter` is not installed: install the package util-linux')
     for (const { directory, owned } of init.roots.values()) {
-      // The root directory inherits the mode of this folder, and all users of a container must be able to enter it.
+      // The container's root directory inherits the mode of the overlay's upper folder `data`, and all users of the container must be able
+      // to enter that directory.
       if (owned !== undefined && statSync(join(directory, 'data')).mode % 8 === 0)
         chmodSync(join(directory, 'data'), 0o755)
       // Linux refuses to reuse the work folder of an earlier volatile overlay mount.
@@ -113,8 +116,8 @@ export class SharedNamespaces {
   }
 
   /**
-   * Returns the `nsenter` prefix that runs a command in these namespaces. If the peer is an ordinary user, the command then has root's id
-   * and capabilities there.
+   * Returns the `nsenter` prefix that runs a command in these namespaces. If the peer does not run as root, the command still has user id 0
+   * and root's capabilities inside the namespaces.
    */
   toEnterPrefix(network: SharedNamespaces | 'machine' = this): string[] {
     if (this.#closing !== undefined) throw new Error('its network is closed')
@@ -124,8 +127,8 @@ export class SharedNamespaces {
   }
 
   /**
-   * Connects other network namespaces through bridges in this one, which has `address` on each bridge. If one of the namespaces closes, all
-   * of them close.
+   * Connects the network namespaces in `others` through Linux bridges that are created in this namespace. This namespace has the IP address
+   * `address` on each bridge. If one of the namespaces closes, all of them close.
    */
   async bridge(address: string, others: ReadonlyMap<BridgeMember, SharedNamespaces>): Promise<void> {
     this.#attached.push(...others.values())
@@ -226,7 +229,7 @@ export class SharedNamespaces {
     return this.#requestSocket({ kind: 'bind', host, port })
   }
 
-  /** Kills the commands that still run, and waits until the ports are free and the roots are unmounted. Never rejects. */
+  /** Kills the commands that still run, and waits until the ports are free and the root file systems are unmounted. Never rejects. */
   close(): Promise<void> {
     return (this.#closing ??= this.#close())
   }

@@ -27,8 +27,8 @@ export function toPastaOptions(pid: number, ports: readonly ForwardedPort[], isR
     const specs = own.map(({ host, port, inner }) => `${host}/${port}:${inner}`)
     return (own.length === 0 ? ['none'] : specs).flatMap(spec => [`--${protocol}-ports`, spec])
   })
-  // Started as root, pasta would switch to user 65534, which cannot enter the network namespace. Pasta may not even inspect the holder
-  // process, so it receives the namespace as its standard input.
+  // If started as root, pasta would switch to user 65534, which cannot enter the network namespace. So `--runas 0` keeps it root. Even
+  // then, pasta is not allowed to inspect the process that holds the namespace, so pasta receives the namespace as its standard input.
   const target = isRoot ? ['--runas', '0', '--no-netns-quit', '--netns', '/proc/self/fd/0'] : [`${pid}`]
   return ['--foreground', '--quiet', ...addressOptions, ...loopbackIsolationOptions, ...forwards, ...target]
 }

@@ -16,7 +16,7 @@ const killWithPeerScript =
 const restartDelayMs = 1000
 const startMsMax = 30_000
 
-/** Keeps pasta running for one network. */
+/** Runs pasta, the user-space networking tool, for one private network, and restarts pasta if it exits. */
 export class Pasta {
   readonly #arguments: readonly string[]
   #child: ChildProcess | undefined
@@ -29,7 +29,10 @@ export class Pasta {
     this.#arguments = args
   }
 
-  /** Starts pasta for the network namespace of a process, and waits until the default route exists. @throws with advice for the operator */
+  /**
+   * Starts pasta for the network namespace of a process, and waits until the default route exists.
+   * @throws an error whose message has advice for the operator
+   */
   static async start(pid: number, ports: readonly ForwardedPort[]): Promise<Pasta> {
     const options = toPastaOptions(pid, ports, process.getuid?.() === 0)
     const pasta = new Pasta([`/proc/${pid}/ns/net`, findPasta(), ...options])

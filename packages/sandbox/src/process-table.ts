@@ -22,11 +22,11 @@ export function listProcesses(): ProcessEntry[] {
 
 /** Returns `undefined` if the process does not exist or has ended. */
 export function findProcessEntry(pid: number): ProcessEntry | undefined {
-  // Read as UTF-8, which Node does twice as fast. Speed matters, because stopping a program waits for the list of all processes.
+  // Read as UTF-8, which Node reads twice as fast as Latin-1. Speed matters, because the peer must list all processes before it can stop a program.
   const stat = readProc(`${pid}/stat`, 'utf8')
   if (stat === '') return undefined
   const fields = splitProcStatFields(stat)
-  // The zombie state applies only to the main thread. Check the thread count too, because other threads may still hold file locks.
+  // The zombie state in /proc describes only the main thread. Other threads may still run and hold file locks, so check the thread count too.
   const hasEnded = (fields[0] === 'Z' || fields[0] === 'X') && Number(fields[17]) <= 1
   if (hasEnded) return undefined
   return { pid, parent: Number(fields[1]), session: Number(fields[3]), startTicks: Number(fields[19]) }
@@ -51,19 +51,21 @@ export async function findWritableInodes(pids: readonly number[]): Promise<Set<n
         if (i % descriptorsPerBatch === 0) await nextTurn()
         const info = unlessProcessExited(() => readFileSync(`/proc/${pid}/fdinfo/${descriptor}`, 'utf8'))
         if (info === undefined) continue
-        // Give up if the inode is missing, as before Linux 5.14, or if an io_uring has registered files, which have no descriptor.
+        // Give up in two cases. The inode number is missing before Linux 5.14. And an io_uring can have registered files, which cannot be
+        // listed because they have no file descriptor.
         const [, inode] = /^ino:\s+(\d+)$/m.exec(info) ?? []
         if (inode === undefined || /^UserFiles:\s+[1-9]/m.test(info)) return undefined
         if (!/^flags:\s+\d*[04]$/m.test(info)) inodes.add(Number(inode))
       }
       const maps = readProc(`${pid}/maps`, 'utf8')
-      // The descriptor list and the memory map are also empty if only the main thread has exited. The open files are then unknown.
+      // If the main thread has exited while other threads still run, /proc shows no file descriptors and an empty memory map. The process's
+      // open files are then unknown.
       if (maps === '' && findProcessEntry(pid) !== undefined) return undefined
       for (const [, inode] of maps.matchAll(/^\S+ .w.s \S+ \S+ (\d+)/gm)) inodes.add(Number(inode))
     }
     return inodes
   } catch {
-    // A process belongs to another user, or too many files are open.
+    // The open files cannot be listed, because a process belongs to another user or too many files are open.
     return undefined
   }
 }
@@ -78,7 +80,10 @@ export function listTcpListeners(pid: number): Array<{ port: number; inode: numb
   }))
 }
 
-/** Whether a process has a handler for a signal, or waits for it. Linux does not deliver any other signal to PID 1 of a container. */
+/**
+ * Whether a process has a handler for a signal, or is waiting for that signal. Linux delivers a signal to PID 1 of a container only in
+ * these two cases.
+ */
 export function isSignalHandled(pid: number, signal: NodeJS.Signals): boolean {
   const masks = readProc(`${pid}/status`).match(/(?<=^Sig(Cgt|Blk):\t)\w+/gm) ?? []
   const bit = 1n << BigInt(constants.signals[signal] - 1)
@@ -118,27 +123,30 @@ export function splitProcStatFields(stat: string): readonly string[] {
 }
 
 /**
- * Kills a host process and the helper processes that its code has started. Does nothing if none of them is left, or if the host does not
- * lead a process group, as in a sandbox.
+ * Kills a host (the process that runs the author's code) and the helper processes that this code has started. Does nothing if all of them
+ * have exited. Also does nothing if the host is not the leader of a process group, which is the case in a sandbox.
  */
 export function killHostAndHelpers(hostPid: number): void {
   // `kill` would interpret -0 as the caller's own process group, and -1 as all processes.
   if (hostPid <= 1) return
-  // The host's group comes last, because the host itself may be the caller.
+  // Kill the host's process group last, because the host itself may be the process that runs this function.
   for (const target of [...listHelperPids(hostPid), -hostPid])
     try {
       process.kill(target, 'SIGKILL')
     } catch {
-      // The process has ended, or there is no such group.
+      // The process has already exited, or the process group does not exist.
     }
 }
 
-/** Lists the other processes of the host's session. Some of them, such as those under `timeout`, have left the host's process group. */
+/**
+ * Lists the processes in the session of a host process, except the host itself. The host's process group would not be enough, because some
+ * processes leave it, such as those started by `timeout`.
+ */
 function listHelperPids(hostPid: number): number[] {
   try {
     return listProcesses().flatMap(({ pid, session }) => (session === hostPid && pid !== hostPid ? [pid] : []))
   } catch {
-    // The host of a rehearsal cannot read the list of processes, and has no helpers.
+    // A host process that runs a rehearsal (an isolated test run) cannot read the process list. Such a host has no helper processes anyway.
     return []
   }
 }

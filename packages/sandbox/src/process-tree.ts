@@ -37,7 +37,10 @@ export class ProcessTree {
     if (root.pid !== undefined) this.#known.set(root.pid, root.startTicks)
   }
 
-  /** Returns the ids of the running processes. Without /proc, returns only the negated id of the process group, as `kill` expects it. */
+  /**
+   * Returns the ids of the running processes. On a system without /proc, returns only the process group's id as a negative number, which is
+   * how `kill` addresses a group.
+   */
   members(): number[] {
     const { pid, startTicks = 0 } = this.#root
     const ownSessions = this.#isOwnChild && pid !== undefined ? [pid] : []
@@ -71,7 +74,8 @@ export class ProcessTree {
 
   #hasMembers(signal: NodeJS.Signals | 0): boolean {
     try {
-      // Scan twice before concluding that no process is left. One scan can miss a child whose parent forks and exits during the scan.
+      // Scan twice before concluding that no process is left. A single scan can miss a new child process, if the parent creates the child
+      // and exits during that scan.
       return this.signal([signal]) > 0 || this.signal([signal]) > 0
     } catch {
       // Reading /proc fails while too many files are open. Assume that processes remain, so that the caller polls again.

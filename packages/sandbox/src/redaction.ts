@@ -15,7 +15,7 @@ export type Redact = <T>(data: T) => T
  */
 export function createRedactor(values: ConfigValues = {}): Redact {
   const secrets = Object.entries(values)
-    // The address of an endpoint and the path of a folder are not secret, and messages must show them.
+    // Do not redact the addresses of endpoints or the paths of folders. They are not secret, and messages must show them.
     .filter(([name]) => !/^(endpoint|folder)\./.test(name))
     .flatMap(([name, value]) => [...new Set(listPrintedForms(value))].map(text => ({ name, text })))
     .filter(({ text }) => text.length >= lengthMin)
@@ -26,7 +26,8 @@ export function createRedactor(values: ConfigValues = {}): Redact {
     )
     let redacted = ''
     let done = 0
-    // Values can overlap, such as two URLs for one server. The placeholder is named after the longest match.
+    // Secret values can overlap in the text, such as two URLs for one server. Overlapping matches are replaced by one placeholder. It is
+    // named after the match that starts first, or the longest of those that start at the same position.
     for (const { start, end, name } of found.sort((a, b) => a.start - b.start || b.end - a.end)) {
       if (start >= done) redacted += `${text.slice(done, start)}[${name}]`
       done = Math.max(done, end)

@@ -61,8 +61,8 @@ export class RunningCommand {
   }
 
   /**
-   * Sends SIGTERM to all processes, and SIGKILL to those that still run after `graceMs`. In an image, the command first gets its stop signal,
-   * and can end its children itself. Resolves like `exited`.
+   * Sends SIGTERM to all processes, and SIGKILL to those that still run after `graceMs`. If the command runs in an image, the image's stop
+   * signal is first sent to the command alone, so that the command can stop its own children. Resolves with the same value as `exited`.
    */
   async stop(graceMs: number): Promise<ProcessExit> {
     if (this.#phase === 'running') {
@@ -79,7 +79,7 @@ export class RunningCommand {
     return this.exited.finally(() => clearTimeout(timer))
   }
 
-  /** Sends SIGKILL to all processes. Resolves like `exited`. */
+  /** Sends SIGKILL to all processes. Resolves with the same value as `exited`. */
   kill(): Promise<ProcessExit> {
     if (this.#phase !== 'gone') {
       this.#phase = 'killing'
@@ -105,13 +105,13 @@ export class RunningCommand {
     this.#suspension[Symbol.dispose]()
     this.#suspension = undefined
     if (this.#phase !== 'gone') this.#signal('SIGCONT')
-    // Ignore errors. The next signal for the command also resumes the stopped parent processes.
+    // Ignore errors. If a parent process stays suspended, the next signal that is sent to the command resumes it too.
     void this.#wakeParents().catch(() => undefined)
   }
 
   /**
-   * Sends SIGCONT again to parents that are still stopped. Tools such as `nsenter`, `script` and `su` stop themselves when they see a
-   * stopped child, possibly after they received their own SIGCONT.
+   * Sends SIGCONT again to parent processes that are still suspended. Tools such as `nsenter`, `script` and `su` suspend themselves when
+   * they notice that their child is suspended. They may do so after the first SIGCONT has already reached them.
    */
   async #wakeParents(): Promise<void> {
     const isStopped = (pid: number): boolean => /^State:\tT/m.test(readProc(`${pid}/status`))
@@ -128,7 +128,8 @@ export class RunningCommand {
   async ports(): Promise<number[]> {
     const pid = this.#started.pid()
     const listeners = listTcpListeners(pid).filter(each => !each.isLoopback || this.runtimePid() === undefined)
-    // Until the command begins, its wrapper may still be in the machine's network.
+    // Until the command starts, `pid` is the id of bubblewrap. Bubblewrap may still be in the machine's network namespace, whose listeners
+    // do not belong to the command.
     if (listeners.length === 0 || pid === this.#started.wrapper) return []
     const open = await findWritableInodes(this.#tree.members())
     return listeners.filter(each => open?.has(each.inode) !== false).map(each => each.port)
@@ -141,7 +142,7 @@ export class RunningCommand {
 
   #sendStopSignal(): void {
     const { stopSignal } = this.#started
-    // A stopped process handles SIGTERM only after it continues. It can then still save its data.
+    // Send SIGCONT too. A suspended process must be resumed before it can handle SIGTERM and save its data.
     if (stopSignal === undefined) return this.#signal('SIGTERM', 'SIGCONT')
     try {
       const pid = this.#started.pid()
@@ -150,18 +151,19 @@ export class RunningCommand {
       // Ignore errors, because the container is killed anyway when the grace period ends.
       if (ignoresSignal) return void this.#terminateDescendants(pid).catch(() => undefined)
     } catch {
-      // The command has just ended.
+      // The command has just exited, so there is no process to signal.
     }
     this.#signal('SIGCONT')
   }
 
   /**
-   * Terminates the descendants of a PID 1 that ignores the stop signal, as a shell does. Docker would instead make callers wait for the
-   * whole timeout, and then kill the server below that shell.
+   * Terminates the descendants of a container's PID 1 that ignores the stop signal. A shell as PID 1 typically ignores it. In this case,
+   * Docker would make callers wait for the whole timeout, and then kill the server that the shell has started.
    */
   async #terminateDescendants(first: number): Promise<void> {
     const others = listDescendantPids(first)
-    // Suspend the shell first. If it exited with its child, Linux would kill the other processes while they save their data.
+    // Suspend PID 1 (the shell) first. Otherwise the shell would exit when its child exits, and Linux would then kill all other processes
+    // of the container while they save their data.
     process.kill(first, 'SIGSTOP')
     this.#tree.signal(['SIGTERM', 'SIGCONT'], pid => others.includes(pid))
     while (this.#phase === 'stopping' && others.some(findProcessEntry)) await delay(5)
@@ -170,10 +172,11 @@ export class RunningCommand {
 
   #signal(...signals: NodeJS.Signals[]): void {
     try {
-      // Spare bubblewrap, except with SIGKILL, because it must report the command's exit status.
+      // Send bubblewrap no signal except SIGKILL, because bubblewrap must stay alive to report the command's exit status.
       this.#tree.signal(signals, pid => signals.includes('SIGKILL') || pid !== this.#started.wrapper)
     } catch {
-      // Listing the process tree fails while too many files are open. Signal only the root process; `#waitForExit` kills the rest later.
+      // Listing the process tree fails while too many files are open. In that case, signal only the root process. `#waitForExit` kills the
+      // rest later.
       for (const signal of signals) this.#started.child.kill(signal)
     }
   }
@@ -186,7 +189,7 @@ export class RunningCommand {
     )
     const status = await started.ended
     const uptimeMs = performance.now() - begun
-    // A shell that is an image's main process exits without forwarding the stop signal, so signal the remaining processes.
+    // If an image's main process is a shell, it exits without forwarding the stop signal. So send SIGTERM to the remaining processes.
     if (this.#phase === 'stopping' && started.stopSignal !== undefined) this.#signal('SIGTERM')
     if (started.isEnding?.() !== true) await tree.waitUntilEmpty(() => this.#phase !== 'stopping')
     await started.kill()

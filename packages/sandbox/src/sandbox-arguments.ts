@@ -1,4 +1,4 @@
-// Builds the command lines of bubblewrap and crun, without I/O. The file sandbox.ts opens their pipes and files, and starts them.
+// Builds the command lines of bubblewrap and crun, without I/O. The code in sandbox.ts opens the necessary pipes and files, and starts the processes.
 
 import { resolve } from 'node:path'
 import { invariant } from '@instar/core'
@@ -16,7 +16,10 @@ import { mountSourceOf, mountTargetOf, type SandboxView, toBubblewrapMountOption
 import type { SandboxAccess, SandboxConfig, ServiceCommand } from './service-command.js'
 import { wrapInTerminal } from './terminal.js'
 
-/** The paths of the operator's setting, the folders with keys, and the folders of Instar itself. */
+/**
+ * The paths that configure a sandbox: `read`, `write` and `hide` come from the operator's `sandbox` setting, `keys` are the folders that
+ * contain keys, and `installed` are the folders of Instar itself.
+ */
 type NamedPaths = Partial<Record<'read' | 'write' | 'hide' | 'keys' | 'installed', readonly string[] | undefined>>
 
 /** Decides which paths all sandboxes of a peer mount, and which they hide. */
@@ -40,9 +43,13 @@ export function buildSandboxConfig(peer: DataPaths, named: NamedPaths, machine: 
 }
 
 /**
- * Builds the command line that starts a command in a new sandbox. After the command's own file descriptors, bubblewrap expects pipes for
- * `options`, its info, its status and each of `inputs`. Then follows each path of `mounted`, opened without following links.
- * @param isBlocked whether the command waits for a byte from one more pipe
+ * Builds the command line that starts a command in a new sandbox. The caller must pass these file descriptors to bubblewrap, in this order:
+ * - the command's own file descriptors
+ * - a pipe that carries the returned `options`
+ * - a pipe for bubblewrap's info, and a pipe for its status
+ * - a pipe for each of the returned `inputs`
+ * - each path in the returned `mounted`, opened without following symbolic links
+ * @param isBlocked whether the command starts only after a byte arrives on one further pipe
  * @throws if a path is missing, or a variable contains a null character
  */
 export function buildSandboxLaunch(
@@ -74,8 +81,8 @@ export function buildSandboxLaunch(
     ...namespaces.toEnterPrefix(container?.network),
     ...toOverlayCommandPrefix(namespaces.pathOfStagingFolder(), overlaid)
   ]
-  // Pass the environment through a pipe. On the command line, its secrets would be visible. As bubblewrap's own environment, `LD_PRELOAD`
-  // would affect bubblewrap itself.
+  // Pass the environment through a pipe. On the command line, secrets in the environment would be visible to other processes. And if the
+  // variables were set in bubblewrap's own environment, `LD_PRELOAD` would affect bubblewrap itself.
   const bubblewrap = [...toCgroupPrefix(command), ...(enter ?? []), ...sandbox.bubblewrap]
   const words = [...bubblewrap, '--args', `${argsAt}`, '--', ...wrapInTerminal(inner.words, command.terminal)]
   const path = overlaid.length > 0 && { PATH: systemPath() }
@@ -84,8 +91,8 @@ export function buildSandboxLaunch(
 }
 
 /**
- * Builds the command line that starts a command in a running container. After the command's own file descriptors, crun expects a file that
- * contains `processText`.
+ * Builds the command line that starts a command in a running container. The caller must write the returned `processText` to a file, and
+ * pass that file to crun as the next file descriptor after the command's own.
  */
 export function buildContainerExecLaunch(command: ServiceCommand, machine: MachineInfo) {
   const { env, stdio, inside, reach: { namespaces, image, container } = {} } = command
@@ -93,7 +100,7 @@ export function buildContainerExecLaunch(command: ServiceCommand, machine: Machi
     namespaces !== undefined && image !== undefined && container !== undefined,
     'only a container takes further commands'
   )
-  // If the container does not run, `nsenter` fails.
+  // If the container is not running, there is no target process, and so `nsenter` fails.
   const enter = [
     ...namespaces.toEnterPrefix(container.network),
     'nsenter',
@@ -102,7 +109,7 @@ export function buildContainerExecLaunch(command: ServiceCommand, machine: Machi
     '--pid'
   ]
   const exec = [...toCrunCommand(machine), 'exec', '--process', `/dev/fd/${stdio.length}`, containerName]
-  // Feed stdin through a real pipe. The command can open /dev/stdin and /dev/stdout only if they are pipes, and Node would use sockets.
+  // Feed stdin through a real pipe instead of the socket that Node would use. The command can open /dev/stdin and /dev/stdout only if they are pipes.
   const needsPipes = stdio[0] === 'pipe' && command.terminal === undefined
   const input = needsPipes ? ['/bin/sh', '-c', '{ cat <&9 2>&- & } 9<&0 | "$@"', 'sh'] : []
   const argv = [...input, ...toCgroupPrefix(command), ...enter, '--', ...wrapInTerminal(exec, command.terminal)]
@@ -115,10 +122,11 @@ function toCgroupPrefix({ cgroup }: ServiceCommand): string[] {
   return cgroup === undefined ? [] : ['/bin/sh', '-c', 'echo 0 > "$0" && exec "$@"', `${cgroup.folder}/cgroup.procs`]
 }
 
-/** Mounts the cgroup files into a container, because runtimes such as Java and Node choose their heap size from the limits there. */
+/** Mounts the cgroup files into a container, because runtimes such as Java and Node choose their heap size from the limits in those files. */
 function addCgroupMount({ cgroup, reach = {} }: ServiceCommand): SandboxAccess {
   const { read = [], image, container } = reach
-  // With SYS_ADMIN, the container could make the mount writable, and change the cgroup of the peer.
+  // Do not mount the cgroup files if the container has the capability SYS_ADMIN. The container could then make the mount writable, and
+  // modify the peer's cgroup.
   if (!cgroup || !image || !container?.limits || container.capabilities?.includes('SYS_ADMIN')) return reach
   const path = '/instar/cgroup'
   const mounts = [...image.mounts, { from: path, to: '/sys/fs/cgroup' }]
@@ -126,8 +134,8 @@ function addCgroupMount({ cgroup, reach = {} }: ServiceCommand): SandboxAccess {
 }
 
 /**
- * Returns the command line to run inside the sandbox, extra options for bubblewrap, and the contents of the input pipes. The file
- * descriptors of these pipes start at `at`.
+ * Returns the command line to run inside the sandbox, extra options for bubblewrap, and the contents of the input pipes. The pipes have
+ * consecutive file descriptors, and `at` is the number of the first.
  */
 function buildInnerCommand(
   command: ServiceCommand,
@@ -141,7 +149,8 @@ function buildInnerCommand(
   const shown = [...view.read, ...view.write].map(mountTargetOf)
   const paths = sandbox.granted.filter(path => shown.includes(path)).map(path => ({ from: path, to: path }))
   if (container !== undefined) {
-    // Mark read-only sources as read-only again. Unlike bubblewrap, crun could make a read-only mount of the sandbox writable.
+    // Repeat the read-only flag in the container's own mounts. Otherwise crun, unlike bubblewrap, could remount a read-only path of the
+    // sandbox as writable.
     const writable = [...view.write, ...listOverlayMounts(command.reach)].map(mountTargetOf)
     const limit = (each: ImageRoot['mounts'][number]) =>
       writable.includes(each.from) ? each : { ...each, isReadOnly: true }
@@ -157,7 +166,7 @@ function buildInnerCommand(
     }
   }
   const files = networkConfigFiles.map(name => ({ from: `/instar/${name}`, to: `/etc/${name}` }))
-  // A file that the authors have mounted replaces the peer's file.
+  // The image's mounts come last. So if the authors mount a file at the same path as the peer does, the authors' file wins.
   const mounts = [...files, ...paths, ...image.mounts]
   const options = toSingleUserImageOptions(
     { ...image, mounts },
@@ -201,9 +210,10 @@ export function buildSandboxView(sandbox: SandboxConfig, reach: SandboxAccess, m
   const present = (list: readonly string[]): string[] => list.filter(machine.exists)
   const view = {
     read: [...present([...sandbox.system, ...sandbox.read]), ...read],
-    // Use the mount form that follows no symbolic link, because an earlier process of the service could have replaced any of these paths with one.
+    // Use the `{ from, to }` form of a mount, which never follows symbolic links. An earlier process of the service could have replaced any
+    // of these paths with a link (a symlink attack).
     write: write.map(each => (typeof each === 'string' ? { from: each, to: each } : each)),
-    // Hide /sys/fs/cgroup from crun, which refuses to run on a machine with both cgroups v1 and v2, even if it uses neither.
+    // Hide /sys/fs/cgroup from crun. Crun refuses to run on a machine that has both cgroups v1 and v2, even if crun uses no cgroups.
     temporary: ['/tmp', '/var/tmp', ...temporary, ...(reach.container ? [crunRuntimeFolder, '/sys/fs/cgroup'] : [])],
     hide: [...sandbox.hide, ...hide],
     shared: [...listNamespaceMounts(reach, machine), ...listOverlayMounts(reach)],
@@ -212,8 +222,9 @@ export function buildSandboxView(sandbox: SandboxConfig, reach: SandboxAccess, m
   if (isRehearsal === true) {
     // Do not hide the sockets in the rehearsal's own folders, because the peer connects to the rehearsal through them.
     const sockets = machine.socketPaths().filter(path => !write.some(each => isInsideFolder(mountTargetOf(each), path)))
-    // A granted path can be isolated only with shared namespaces. Most hosts have none, and Node's permission model blocks those paths
-    // anyway. So such a host gets only the granted paths that contain Node's own libraries.
+    // A path that the operator has granted can be isolated from a rehearsal only inside shared namespaces. Most host processes (which run
+    // the author's code in Node) have no such namespaces, and Node's permission model blocks the granted paths for them anyway. So without
+    // namespaces, mount only the granted paths that contain Node's own libraries.
     const hasNode = (path: string) => machine.libraryPaths().some(each => isInsideFolder(machine.realPath(path), each))
     const grants = present(sandbox.granted).filter(path => reach.namespaces !== undefined || hasNode(path))
     return {
@@ -231,7 +242,10 @@ export function buildSandboxView(sandbox: SandboxConfig, reach: SandboxAccess, m
   }
 }
 
-/** Whether a command is a rehearsal that reads paths of the live service, but does not yet have the namespaces that isolate those paths. */
+/**
+ * Whether shared namespaces must still be created for a command. A rehearsal (an isolated test run) needs them if it reads paths that the
+ * live service uses, because the namespaces isolate those paths.
+ */
 export function needsRehearsalNamespaces(
   { granted }: SandboxConfig,
   { isRehearsal, namespaces, read = [], live = [] }: SandboxAccess = {}
@@ -241,8 +255,8 @@ export function needsRehearsalNamespaces(
 }
 
 /**
- * A program of a peer that runs as root keeps these capabilities, so that it can use other users' files and switch to those users. None of
- * them allows changing a mount.
+ * If the peer runs as root, its program keeps these Linux capabilities. They let the program use other users' files and switch to those
+ * users. None of the capabilities allows changing a mount.
  */
 const capabilitiesOfRoot = ['CHOWN', 'DAC_OVERRIDE', 'FOWNER', 'FSETID', 'KILL', 'SETGID', 'SETUID', 'NET_BIND_SERVICE']
 
@@ -255,9 +269,9 @@ function toProcessOptions(
   const hasNetwork = reach.isRehearsal !== true || namespaces !== undefined
   const common = ['--unshare-pid', '--unshare-ipc', ...(hasNetwork ? [] : ['--unshare-net']), '--cap-drop', 'ALL']
   const asUser = (uid = 0, gid = 0): string[] => ['--unshare-user', '--uid', `${uid}`, '--gid', `${gid}`]
-  // These capabilities apply only in the user namespace of the containers. Crun drops most of them before it starts the command.
+  // Grant all capabilities to crun. They apply only inside the containers' user namespace, and crun drops most of them before it starts the command.
   if (reach.container !== undefined) return ['--unshare-pid', '--cap-add', 'ALL', '--chdir', '/']
-  // Run as user 1, because as user 0 the nested bubblewrap would need a capability.
+  // An image runs in a second, nested bubblewrap. Run that bubblewrap as user 1, because as user 0 it would need a capability.
   if (image !== undefined) return [...common, ...asUser(1, 1), '--chdir', '/']
   const options = [...common, '--chdir', cwd, ...toEnvironmentOptions({ ...env, HOME: home, TMPDIR: undefined })]
   if (reach.isUnprivileged === true) return [...options, ...asUser(65_534, 65_534)]
@@ -277,7 +291,10 @@ function listOverlayMounts({ namespaces, overlays = [] }: SandboxAccess = {}): S
   })
 }
 
-/** Lists the mounts whose sources are in the command's shared namespaces: the image's root and the network files. */
+/**
+ * Lists the mounts whose sources exist in the Linux namespaces that a program's commands share. These sources are the image's root file
+ * system and the network configuration files, such as /etc/hosts.
+ */
 function listNamespaceMounts({ namespaces, image }: SandboxAccess, machine: MachineInfo): SandboxView['shared'] {
   if (namespaces === undefined) return []
   if (image !== undefined)

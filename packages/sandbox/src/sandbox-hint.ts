@@ -30,8 +30,8 @@ export function hintForExec(output: string): string | undefined {
 }
 
 /**
- * Whether this path or its parent folder exists on the machine, but not in the sandbox. This check keeps typos and most URL paths from
- * causing a hint.
+ * Whether this path or its parent folder exists on the machine, but not in the sandbox. Requiring that it exists on the machine prevents
+ * false hints for mistyped paths and for most URL paths.
  */
 function isHiddenBySandbox(path: string, { read, hide, temporary }: SandboxView): boolean {
   const isCovered = (mount: string): boolean =>

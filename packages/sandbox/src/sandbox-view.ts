@@ -6,24 +6,36 @@ import { isInsideFolder } from '@instar/disk'
 import { splitLiveMount, type LiveMountPart } from './live-mounts.js'
 import type { MachineInfo } from './machine.js'
 
-/** A bind mount of a machine's path into the sandbox, at the same path or at `to`. `from` must not lead through a symbolic link. */
+/**
+ * A bind mount of a path on the machine into the sandbox. A string mounts the path at the same location. An object mounts `from` at `to`,
+ * and `from` must not lead through a symbolic link.
+ */
 export type SandboxMount = string | { readonly from: string; readonly to: string }
 
 /** The file system that one sandbox sees: its mounts, its temporary folders and its hidden paths. */
 export interface SandboxView {
   readonly read: readonly SandboxMount[]
   readonly write: readonly SandboxMount[]
-  /** Mounts whose sources exist only in the command's shared namespaces, so that only bubblewrap can open them. */
+  /**
+   * Mounts whose sources exist only inside the Linux namespaces that a program's commands share. The peer is outside those namespaces, so
+   * only bubblewrap can open these sources.
+   */
   readonly shared: readonly BindMount[]
   /** Empty, writable folders (tmpfs) that disappear with the sandbox. */
   readonly temporary: readonly string[]
   /** Paths that stay hidden, even inside a mounted folder. */
   readonly hide: readonly string[]
-  /** Folders in which a service can create symbolic links. Links inside them are never followed when a mount's source is resolved. */
+  /**
+   * Folders in which a service could create symbolic links. To prevent symlink attacks, links inside these folders are never followed when
+   * a mount's source is resolved.
+   */
   readonly hostile: readonly string[]
-  /** The sources in `read` that live processes use. Their sockets and named pipes must be unusable in the sandbox. */
+  /**
+   * The source paths of the `read` mounts that running processes also use. Sockets and named pipes in these paths must be unusable in the
+   * sandbox.
+   */
   readonly live?: readonly string[]
-  /** Sockets and named pipes that are masked if another mount exposes them. */
+  /** Sockets and named pipes that must stay hidden. If a mounted folder contains one of them, it is masked. */
   readonly sockets?: readonly string[]
 }
 
@@ -45,9 +57,10 @@ interface BindMount {
 }
 
 /**
- * Returns the mount options of bubblewrap for a view.
- * @param handOver takes a path that must be opened without following links, and returns the file descriptor at which bubblewrap receives it
- * @param overlay takes a folder that live processes use, and returns the path at which bubblewrap finds its overlay
+ * Returns bubblewrap's mount options for the file system that a sandbox should see.
+ * @param handOver takes a path that must be opened without following symbolic links. Returns the file descriptor number under which
+ *   bubblewrap receives the opened path.
+ * @param overlay takes a folder that running processes use. Returns the path of the read-only overlay that bubblewrap mounts instead.
  * @throws if a path is missing
  */
 export function toBubblewrapMountOptions(
@@ -80,7 +93,8 @@ export function toBubblewrapMountOptions(
   return [
     // Mount /proc/sys read-only, because root can write the kernel's settings even without capabilities.
     ...['--dev', '/dev', '--proc', '/proc', '--ro-bind', '/proc/sys', '/proc/sys'],
-    // Mount parent folders first. `--dir` creates parents that all users can enter, because a program that starts as root may switch to another user.
+    // Mount parent folders before their children. Create each mount point's parent folders with `--dir`, which lets all users enter them.
+    // This is needed because a program that starts as root may switch to another user.
     ...steps.sort((a, b) => a.to.length - b.to.length).flatMap(({ to, words }) => ['--dir', dirname(to), ...words, to]),
     ...[...inMemory, { to: '/' }].flatMap(({ to }) => ['--remount-ro', to])
   ]
@@ -97,7 +111,7 @@ function listBindMounts({ read, write, hostile, live = [] }: SandboxView, machin
     const trusted = roots.find(root => isInsideFolder(root, path)) ?? path
     const from = join(machine.realPath(trusted), relative(trusted, path))
     if (from === path) return [{ from, to: path, option, isLive }]
-    // The path leads through a symbolic link of the operator. If the link is visible in the sandbox, only its target needs a mount.
+    // The path leads through a symbolic link that the operator has created. If the link is visible in the sandbox, mount only the link's target.
     const isShown = places.some(each => isInsideFolder(each, dirname(path)))
     return (isShown ? [from] : [from, path]).map(to => ({ from, to, option, isLive }))
   }
@@ -114,7 +128,8 @@ function listMaskedPaths(
   for (const { path, isFolder } of hide.flatMap(machine.maybeFind)) {
     for (const { from, to } of binds)
       if (isInsideFolder(from, path)) covers.set(join(to, relative(from, path)), isFolder)
-    // Mask a hidden folder inside a temporary folder too. Otherwise a stray write next to the data would succeed, and then be lost.
+    // Also mask a hidden folder that lies inside a temporary folder. Otherwise an accidental write next to the service's data would
+    // succeed, and the written file would be lost when the sandbox ends.
     if (isFolder && temporary.some(each => isInsideFolder(each, path))) covers.set(path, true)
   }
   for (const { path } of sockets.flatMap(machine.maybeFind).filter(each => !each.isFolder))

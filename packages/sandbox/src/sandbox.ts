@@ -1,5 +1,6 @@
-// All code of the authors starts through `startServiceProcess`: hosts, programs, migrations, checks and rehearsals. With bubblewrap, each of them
-// gets its own files (sandbox-view.ts) and its own process table (service-process.ts). The arguments come from sandbox-arguments.ts.
+// All of the authors' code starts through `startServiceProcess`: host processes, programs, migrations, checks and rehearsals. If bubblewrap
+// is available, each process has its own view of the file system (sandbox-view.ts) and its own PID namespace (service-process.ts). The
+// command-line arguments are built in sandbox-arguments.ts.
 
 import { spawn, type ChildProcess } from 'node:child_process'
 import { closeSync, existsSync, statSync, writeSync } from 'node:fs'
@@ -55,9 +56,9 @@ export interface SandboxAvailability {
 }
 
 /**
- * Tests whether the sandbox works when a peer starts, and records a success on disk.
- * @param keys the known folders with keys, which the sandbox hides
- * @throws InstarError BadConfig if the peer has had a sandbox before and cannot have one now, DiskFull
+ * Tests, at the start of a peer, whether the sandbox works. If it works, records that fact on disk.
+ * @param keys the known folders that contain keys; the sandbox hides these folders
+ * @throws InstarError BadConfig if the sandbox has worked for this peer before and does not work now, DiskFull
  */
 export async function detectSandbox(
   peer: DataPaths,
@@ -94,15 +95,16 @@ export function startServiceProcess(command: ServiceCommand, sandbox: SandboxCon
 
 /**
  * Sets up the sandbox for a command that has no image. The command starts only when `begin` is called. Throws if no process can be created.
- * @param pipe a named pipe that is open for reading and writing. Bubblewrap would also start the command if an ordinary pipe closed, as it
- *   does when the peer crashes. This pipe never closes, because bubblewrap itself holds a write end.
+ * @param pipe a named pipe, opened for both reading and writing, on which bubblewrap waits for the signal to start. Bubblewrap also starts
+ *   the command if this pipe closes, and an ordinary pipe would close when the peer crashes. The named pipe never closes, because
+ *   bubblewrap itself holds a write end.
  */
 export function prepareServiceProcess(
   command: ServiceCommand,
   sandbox: SandboxConfig,
   pipe: number
 ): { readonly process: ServiceProcess; readonly begin: () => void } {
-  // Allow no grace period yet, because a command that has not started has no data to save.
+  // Start with a grace period of 0, because a command that has not started has no data to save.
   const keeper = startSandboxKeeper(0)
   const begin = (): void => {
     setKeeperGraceMs(keeper, command.stopMs ?? 0)
@@ -112,8 +114,8 @@ export function prepareServiceProcess(
 }
 
 /**
- * Returns a string that identifies the whole sandbox setup of a command without an image. The string also changes if a mounted or hidden
- * path is replaced.
+ * Returns a string that identifies the whole sandbox setup of a command that has no image. The string also changes if the file or folder at
+ * a mounted or hidden path is replaced by another.
  */
 export function computeSandboxFingerprint(
   { argv, cwd, env, reach = {}, stopMs }: Omit<ServiceCommand, 'stdio'>,
@@ -143,7 +145,8 @@ function startSandbox(
     const { outer, view, options, inputs, argsAt, statusAt } = launch
     for (const path of launch.mounted) opened.push(openWithoutSymlinks(path))
     const pipes = inputs.map(() => 'pipe' as const)
-    // Use real pipes, because images often log to /dev/stdout. That path cannot be opened if it is a socket, which Node would use.
+    // Use real pipes instead of the sockets that Node would use. Images often log to /dev/stdout, and that path cannot be opened if it
+    // refers to a socket.
     output = image && namespaces?.openPipes()
     const stdio = command.stdio.map((each, i) => output?.writers[i - 1] ?? each)
     const child = spawnDetached(outer, [
@@ -172,7 +175,7 @@ function startSandbox(
     namespaces?.add(started)
     return started
   } finally {
-    // If bubblewrap has not started, closing this pipe also makes the keeper process exit.
+    // If bubblewrap failed to start, closing this pipe also makes the keeper (the process that watches the sandbox) exit.
     info.destroy()
     for (const descriptor of [...opened, ...(output?.writers ?? [])]) closeSync(descriptor)
   }
@@ -193,7 +196,7 @@ function spawnInContainer(command: ServiceCommand): ChildProcess {
 }
 
 function writeAndClose(pipe: Socket, bytes: Buffer): void {
-  // The write fails only if bubblewrap has ended, which its exit reports.
+  // Ignore write errors. The write fails only if bubblewrap has exited, and that exit is reported separately.
   pipe.on('error', () => undefined).end(bytes, () => pipe.destroy())
 }
 

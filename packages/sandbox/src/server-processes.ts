@@ -3,7 +3,7 @@
 import { readlink } from 'node:fs/promises'
 import { findProcessEntry, findWritableInodes, listTcpListeners, readProc } from './process-table.js'
 
-/** A process with the addresses at which it listens. Its paths and its user are those inside its sandbox. */
+/** A server process and the addresses at which it listens. The paths and the user id are given as the process sees them inside its sandbox. */
 export interface ServerProcess {
   readonly pid: number
   readonly name: string
@@ -11,11 +11,14 @@ export interface ServerProcess {
   readonly executable: string | undefined
   readonly uid: number | undefined
   readonly ports: readonly number[]
-  /** The paths of its Unix sockets. */
+  /** The paths of the Unix sockets on which the process listens. */
   readonly sockets: readonly string[]
 }
 
-/** Describes the processes that have one of these names, even if they do not listen yet. The workers of a server are left out. */
+/**
+ * Describes the processes that have one of these names, even if they do not listen yet. Worker processes (the children of a listening
+ * server) are left out.
+ */
 export async function findServerProcesses(pids: readonly number[], names: readonly string[]): Promise<ServerProcess[]> {
   const found: ServerProcess[] = []
   for (const pid of pids) {
@@ -40,7 +43,7 @@ export function isServerListening({ ports, sockets }: ServerProcess): boolean {
 async function listAddresses(pid: number): Promise<Pick<ServerProcess, 'ports' | 'sockets'>> {
   const open = await findWritableInodes([pid])
   const isOwn = (inode: number): boolean => open?.has(inode) !== false
-  // The flag 00010000 marks a socket that listens.
+  // In /proc/net/unix, the flag 00010000 marks a listening socket.
   const sockets = readProc(`${pid}/net/unix`, 'utf8').matchAll(/ 00010000 \w+ \w+ +(\d+) (\/.*)/g)
   return {
     ports: [...new Set(listTcpListeners(pid).flatMap(({ inode, port }) => (isOwn(inode) ? port : [])))],

@@ -10,19 +10,34 @@ import type { TerminalSize } from './terminal.js'
  * paths must exist.
  */
 export interface SandboxAccess extends Partial<Pick<SandboxView, 'read' | 'write' | 'temporary' | 'hide'>> {
-  /** A rehearsal gets an empty home. The paths that the operator has granted are read-only for it, and visible only if it has `namespaces`. */
+  /**
+   * Whether the command is a rehearsal (an isolated test run). A rehearsal has an empty home folder. It can see the paths that the operator
+   * has granted only if `namespaces` is set, and it can never write to them.
+   */
   readonly isRehearsal?: boolean
-  /** The sources in `read` that other processes use too. A rehearsal cannot use a socket or named pipe in them, or in a granted path (R23). */
+  /**
+   * The source paths of the `read` mounts that running processes also use. A rehearsal (an isolated test run) cannot use a socket or named
+   * pipe in these paths, or in a path that the operator has granted (R23).
+   */
   readonly live?: readonly string[]
   /** Makes the command see itself as the user `nobody`, for software that refuses to run as root. */
   readonly isUnprivileged?: boolean
-  /** Lets one of the peer's own commands open mounted files regardless of which user in `namespaces` owns them. */
+  /**
+   * Lets the command open mounted files regardless of which user in `namespaces` owns them. This is for the peer's own commands, not for
+   * the authors' code.
+   */
   readonly readsAllOwners?: boolean
-  /** Shared namespaces, whose network replaces the machine's network. Without them, a rehearsal has no network. */
+  /**
+   * The Linux namespaces that a program's commands share. If they are set, the command uses their network instead of the machine's. If they
+   * are absent, a rehearsal (an isolated test run) has no network.
+   */
   readonly namespaces?: SharedNamespaces | undefined
-  /** Overlays from `namespaces`, each of which is mounted over the existing mount at its path. */
+  /** Overlay file systems that exist in `namespaces`. Each overlay is mounted at its `path`, on top of whatever is already mounted there. */
   readonly overlays?: ReadonlyArray<{ readonly name: string; readonly path: string; readonly isReadOnly?: boolean }>
-  /** The image to run in, which is one of the root file systems of `namespaces`. The command then sees only that root and its mounts. */
+  /**
+   * The image in which the command runs. Its root file system must be one of those mounted in `namespaces`. The command then sees only that
+   * root and the image's mounts.
+   */
   readonly image?: ImageRoot | undefined
   /** Runs the image as a container, with these settings and in the given network. */
   readonly container?: (ContainerSettings & { readonly network: SharedNamespaces | 'machine' }) | undefined
@@ -42,9 +57,9 @@ export interface ServiceCommand {
   readonly terminal?: TerminalSize | undefined
   /** The running container in which the command starts, as with `docker exec`. */
   readonly inside?: Pick<ServiceProcess, 'runtimePid'> | undefined
-  /** The cgroup that the command of a container enters before it starts, and the mount point of all cgroups. */
+  /** Set for a container. `folder` is the cgroup that the command joins before it starts. `mount` is the mount point of the cgroup file system. */
   readonly cgroup?: { readonly folder: string; readonly mount: string } | undefined
-  /** How long the command may take to save its data after a crash of the peer. */
+  /** If the peer crashes, the command has this long to save its data before it is killed. */
   readonly stopMs?: number | undefined
 }
 
@@ -56,7 +71,7 @@ export interface SandboxConfig extends Pick<SandboxView, 'hide' | 'hostile'> {
   readonly system: readonly string[]
   readonly read: readonly string[]
   readonly write: readonly string[]
-  /** The paths that the operator has granted: all of `read` and `write`. */
+  /** All paths in `read` and `write`. The operator has granted the service access to them. */
   readonly granted: readonly string[]
   readonly home: string
 }

@@ -3,10 +3,11 @@
 //   peer ─┬─ bubblewrap ── process 1 of the sandbox ── the command ── …
 //         └─ keeper
 //
-// With an image, crun or a second bubblewrap runs between process 1 and the command. In a container, the command is process 1 again.
+// If the command has an image, crun or a second bubblewrap runs between process 1 and the command. A container has its own PID namespace,
+// in which the command is process 1.
 //
-// The kernel ends all processes of a sandbox together with its process 1. The peer kills that process when the command is over. If the peer
-// dies first, the keeper does it. Both are outside the sandbox, so the service cannot prevent this.
+// The kernel ends all processes of a sandbox together with its process 1. The peer kills process 1 after the command has exited. If the
+// peer dies first, the keeper kills process 1. The peer and the keeper are outside the sandbox, so the service cannot prevent the kill.
 
 import { spawn, type ChildProcess } from 'node:child_process'
 import { constants } from 'node:os'
@@ -25,18 +26,21 @@ export interface ServiceProcess {
   readonly child: ChildProcess
   /** The process id of bubblewrap, if there is a sandbox. */
   readonly wrapper?: number | undefined
-  /** If set, a stop sends this signal to the command alone, and not to its children. */
+  /** If set, stopping the command sends this signal only to the command's own process, and not to its children. */
   readonly stopSignal?: NodeJS.Signals | undefined
   /** Resolves when the command itself has ended. */
   readonly ended: Promise<ExitStatus>
   /** Resolves when `kill` has finished, and no process of the sandbox is left. */
   readonly emptied?: Promise<void>
   /**
-   * Whether the sandbox is already shutting down by itself, so that no process is left to wait for. `kill` then only waits for the kernel
-   * to finish.
+   * Whether the sandbox is already shutting down by itself. If so, the caller need not wait for the command's processes, and `kill` only
+   * waits until the kernel has removed the sandbox.
    */
   isEnding?(): boolean
-  /** Returns the command's process id as the peer sees it. It is reliable once the command has sent a message. */
+  /**
+   * Returns the command's process id as the peer sees it. The id is reliable only after the command has sent a message. Before that, the
+   * result may be the id of bubblewrap.
+   */
   pid(): number
   /** Returns the process id of crun, while the command runs as a container. */
   runtimePid?(): number | undefined
@@ -58,9 +62,9 @@ export function trackUnsandboxedProcess(child: ChildProcess): ServiceProcess {
 }
 
 /**
- * Wraps a bubblewrap process and its keeper as a `ServiceProcess`.
- * @param status receives the reports of bubblewrap's `--json-status-fd`
- * @param stopSignal is set if the command runs in an image
+ * Wraps a bubblewrap process and its keeper (the process that stops the sandbox if the peer dies) as a `ServiceProcess`.
+ * @param status the stream of status reports from bubblewrap's `--json-status-fd`
+ * @param stopSignal set only if the command runs in an image
  */
 export function trackSandboxedProcess(
   child: ChildProcess,
@@ -77,7 +81,7 @@ export function trackSandboxedProcess(
       first = ignoreErrors(() => findProcessEntry(pid) ?? { pid: 0 }) ?? { pid }
       resolve(undefined)
     })
-    // A sandbox that is killed before its first report has not started its command.
+    // Stop waiting for the status report if bubblewrap exits. A sandbox that is killed before its first report has not started its command.
     child.once('exit', () => setImmediate(resolve))
   })
   const isAlive = (): boolean =>
@@ -85,7 +89,7 @@ export function trackSandboxedProcess(
       const found = findProcessEntry(first.pid)
       return found !== undefined && found.startTicks === (first.startTicks ?? found.startTicks)
     }) ?? true
-  // Identify the command by its id in the sandbox's PID namespace, which numbers its processes from 1.
+  // Identify the command by its process id inside its own PID namespace. Each namespace numbers its processes from 1, so that id is predictable.
   const isCommand = (pid: number): boolean =>
     Number(/^NSpid:.*\t(\d+)$/m.exec(readProc(`${pid}/status`))?.[1]) ===
     (isContainer ? 1 : stopSignal === undefined ? 2 : 3)
@@ -101,7 +105,7 @@ export function trackSandboxedProcess(
     wrapper: child.pid,
     stopSignal,
     emptied: new Promise(resolve => (onEmptied = resolve)),
-    // PID 1 of the sandbox exits after all other processes, and an exiting process has an empty command line.
+    // PID 1 of the sandbox exits last, after all other processes. An empty command line in /proc shows that PID 1 is already exiting.
     isEnding: () => first.pid > 0 && ignoreErrors(() => readProc(`${first.pid}/cmdline`)) === '',
     pid: () => command() ?? child.pid ?? 0,
     runtimePid: () =>
@@ -109,8 +113,8 @@ export function trackSandboxedProcess(
     ended: waitForExit(child)
       .then(decodeSignalExitCode)
       .then(async ending => {
-        // A service manager may signal all processes. Bubblewrap then exits at once, so wait for the command, which may still be serving
-        // calls or saving its data.
+        // A service manager such as systemd may send its stop signal to all processes. Bubblewrap then exits immediately, but the command
+        // may still be serving calls or saving its data. So wait until the command has exited too.
         const pid = ending.signal === 'SIGTERM' || ending.signal === 'SIGINT' ? command() : undefined
         if (pid !== undefined) while (command() === pid) await delay(50)
         return ending
@@ -121,7 +125,7 @@ export function trackSandboxedProcess(
         if (ignoreErrors(() => process.kill(first.pid, 'SIGKILL')) === undefined) break
         await delay(pollMs)
       }
-      // The service may have suspended bubblewrap, which is in its process group.
+      // Resume bubblewrap, in case the service has suspended it. The service can do that, because both are in the same process group.
       child.kill('SIGCONT')
       keeper.stdin?.destroy()
       if (first.pid > 0) keeper.kill('SIGKILL')
@@ -130,10 +134,14 @@ export function trackSandboxedProcess(
   }
 }
 
-// The script of the keeper, which stops a sandbox after the peer has died. It keeps the PID namespace open, to identify the sandbox's
-// processes even if their ids are reused. A process can hide its namespace, so the final kill uses the open /proc folder of PID 1 instead.
-// Crun forwards the signal only to PID 1 of a container. That process may ignore it, so its children get SIGTERM after half of the grace
-// period.
+// The shell script of the keeper, the process that stops a sandbox after the peer has died.
+//
+// The script keeps the sandbox's PID namespace open, so that it can identify the sandbox's processes even if their ids are reused. A
+// process can hide which namespace it is in. So before the final SIGKILL, the script identifies the sandbox's PID 1 by its /proc folder,
+// which the script also keeps open.
+//
+// In a container, crun forwards the stop signal only to the container's PID 1, which may ignore it. So the script sends SIGTERM to the
+// children of that process after half of the grace period.
 const keeperScript = `
 trap '' HUP INT TERM
 while read -r name first <&3 || exit; [ "$name" != '"child-pid":' ]; do :; done
@@ -154,8 +162,8 @@ done
 [ -e /proc/self/fd/5/stat ] && kill -KILL "$first"`
 
 /**
- * Starts the keeper, a process that stops the sandbox if the peer dies. It reads bubblewrap's `--info-fd` from file descriptor 3. When its
- * stdin closes, it sends `signal` to all processes of the sandbox, and kills them after `stopMs`.
+ * Starts the keeper, a process that stops the sandbox if the peer dies. The keeper reads the output of bubblewrap's `--info-fd` from file
+ * descriptor 3. When the keeper's stdin closes, the keeper sends `signal` to all processes of the sandbox, and kills them after `stopMs`.
  */
 export function startSandboxKeeper(stopMs: number, signal: NodeJS.Signals = 'SIGTERM'): ChildProcess {
   return assertSpawned(
@@ -168,9 +176,9 @@ export function startSandboxKeeper(stopMs: number, signal: NodeJS.Signals = 'SIG
   )
 }
 
-/** Changes how long a running keeper waits between the stop signal and SIGKILL. */
+/** Changes how long a running keeper (the process that stops the sandbox if the peer dies) waits between the stop signal and SIGKILL. */
 export function setKeeperGraceMs({ stdin }: ChildProcess, stopMs: number): void {
-  // The write fails only if the keeper was killed.
+  // Ignore write errors. The write fails only if the keeper process was killed.
   stdin?.on('error', () => undefined).write(`${Math.ceil(stopMs / 100)}\n`)
 }
 

@@ -1,5 +1,5 @@
-// Runs a command in its own pseudo-terminal. Node cannot open one, but `script` of util-linux can. The command never gets the operator's
-// real terminal, because it could inject keystrokes there.
+// Runs a command in its own pseudo-terminal. Node cannot open a pseudo-terminal, so the util-linux tool `script` opens it. The command is
+// never connected to the operator's real terminal, because the command could inject keystrokes there.
 
 import { execFile } from 'node:child_process'
 import { findExecutable, systemPath } from './executables.js'
@@ -11,7 +11,11 @@ export interface TerminalSize {
   readonly rows: number
 }
 
-/** Wraps a command line so that it runs in a new terminal of this size. Without a size, returns it unchanged. @throws with advice */
+/**
+ * Wraps a command line so that it runs in a new terminal of this size. Without a size, returns the command line unchanged.
+ *
+ * @throws Error with installation advice if the tool `script` is missing
+ */
 export function wrapInTerminal(args: readonly string[], size: TerminalSize | undefined): readonly string[] {
   if (size === undefined) return args
   const [script, stty] = ['script', 'stty'].map(name => findExecutable(name, systemPath()))
@@ -32,8 +36,8 @@ export function resizeTerminal(root: number, { columns, rows }: TerminalSize): v
 }
 
 /**
- * Removes the colour and timestamp that crun adds to leftover output. If a command exits before crun has read its terminal, crun prints the
- * rest as error messages of 255 bytes.
+ * Removes the colour codes and timestamps that crun adds to the last output of a command. If the command exits before crun has read all
+ * output from the terminal, crun prints the unread output as error messages, in chunks of 255 bytes.
  */
 export function stripCrunErrorFormatting(output: Buffer): Buffer {
   const marked = /\x1b\[1;31m[\d-]{10}T[\d:.]{15}Z: ([^]{1,510}?)\x1b\[0m\r?\n/g

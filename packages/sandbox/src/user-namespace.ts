@@ -1,5 +1,5 @@
-// All containers of a peer share one user namespace. Their root is the peer's user, and their other ids are that user's subordinate ids, as
-// under rootless Docker and Podman. For a peer that runs as root, each id maps to the same id on the machine.
+// All containers of a peer share one user namespace. As under rootless Docker and Podman, root in a container maps to the peer's user, and
+// all other ids map to that user's subordinate ids. If the peer runs as root, each id maps to the same id on the machine.
 
 import { execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -23,8 +23,8 @@ import { readProc } from './process-table.js'
 import { assertSpawned } from './service-process.js'
 
 /**
- * The path of the user namespace that a step of the systemd unit creates in advance. The peer cannot create it, because the unit's
- * `NoNewPrivileges` blocks `newuidmap`.
+ * The path of a user namespace that the peer's systemd unit creates before the peer starts. The peer cannot create the namespace itself,
+ * because the unit's `NoNewPrivileges` setting blocks `newuidmap`.
  */
 export const preparedUserNamespacePath = '/run/instar-users'
 
@@ -57,7 +57,7 @@ export function buildAddSubordinateIdsCommand(username: string): string[] {
 /**
  * Returns a command prefix that runs a command as root in the containers' user namespace. The first call creates the namespace, which lasts
  * as long as this process.
- * @throws with advice
+ * @throws Error with advice for the operator if this machine is not set up for containers
  */
 export function ensureUserNamespacePrefix(): Promise<string[]> {
   return (entering ??= openNamespace().catch((thrown: unknown) => {
@@ -69,7 +69,8 @@ export function ensureUserNamespacePrefix(): Promise<string[]> {
 async function openNamespace(): Promise<string[]> {
   const user = currentUser()
   const maps = findIdMaps(user)
-  // When root runs a command on behalf of the peer's user, only the effective ids have changed. So set the real ids too.
+  // If root runs an Instar command on behalf of the peer's user, this process has changed only its effective user and group ids. So use
+  // `setpriv` to set the real ids too.
   const asUser =
     process.getuid?.() === user.uid ? [] : ['setpriv', `--reuid=${user.uid}`, `--regid=${user.gid}`, '--keep-groups']
   const entry = (path: string): string[] => [...asUser, 'nsenter', `--user=${path}`, '--preserve-credentials', '--']
@@ -79,7 +80,7 @@ async function openNamespace(): Promise<string[]> {
     ...(missing.length > 0 ? [`sudo apt install ${missing.join(' ')}`] : []),
     ...(user.uid === 0 || maps ? [] : [`sudo ${buildAddSubordinateIdsCommand(user.username).join(' ')}`])
   ]
-  // Only its owner can enter the prepared namespace.
+  // Test whether this user can enter the user namespace that the systemd unit has prepared. Only the namespace's owner can enter it.
   const isPrepared =
     user.uid !== 0 && (await run([...entry(preparedUserNamespacePath), 'true']).then(Boolean, () => false))
   if (user.uid !== 0 && !isPrepared && /^NoNewPrivs:\s+1$/m.test(readProc('self/status')))

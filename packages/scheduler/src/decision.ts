@@ -8,11 +8,17 @@ export interface WaitOptions {
   readonly waitsFor?: readonly string[]
   /** The wall-clock time at which the wait ends. Set only if the wait depends on nothing but time. */
   readonly untilMs?: number
-  /** Maximum delay before the next evaluation (default: until `untilMs`, or one minute). Changes at other peers also trigger an evaluation. */
+  /**
+   * Maximum delay before the next evaluation of the schedule. By default, the peer evaluates it again at `untilMs`, or after one minute if
+   * that is not set. Changes at other peers also trigger an evaluation.
+   */
   readonly lookAgainMs?: number
 }
 
-/** Tells the peer that the schedule allows the upgrade now. The core still checks its other conditions. */
+/**
+ * Tells the peer that the schedule allows the upgrade now. The peer still checks its other conditions, such as trust and health, before it
+ * upgrades.
+ */
 export function go(reason = 'its schedule lets it upgrade'): ScheduleDecision {
   return { decision: 'upgrade', reason }
 }
@@ -22,7 +28,10 @@ export function wait(reason: string, options: WaitOptions = {}): Extract<Schedul
   return { decision: 'wait', kind: 'condition', reason, ...options }
 }
 
-/** Returns a decision to wait for these peers. `instar why` names all of them, even if `and` combines this schedule with another one. */
+/**
+ * Returns a decision to wait for these peers. `instar why` lists all of these peers, even if this schedule is combined with another
+ * schedule that waits for different peers.
+ */
 export function waitForPeers(reason: string, peers: readonly string[]): ScheduleDecision {
   return { decision: 'wait', kind: 'peers', reason, waitsFor: peers, blockedBy: peers }
 }

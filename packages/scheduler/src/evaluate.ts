@@ -5,14 +5,13 @@ import { afterClass, at, bigFlip, eager, gradual, manual, whenIdle, window } fro
 import { all, any } from './strategies/combined.js'
 import { inWaves } from './strategies/waves.js'
 
-/**
- * Returns the decision of a custom scheduling function. The caller supplies this callback, because such functions must run in a sandbox.
- */
+/** Returns the decision of a custom scheduling function. The caller supplies this callback, because custom functions must run in a sandbox. */
 export type AnswerOf = (part: FunctionStrategy) => ScheduleDecision
 
 /**
  * Evaluates a strategy to decide whether this peer should upgrade now. Reads only its arguments, so the same inputs give the same decision
- * on every peer (R15). The core separately checks the deadline (R16), the operator's holds and all other conditions.
+ * on every peer (R15). The peer separately checks the deadline (R16), whether its operator has put the upgrade on hold, and all other
+ * conditions.
  *
  * @throws Error if the strategy contains an author's function, and `answerOf` is missing
  */
@@ -35,15 +34,16 @@ function toScheduleFunction(strategy: Strategy, answerOf: AnswerOf): ScheduleFun
   if (order.length === 0) return conditions
   return facts => {
     const wave = inWaves(order)(facts)
-    // Report a roll-out that failures have paused first, because an operator must act. Report a wait for the wave last, because another
-    // condition, such as a closed time window, also delays the earlier waves.
+    // Choose which reason for waiting to report. If failures have paused the roll-out, report that first, because an operator must act.
+    // Next comes any other condition, such as a closed time window. Waiting for earlier waves comes last, because the other conditions
+    // delay those waves too.
     if (wave.decision === 'wait' && wave.kind === 'failures') return wave
     const decision = conditions(facts)
     return decision.decision === 'wait' ? decision : wave
   }
 }
 
-/** Builds a scheduling function that checks all of a strategy's conditions except its waves. */
+/** Builds a scheduling function that checks all conditions of a strategy, except whether this peer's wave has begun. */
 function compileConditions(strategy: Exclude<Strategy, { type: 'any' }>, answerOf: AnswerOf): ScheduleFunction {
   const compilePart = (part: SimpleStrategy): ScheduleFunction => compileConditions(part, answerOf)
   switch (strategy.type) {

@@ -16,8 +16,8 @@ export interface ScheduleFacts {
   /** The schedule's inputs as plain data, including an entry for each member of this peer's groups. */
   readonly inputs: ScheduleInputs
   /**
-   * The roll-out stages of the enclosing strategy. `all` and `firstThen` set this field, so that a nested `rolling` lets peers in earlier
-   * stages go first.
+   * The roll-out stages of the enclosing strategy. The combinators `all` and `firstThen` set this field, so that a `rolling` strategy
+   * nested in them upgrades the peers of earlier stages first.
    */
   readonly stages?: readonly RollOutStage[]
 }
@@ -25,7 +25,7 @@ export interface ScheduleFacts {
 /** Decides whether a peer should upgrade now. The same inputs must always give the same decision. */
 export interface ScheduleFunction {
   (facts: ScheduleFacts): ScheduleDecision
-  /** The stages in which a built-in strategy lets peers upgrade, if it has any. */
+  /** The roll-out stages of a built-in strategy, in the order in which they upgrade. Absent if the strategy has no stages. */
   readonly stages?: readonly RollOutStage[]
 }
 

@@ -3,7 +3,7 @@ import { hasLabels } from '@instar/core/for-schedules'
 import { standingOf, type UpgradeStanding } from './upgrade-status.js'
 
 /**
- * The other admitted peers that a schedule can count: by default, all peers with this peer's class.
+ * The other admitted peers, which a schedule can count. By default, the selection contains all peers that have the same class as this peer.
  *
  * An unreachable peer is included only if its last announcement said that it was upgrading, or that the version had failed.
  */
@@ -15,8 +15,8 @@ export interface Peers {
   /** Counts the peers, whatever their upgrade status. */
   admitted(labels?: Labels): number
   /**
-   * Returns sample ids of peers with this upgrade status, for messages. Among peers with identical attributes, at most three ids are
-   * returned.
+   * Returns sample ids of peers with this upgrade status, for use in messages. The result has at most three ids from each set of peers with
+   * identical attributes.
    */
   some(standing: UpgradeStanding, labels?: Labels): readonly string[]
   /** Narrows the selection to the members of this group. */
@@ -29,7 +29,10 @@ export interface Peers {
   only(matches: (peer: PeerRow) => boolean): Peers
 }
 
-/** One row stands for all peers with identical attributes. Exception: each member of this peer's groups has its own row. */
+/**
+ * The attributes of a row of peers. One row represents all peers with identical attributes. But each peer that shares a group with this
+ * peer has a row of its own.
+ */
 export type PeerRow = Omit<PeerCountRow, 'count' | 'named'> & { readonly peer?: string }
 
 interface Row {
@@ -53,8 +56,8 @@ function isSilent({ facts, standing }: Row): boolean {
 }
 
 /**
- * Whether the row has this upgrade status. A peer that stays in a failed trial counts as both `upgrading` and `failed`. Counting it twice
- * is safe, because both counts can only make other peers wait.
+ * Whether the peers in this row have this upgrade status. A peer whose trial has failed, but which is still in that trial, counts as both
+ * `upgrading` and `failed`. Counting the peer twice is safe, because both counts can only make other peers wait.
  */
 function hasStanding(row: Row, standing: UpgradeStanding): boolean {
   return row.standing === standing || (standing === 'failed' && row.facts.hasFailed === true)

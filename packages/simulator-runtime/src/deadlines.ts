@@ -1,5 +1,5 @@
 const granularityMs = 10
-/** How many extra iterations of the event loop an author's function gets after its time limit, if the host was busy. */
+/** If the host was busy, an author's function may overrun its time limit by this many iterations of the event loop. */
 const extraTurnsMax = 32
 
 export interface DeadlineHandle {
@@ -66,8 +66,9 @@ export class DeadlineScheduler {
   }
 
   /**
-   * Like {@link withTimeout}, for code whose timeout takes a version out of service. Any caller could cause that timeout by keeping the host busy
-   * with a slow call. So on a busy host, the code gets some extra iterations of the event loop.
+   * Like {@link withTimeout}, but if the host was busy, the code may run for some extra iterations of the event loop. Use it where a
+   * timeout makes the host stop serving a version. Otherwise any caller could trigger that timeout by keeping the host busy with a slow
+   * call.
    */
   withLoadTolerantTimeout<T>(promise: Promise<T>, allowedMs: number, createTimeoutError: () => Error): Promise<T> {
     const before = performance.eventLoopUtilization()

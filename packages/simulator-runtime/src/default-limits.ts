@@ -6,11 +6,14 @@ export const defaultHostLimits = {
   /** The maximum number of idle sessions. Above this limit, the caller with the most sessions loses its least recently used session. */
   sessionsMax: 2048,
   /**
-   * The maximum number of outcomes stored for idle sessions. Above this limit, the caller with the most outcomes loses its least recently
-   * used session.
+   * The maximum number of outcomes (results or errors, kept for retries) that are stored for idle sessions. Above this limit, the caller
+   * with the most outcomes loses its least recently used session.
    */
   outcomesMax: 16_384,
-  /** How far a session's newest request may be ahead of its oldest unconfirmed request, in sequence numbers. */
+  /**
+   * The size of a session's sliding window: the maximum difference between the sequence numbers of its newest request and its oldest
+   * unconfirmed request.
+   */
   sessionWindow: 256,
   /** The maximum size of a stored result. Retrying a call whose result was larger fails with `AnswerTooOld` (§12). */
   keptAnswerBytesMax: 4096,
@@ -23,15 +26,18 @@ export const defaultHostLimits = {
   /** The maximum number of concurrent flows. Further flows get `Busy`. */
   flowsMax: 1000,
   /**
-   * The memory limit for calls that are still pending after their flow has ended. Each counts as 16 KiB plus its arguments. Above the
-   * limit, the oldest are cancelled.
+   * The memory limit for calls that are still pending after their flow has ended. Each call is estimated at 16 KiB plus the size of its
+   * arguments. Above the limit, the oldest calls are cancelled.
    */
   lateCallBytesMax: 64 * 1024 * 1024,
-  /** Time limit for a future simulation object in a call to another version. Capped at half of the caller's remaining time (P2). */
+  /**
+   * The time limit for a future simulation object when it mirrors or intercepts a call to another version. The limit is capped at half of
+   * the caller's remaining time (P2).
+   */
   simulationMsMax: 1000,
   /**
-   * Time limit for a command at a version that the peer has not upgraded to yet. Callers cannot extend the limit, because such a command
-   * blocks the running version's commands (P2).
+   * The time limit for a command of a version to which the peer has not upgraded yet. Callers cannot extend the limit, because such a
+   * command blocks the running version's commands (P2).
    */
   futureCommandMsMax: 5000,
   /** The length of one time slice when a state is built in the background. Commands are blocked during each slice (§8). */
@@ -48,7 +54,10 @@ export const defaultHostLimits = {
   outboxBytesMax: 64 * 1024 * 1024,
   /** How long the host tries to deliver a call before the call becomes a dead letter. */
   outboxAgeMsMax: 24 * 3_600_000,
-  /** How long a queued call from a rolled-back version may block newer calls in the outbox, if its receiver does not serve that version. */
+  /**
+   * How long a queued call may block newer calls in the outbox, if this peer has rolled back the call's version and the receiver does not
+   * serve that version.
+   */
   outboxUndoneMsMax: 120_000,
   /** The minimum number of delivery attempts for an outbox call, even if they take longer than `outboxAgeMsMax`. */
   outboxAttemptsMin: 5,
@@ -57,12 +66,21 @@ export const defaultHostLimits = {
   /** The delay before the first retry of an outbox call. It doubles after each further attempt. */
   outboxRetryMsMin: 100,
   outboxRetryMsMax: 30_000,
-  /** The longest retry delay for an outbox call that was refused with `Disallowed`. The delay grows if calls wait for more than ten receivers. */
+  /**
+   * The maximum backoff delay for an outbox call that was refused with `Disallowed`. If the outbox has calls for more than ten receivers,
+   * this maximum grows with their number.
+   */
   outboxDisallowedRetryMsMax: 5000,
-  /** The maximum number and total size of dead letters. Further calls are discarded, and the status counts them. */
+  /**
+   * The maximum number and total size of dead letters (calls that the outbox has given up). Beyond these limits, such calls are discarded,
+   * and the peer's status shows how many.
+   */
   deadLettersMax: 10_000,
   deadLetterBytesMax: 256 * 1024 * 1024,
-  /** How many of the dead letters can be calls that their receivers have declined with `Failed`. A new one replaces the oldest. */
+  /**
+   * The maximum number of dead letters (calls that the outbox has given up) that their receivers have declined with `Failed`. At this
+   * limit, a newly declined call replaces the oldest declined call.
+   */
   declinedLettersMax: 1000
 }
 

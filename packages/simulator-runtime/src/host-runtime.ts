@@ -109,7 +109,7 @@ export class HostRuntime {
 
   /**
    * Imports and checks all code that the host plan names.
-   * @throws InstarError BundleLoadFailed, which names class, version and cause; ConfigNeeded
+   * @throws InstarError BundleLoadFailed, whose message names the class, the version and the cause; or ConfigNeeded
    */
   async load(): Promise<void> {
     this.#code = await loadHostPlanCode(this.#plan, this.#modules.importOnce)
@@ -123,7 +123,7 @@ export class HostRuntime {
     return this.#code && new ConfigResolver(values).validateAll(this.#code)
   }
 
-  /** Lists the keys of this configuration that no validator of the loaded code reads. */
+  /** Lists the unused keys of this configuration: the keys that no validator in the loaded code reads. */
   unreadConfig(values: ConfigValues): readonly string[] {
     return this.#code === undefined ? [] : new ConfigResolver(values).listUnusedKeys(this.#code)
   }
@@ -170,15 +170,15 @@ export class HostRuntime {
     return serving.watched.run(request.watchId, request, tracked => this.#calls.run(serving, tracked))
   }
 
-  /** Stops tracking these runs of watched queries, so that `onStale` no longer reports them. */
+  /** Stops tracking the query runs with these `watchId`s, so that `onStale` no longer reports them to subscriptions. */
   forgetRuns(ids: readonly number[]): void {
     this.#serving?.watched.forget(ids)
   }
 
   /**
    * Switches to another plan without starting a new process. Commands pause for one disk write. This works only if the plan needs no new
-   * code and no new state: for a twin upgrade, its rollback, or the end of a trial (§8). Returns `undefined` if the plan needs a new
-   * process (§10).
+   * code and no new state. That is the case for a twin upgrade, for its rollback, and for the end of a trial (§8). Returns `undefined` if
+   * the plan needs a new process (§10).
    */
   async takeOver(next: HostPlan): Promise<InPlaceSwitchResult | undefined> {
     const serving = this.#openStateIfAccepting()
@@ -260,14 +260,17 @@ export class HostRuntime {
     return this.#openStateIfAccepting()?.outbox
   }
 
-  /** Returns the dead-letter queue, which holds the calls that the outbox has given up. Returns `undefined` if the host accepts no calls. */
+  /**
+   * Returns the dead-letter queue, which holds the calls that the outbox no longer tries to deliver. Returns `undefined` if the host
+   * accepts no calls.
+   */
   deadLetters(): DeadLetterControl | undefined {
     return this.#openStateIfAccepting()?.outbox.deadLetters
   }
 
   /**
-   * Resolves when the host serves all twins in the plan, or when one twin has failed. A twin is a simulation object with its own complete
-   * state.
+   * Resolves when the host has built the states of all twins in the plan and serves them, or when one twin has failed. Here, a twin is a
+   * simulation object with its own complete state.
    */
   built(): Promise<void> {
     return this.#serving?.builds.settled ?? Promise.resolve()
@@ -275,8 +278,8 @@ export class HostRuntime {
 
   /**
    * Builds an upgrade's new state in advance while calls continue, which shortens the pause during the upgrade (§8). This works only for
-   * entry-by-entry transforms whose code is already loaded. `close` converts the last changes. Resolves immediately if there is nothing to
-   * prepare.
+   * entry-by-entry transforms whose code is already loaded. Entries that change after that are converted later, by `close`. Resolves
+   * immediately if there is nothing to prepare.
    *
    * @param signal discards the new state when it aborts
    * @throws InstarError TransformFailed
@@ -460,7 +463,10 @@ export class HostRuntime {
     leftOvers.clean()
   }
 
-  /** During the trial of a patch or an extension, checks that the old class can read the new class's writes (§8). */
+  /**
+   * Checks that the old class can read what the new class writes during the trial (§8). This applies to patches and extensions, whose
+   * rollback reuses the current state.
+   */
   #checkOldClassCanRead({ store, simulations: { meta } }: OpenStateComponents, { readByOld }: LoadedCode): void {
     this.#stopRollbackCheck?.()
     this.#stopRollbackCheck = undefined
@@ -488,7 +494,7 @@ export interface StateCopyOptions {
   readonly sample?: StateSampleLimits | undefined
 }
 
-/** Combines the code and the `meta` record that this host serves. The version counts as on trial if the plan still allows a rollback. */
+/** Combines the code and the `meta` record that this host serves. `onTrial` is true if the plan still allows a rollback. */
 function toServedCodeAndMeta(plan: HostPlan, code: LoadedCode, meta: StateMeta): ServedCodeAndMeta {
   return { code, className: plan.className, meta, onTrial: plan.rollback !== undefined }
 }

@@ -32,9 +32,9 @@ export interface HostRuntimeInit {
   readonly now: () => number
   /** Replaces the timers behind all deadlines and retries. A test network uses it to run on a virtual clock. */
   readonly deadlines?: DeadlineScheduler
-  /** Returns a random number from 0 to 1. The host uses it to name new states and to spread retries. */
+  /** Returns a random number from 0 to 1. The host uses it to name new states and to add jitter to retry delays. */
   readonly random: () => number
-  /** Replaces the secret seed of each request's random stream, which has 32 bytes. Tests use it to repeat a run. */
+  /** Replaces the function that creates the secret 32-byte seed for each request's random numbers. Tests use it to make a run reproducible. */
   readonly createSeed?: (() => Uint8Array) | undefined
   readonly log: HostLog
   /** Called at every step of opening the state, in order. */
@@ -65,7 +65,7 @@ export interface HostRuntimeInit {
    * earliest timer.
    */
   readonly onTimers?: (revisions: readonly number[]) => void
-  /** Reports the `watchId` of each query whose result may have changed. A report can precede the query's response. */
+  /** Reports the `watchId` of each query whose result may have changed. An id can be reported even before the host has responded to that query. */
   readonly onStale?: (ids: readonly number[]) => void
   readonly limits?: Partial<HostRuntimeLimits>
 }
@@ -89,10 +89,11 @@ export interface SimulationObjectFailure {
   /** A one-sentence description of the failure, including class, version and method. */
   readonly cause: string
   /**
-   * How the simulation object has failed. Absent if its code has failed in a call.
+   * How the simulation object has failed. Absent in the usual case, in which its code has failed while handling a call.
    *
    * - `build`: its state could not be built.
-   * - `opaque`: a command of another version has changed the state, and could not say which call is equivalent in this version.
+   * - `opaque`: a command of another version has changed the state, and no equivalent call in this simulation object's version could be
+   *   derived.
    * - `earlier`: an earlier host process has taken it out of service, and has already reported why.
    */
   readonly kind?: 'build' | 'opaque' | 'earlier'
@@ -120,7 +121,7 @@ export type HostRuntimeLimits = Readonly<typeof defaultHostLimits>
 export interface OutgoingCall {
   readonly peer: string
   readonly className: string
-  /** The version of the code that makes the call. This can be an older or newer version than the one that the peer runs. */
+  /** The version of the code that makes the call. If a simulation object makes the call, this differs from the version that the peer runs. */
   readonly version: number
   /** The id of the called contract (`contractIdOf`). The peer sends the call to a version with this contract (R2). */
   readonly contractId?: string
@@ -169,7 +170,7 @@ interface MinimalAbortSignal {
 
 /** An incoming method call that this host must run. */
 export interface HostCallRequest {
-  /** The version that last changed the called contract (§6). It is derived from `version`. */
+  /** The version in which the called contract last changed (§6). It is derived from `version`. */
   readonly revision: number
   /** The version that the caller requested. Used in error messages. */
   readonly version: number
@@ -186,24 +187,30 @@ export interface HostCallRequest {
   /** True if the caller has sent this request before, which means that it may already have run. */
   readonly isRepeat?: boolean | undefined
   readonly remainingMs: number
-  /** `hops` and `trail` are present only if another object makes the call. See `OutgoingCall`. */
+  /**
+   * `hops` (the number of peers that the call has passed through) and `trail` (the methods that led to it) are present only if another
+   * object makes the call. See `OutgoingCall`.
+   */
   readonly hops?: number
   readonly trail?: string
   /** A valid W3C trace context, from an HTTP caller or another object. */
   readonly traceparent?: string | undefined
   readonly caller: string
   readonly http?: HttpExchange | undefined
-  /** The list of network members to use. Present for a step of a flow, so that the step sees the same members as its flow. */
+  /**
+   * The list of network members to use. Present if this call is a step of a flow (a method with several steps), so that the step sees the
+   * same members as its flow.
+   */
   readonly members?: MembershipSnapshot
   /** The id of this run of a watched query. If it is present, the response is an encoded `WatchedQueryResult`. */
   readonly watchId?: number | undefined
-  /** Records the reads of a watched query. The runtime sets it. */
+  /** Records which keys a watched (subscribed) query reads. The runtime sets this field itself. */
   readonly reads?: QueryReadSet
   /** Aborted when the caller stops waiting. */
   readonly signal: MinimalAbortSignal
 }
 
-/** Describes how this host serves one version: by which class, with which methods, and which of them it always refuses. */
+/** Describes how this host serves one version: the implementing class, its methods, and the methods that it always refuses. */
 export interface FacadeDescription {
   readonly revision: number
   readonly role: 'object' | 'past' | 'future'
@@ -247,15 +254,18 @@ export interface OutboxStats {
   readonly givenUp: number
   /** The receiver with the most waiting calls. Present only if the outbox is almost full, in total or for that receiver. */
   readonly fullest?: string
-  /** The id of a receiving peer that rejects its next queued call with `MethodBanned`, although it may already have started that call. */
+  /**
+   * The id of a receiving peer that rejects the first call in its queue with `MethodBanned`. It is set only if the receiver may already
+   * have started that call, so the call itself may have caused the ban.
+   */
   readonly bannedBy?: string
   /** The oldest calls that keep failing, one for each receiver. */
   readonly stalled?: StalledOutboxCall[]
 }
 
 /**
- * A queued call that makes no progress. Its receiver has disallowed it, it has failed several times, or it is parked until the receiver
- * ends a trial.
+ * A queued call that makes no progress, for one of three reasons: the receiver has responded with `Disallowed`, the call has failed several
+ * times, or it is parked (held back) until the receiver's trial ends.
  */
 export interface StalledOutboxCall extends Pick<OutgoingCall, 'peer' | 'method'> {
   readonly id: string
@@ -282,7 +292,7 @@ export interface HttpResponseHead {
 export interface HttpExchange {
   /** The caller's headers, for `ctx.header` and for requests to a program. Headers about the connection and the body are already removed. */
   readonly headers: Readonly<Record<string, string>>
-  /** Whether this is a cross-origin request from a web page that has neither a token nor the operator's permission. */
+  /** Whether a web page of another origin has sent this request without a token, and the operator has not allowed that origin. */
   readonly isForeign?: boolean | undefined
   /** Reports that the class has read a header, so that the response depends on it. */
   onRead?(name: string): void

@@ -8,7 +8,10 @@ export interface MemberWithGroups extends Member {
 
 /** The members of one class, in any order. */
 export interface ClassMembers {
-  /** All names that the class has had, because an upgrade can rename it. `any` matches every class that no earlier entry of the list names. */
+  /**
+   * All names that the class has had, because an upgrade can rename it. The value `any` is a fallback: it matches every class that no
+   * earlier `ClassMembers` entry names.
+   */
   readonly names: readonly string[] | 'any'
   readonly members: readonly MemberWithGroups[]
 }
@@ -58,7 +61,7 @@ export class MembershipSnapshot {
         .filter(({ groups }) => group === undefined || groups.includes(group))
         .map(({ id, labels, isReachable }) => Object.freeze({ id, labels: Object.freeze(labels), isReachable }))
     )
-    // Empty results are not cached. A caller may supply the group name, and could otherwise fill the cache with invented names.
+    // Do not cache empty results. The group name may come from a remote caller, who could otherwise fill the cache with invented names.
     if (selected.length > 0) this.#selections.set(key, selected)
     return selected
   }

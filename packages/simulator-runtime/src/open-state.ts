@@ -20,7 +20,7 @@ export interface OpenStateComponents extends ServingComponents {
   readonly watched: WatchedQueryTracker
 }
 
-/** The dependencies of background work on the state, such as building a new state. Such work runs between commands, never concurrently with one. */
+/** The components that background work needs, for example to build a new state. Such work runs between commands, never concurrently with one. */
 export type BackgroundWorkContext = Pick<TwinStateBuilderInit, 'lane' | 'deadlines' | 'calls' | 'onProgress'> & {
   readonly limits: HostRuntimeLimits
 }
@@ -87,7 +87,7 @@ export async function createOpenStateComponents(
     log,
     calls,
     meta: () => simulations.meta,
-    // A program's state also has files. So the peer process, and not the host, exports that state for the operator when it goes out of use.
+    // The host exports the unused states of a class for the operator. A program's state includes files, so the peer process exports it instead.
     setsAside: plan.object.program === undefined,
     onSetAside: space =>
       lane.runExclusive(() => simulations.storeMeta(unmarkUniqueWrites(simulations.meta, space), store)),

@@ -50,7 +50,8 @@ async function measureCatchUp(
       signal
     )
     await away.stop()
-    // The only other member is stopped, and a peer that reaches no other member needs its operator's approval to upgrade.
+    // Approve the upgrades in advance. The only other member is stopped, and a peer that reaches no other member upgrades only with its
+    // operator's approval.
     await ahead.control.changePolicy({ set: { approve: true } })
     const last = count + 1
     for (let version = 2; version <= last; version++) {

@@ -35,7 +35,7 @@ export interface LengthPrefixedStream {
 }
 
 interface Gossipsub {
-  /** Absent if the build compresses whole frames. */
+  /** Transforms each outgoing gossip message. Absent if the measured build of Instar compresses whole frames instead of single messages. */
   readonly dataTransform?: { outboundTransform(topic: string, data: Uint8Array): Uint8Array }
   handleIHave: () => unknown[]
   handleReceivedMessage: (from: unknown, message: { readonly data: Uint8Array }) => Promise<void>
@@ -109,7 +109,7 @@ const formerNames: Partial<Record<keyof BuildInternals, string>> = {
   encodeConfirmationPayload: 'confirmedBytes'
 }
 
-/** Imports the internal modules that the crowd needs from a built clone of Instar. */
+/** Imports from a built clone of Instar the internal modules that the emulated members need. */
 export async function loadBuildInternals(clone: string): Promise<BuildInternals> {
   const files = Object.entries(filesByFolder).flatMap(([folder, names]) =>
     names.map(name => {

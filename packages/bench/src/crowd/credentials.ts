@@ -19,7 +19,7 @@ interface CertificateJson {
 /**
  * Returns a function that creates the key and the confirmed certificate of a new member. It uses one real certificate as a template,
  * because the functions of `@instar/signer` would verify the invitation again for each member.
- * @param witness the key of the ticket's peer
+ * @param witness the key of the peer that the ticket names. This key confirms each new certificate
  */
 export async function createMemberCredentialIssuer(
   modules: BuildInternals,

@@ -9,7 +9,7 @@ import { CrowdVirtualClock } from './virtual-clock.js'
 export interface EmulatedMember {
   readonly peer: string
   readonly identity: PrivateKey
-  /** The member's position in the current roll-out, from 0 to 1. */
+  /** The member's position in the order of the current roll-out, as a fraction from 0 to 1. */
   place: number
   /** Changes the state that the member announces. Call it only from a task that runs on the crowd's virtual clock. */
   setState(content: AnnouncementContent): void
@@ -26,8 +26,8 @@ export interface PublishedAnnouncement {
 const regionCount = 5
 
 /**
- * Many members that this one process emulates. Each member uses the announcement publisher of the measured build, which runs on a virtual
- * clock and decides which states to announce.
+ * Many members that this one process emulates. Each member uses the announcement publisher from the measured build of Instar. That
+ * publisher runs on a virtual clock, and decides which states to announce.
  */
 export class EmulatedMemberCrowd {
   readonly clock = new CrowdVirtualClock()

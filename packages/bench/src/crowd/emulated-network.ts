@@ -23,7 +23,7 @@ export interface EmulatedNetworkInit {
 export type PeerResourceCost = Readonly<Record<'time' | 'cpu' | 'received' | 'sent' | 'memory', number>>
 
 const waitTimeout = { ms: 120_000, msPerMember: 30 }
-/** Flow control for replaying announcements. These values stay below the peer's limits for reading and queueing gossip. */
+/** Flow control for sending announcements to the real peer. These values stay below the peer's limits for reading and queueing gossip. */
 const replay = { perSecond: 500, windowLength: 1000, stallMs: 15_000 }
 
 /**
@@ -91,8 +91,8 @@ export class EmulatedNetwork {
   async replayAnnouncements(published: readonly PublishedAnnouncement[]): Promise<void> {
     const { counts } = this.neighbours
     for (const each of published) {
-      // The peer does not forward an announcement that it has already received in a sync. So the send window can stay full for ever, and is
-      // reset after a timeout.
+      // The peer does not forward an announcement that it has already received in a sync. So the window of sent but unforwarded
+      // announcements can stay full for ever. Reset the window after a timeout.
       if (!(await this.poll(() => counts.sent - counts.relayed < replay.windowLength, replay.stallMs)))
         counts.relayed = counts.sent
       await this.sendPaced(each, replay.perSecond)

@@ -1,6 +1,7 @@
-// Emulates the roll-out of a patch with the default schedule, on the crowd's virtual clock. Each member goes through the states that were
-// recorded from a real peer of the measured build. This file adds only their timing, the waits for earlier waves, and a failure. A wave
-// begins when enough commits have been *announced*, so a build that delays its announcements gets a longer roll-out.
+// Emulates the roll-out of a patch with the default schedule, on the virtual clock of the emulated members. Each member goes through the
+// states that were recorded from a real peer of the measured build. This file adds only the timing of those states, the waits for earlier
+// waves, and a failure. A wave begins when enough commits have been *announced*. So if a build delays its announcements, its roll-out takes
+// longer.
 
 import {
   chainIdPrefixLength,
@@ -23,7 +24,7 @@ export interface EmulatedRollOutInit {
   readonly from: VersionRef
   /** The new version, with its full chain id. */
   readonly to: VersionRef
-  /** The id of the real peer. It is assigned to a wave, but no emulated member waits for it. */
+  /** The id of the real peer. The real peer is assigned to a wave, but the emulated members do not wait for its upgrade. */
   readonly realPeer: string
   /** If true, all members become ready to upgrade, but no member upgrades. */
   readonly isHeld?: boolean
@@ -153,8 +154,8 @@ export class EmulatedRollOut {
   }
 
   /**
-   * Sets a member's state, and gives its upgrade steps individual, slightly random timestamps. Identical timestamps at all members would
-   * compress better than real ones.
+   * Sets a member's state, and gives each upgrade step in that state a slightly random timestamp. If all members had identical timestamps,
+   * their announcements would compress better than real ones.
    */
   #enterState(member: EmulatedMember, state: AnnouncementContent): void {
     const times = this.#stepsMs.get(member) ?? []
@@ -178,7 +179,10 @@ export class EmulatedRollOut {
     return { version, chainId: chainId.slice(0, chainIdPrefixLength) }
   }
 
-  /** Replaces versions 1 and 2 of a recorded state by the versions of this roll-out. */
+  /**
+   * Adapts a recorded state to this roll-out. The recording is of an upgrade from version 1 to 2, so these two versions are replaced by the
+   * roll-out's old and new version.
+   */
   #retarget(state: AnnouncementContent): AnnouncementContent {
     const toRef = (recorded: number): VersionRef => (recorded === 1 ? this.#init.from : this.#shortRef())
     const toVersion = (recorded: number): number => toRef(recorded).version

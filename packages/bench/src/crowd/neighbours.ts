@@ -1,5 +1,6 @@
-// A few emulated members have real connections to the real peer, and serve its syncs and roll calls on behalf of all members. Three of them
-// send each announcement, as a gossip mesh does. A fourth only listens, and so sees which announcements the peer has accepted.
+// A few emulated members have real connections to the real peer. On behalf of all members, these neighbours serve the real peer's syncs
+// (exchanges of announcements) and roll calls (searches for live members). Three neighbours send each announcement, as a gossip mesh does.
+// A fourth only listens, and so sees which announcements the peer has accepted.
 
 import { invariant, isNewerAnnouncement, type Announcement } from '@instar/core'
 import { generateKeyPair } from '@libp2p/crypto/keys'
@@ -98,7 +99,7 @@ export class EmulatedNeighbours {
     this.#gossip([...senders.splice(this.counts.sent % senderCount), ...senders], published.message)
   }
 
-  /** Gossips an announcement of a member that the real peer does not know, which makes that peer start a sync. */
+  /** Gossips an announcement of a member that the real peer does not know, which makes the real peer start a sync (an exchange of announcements). */
   async triggerSync(): Promise<void> {
     const { modules, published } = this.#init
     const key = await generateKeyPair('Ed25519')
@@ -107,7 +108,7 @@ export class EmulatedNeighbours {
     this.#gossip(this.#neighbours.slice(0, 1), modules.shortenEnvelope(envelope, envelope))
   }
 
-  /** Begins a sync, and returns the peer's hello. */
+  /** Begins a sync (an exchange of announcements) with the real peer, and returns the hello message with which that peer responds. */
   async exchangeHellos(): Promise<CrowdSyncHello> {
     const { modules } = this.#init
     const neighbour = this.#neighbours.findLast(({ connection }) => connection?.status === 'open')
@@ -196,7 +197,10 @@ export class EmulatedNeighbours {
     return this.#realHello
   }
 
-  /** Builds a neighbour's hello for a sync. Emulated members have no trust documents, so they claim the same newest documents as the real peer. */
+  /**
+   * Builds the hello message with which a neighbour begins a sync. Emulated members have no trust documents (the signed lists of keys and
+   * versions), so they claim to have the same newest documents as the real peer.
+   */
   #createHello({ peer }: Neighbour, digest: readonly string[]): object {
     invariant(this.#realHello !== undefined, 'the real peer syncs first')
     const announcements = [this.#roster.get(peer)?.envelope]
@@ -225,8 +229,8 @@ export class EmulatedNeighbours {
   }
 
   /**
-   * Responds to the real peer's roll calls, which search for live members. As in a real network, each member's name crosses each connection
-   * once: half of the neighbours send all names, and the others receive them.
+   * Responds to the real peer's roll calls (searches for live members). As in a real network, each member's name crosses each connection
+   * once. So half of the neighbours send all names to the real peer, and the other half receive the names from it.
    */
   async #serveRollCalls(neighbour: Neighbour, inbound: Stream, connection: Connection): Promise<void> {
     const { modules } = this.#init

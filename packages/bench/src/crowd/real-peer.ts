@@ -11,8 +11,8 @@ import type { InstarBuild } from '../other-build.js'
 import { httpGetText, PeerUsageProbe } from '../probe/probe.js'
 
 /**
- * The one real peer that the crowd benchmark measures. Unlike a `LocalPeer`, it prints no JSON for each announcement, and its start has no
- * timeout.
+ * The one real peer that the crowd benchmark measures. Unlike a `LocalPeer`, it prints no JSON for each announcement, and there is no
+ * timeout for starting it.
  */
 export class MeasuredPeer {
   readonly probe: PeerUsageProbe

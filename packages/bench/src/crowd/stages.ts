@@ -76,8 +76,9 @@ export const crowdStages: readonly CrowdStage[] = [
 
 const dashboardRequests = ['overview', 'status', 'names', 'roll-out']
 /**
- * The fractions of committed members at which the benchmark sends the dashboard's requests. The first is the initial load, and the others
- * are refreshes. There are several, because a garbage collection can distort a single one.
+ * The benchmark sends the dashboard's requests each time that this fraction of the members has committed the release. The first time is the
+ * dashboard's initial load, and the others are refreshes. Several refreshes are measured, because a garbage collection can distort a single
+ * measurement.
  */
 const refreshAtShares = [0.1, 0.2, 0.3, 0.4, 0.5, 0.6, 0.7, 0.8]
 const burstPerSecond = 1000
@@ -98,8 +99,8 @@ export function recordPeerStatesDuringPatch({ build, signal }: EmulatedNetworkIn
 }
 
 /**
- * Measures the peer until it knows all members. The benchmark keeps triggering syncs, because Instar 0.4.0 would otherwise fetch only one
- * page of members per minute.
+ * Measures the real peer's resource use until it knows all members. The benchmark keeps triggering syncs (exchanges of announcements
+ * between neighbours), because Instar 0.4.0 would otherwise fetch only one page of members per minute.
  */
 async function measureJoin(network: EmulatedNetwork) {
   const { neighbours, peer, init } = network
@@ -111,7 +112,7 @@ async function measureJoin(network: EmulatedNetwork) {
       const { syncs } = counts
       await neighbours.triggerSync()
       const hasSynced = await network.poll(() => counts.syncs > syncs, 3000)
-      // A status request adds to the measured processor time, so send one only when the syncs bring no more members.
+      // A status request adds to the measured processor time. So request the status only when the syncs have stopped delivering new members.
       if (hasSynced && counts.emptySyncs === checkedCount) return false
       checkedCount = counts.emptySyncs
       return (await peer.status()).peerCounts.admitted === init.memberCount
@@ -140,8 +141,8 @@ async function measureRelease(network: EmulatedNetwork, { recording, quick }: St
   async function playUntil(committedShare: number): Promise<void> {
     while (crowd.clock.hasTimers && rollOut.committedShare < committedShare) {
       await network.replayAnnouncements(await rollOut.advance())
-      // Detects whether the real peer upgrades before its wave. The emulated waves do not count the real peer, so they may lag one wave
-      // behind the real ones.
+      // Detect whether the real peer upgrades before its wave has begun. Allow a difference of one wave: the emulation leaves the real peer
+      // out of its counts, so it may lag one wave behind the real schedule.
       isEarly ||= rollOut.wave < rollOut.realWave - 1 && hasBegunUpgrade(neighbours.real, to.version)
     }
     await network.drain()
@@ -198,8 +199,8 @@ async function measureRestart(network: EmulatedNetwork) {
 }
 
 /**
- * Measures a burst of announcements: all members become ready to upgrade, and their announcements arrive at a fixed rate. The first
- * member's failure report comes last, without any priority.
+ * Measures a burst of announcements: all members become ready to upgrade, and their announcements arrive at a fixed rate. The burst ends
+ * with a failure report from the first member to upgrade. That report is sent without any priority over the other announcements.
  */
 async function measureBurst(network: EmulatedNetwork, { recording }: StageOptions) {
   const { neighbours, peer, init } = network
@@ -257,12 +258,16 @@ async function prepareBurst(
   while (rollOut.elapsedMs < minuteMs) burst.push(...(await rollOut.advance()))
   const isReady = async () => (await peer.status()).versions.some(({ phase }) => phase === 'waiting')
   await network.waitUntil('the peer is ready', isReady, 500)
-  // In some builds, a member announces twice that it is ready. Keep only its newest announcement, so that all builds get the same burst.
+  // In some builds, a member announces twice that it is ready. Keep only each member's newest announcement, so that all builds receive the
+  // same burst of announcements.
   const failure = burst.splice(-1)
   return [...new Map(burst.map(each => [each.statement.peer, each])).values(), ...failure]
 }
 
-/** Publishes a patch with the replay of calls turned off. On an overloaded machine, that health check can wrongly report a good version as slow. */
+/**
+ * Publishes a patch without the replay, the health check that repeats recent calls on the new version. On an overloaded machine, the replay
+ * can wrongly report a good version as slow.
+ */
 function publishPatch({ peer, neighbours, init }: EmulatedNetwork, ...options: readonly string[]): Promise<string> {
   const module = init.build.fixture(neighbours.real.floor === 1 ? 'store-patch' : 'store')
   return peer.runCommand(

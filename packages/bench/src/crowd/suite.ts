@@ -46,8 +46,8 @@ export const crowdSuite: BenchmarkSuite = {
 }
 
 /**
- * Runs the chosen stages in order. If a build fails under a large crowd, the results of its earlier stages are kept, and all later stages
- * count as failed.
+ * Runs the chosen stages in order. If a build fails with a large number of emulated members, the results of its earlier stages are kept,
+ * and all later stages count as failed.
  */
 async function runStages(
   { quick, progress, signal }: BenchmarkSuiteContext,

@@ -65,7 +65,10 @@ async function startManualReleaseSubject(network: LocalNetwork, module: string):
   return { name: 'instar release', module, url: peer.httpUrl, release }
 }
 
-/** Saves a changed module, and returns the milliseconds until the peer returns the new value. That happens before `instar release` exits. */
+/**
+ * Saves a changed module, and returns the milliseconds until the peer returns the new value. The peer returns that value even before
+ * `instar release` exits.
+ */
 async function measureSave({ module, url, release }: Subject, answer: number): Promise<number> {
   await pause(delayBetweenSavesMs)
   const savedMs = performance.now()

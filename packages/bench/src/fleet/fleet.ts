@@ -42,8 +42,8 @@ export interface FleetBenchmarkInit {
 }
 
 /**
- * The size from which the benchmark kills peers and uses a canary schedule. A smaller fleet has no kills and upgrades in default waves, so
- * that the duration of its roll-out does not depend on chance.
+ * The number of peers from which a fleet counts as large. In a large fleet, the benchmark kills peers and uses a canary schedule. A smaller
+ * fleet upgrades in the default waves and no peer is killed, so that the duration of its roll-out does not depend on chance.
  */
 const largeFleetMin = 10
 const startBatchSize = 4
@@ -151,7 +151,8 @@ class Fleet {
     const modules = [this.#init.build.fixture('store-patch')]
     const isLarge = peers.length >= largeFleetMin
     const schedule = isLarge ? 'canary:1%,10%,50%' : 'waves'
-    // Turn off the replay of calls, because on an overloaded machine this health check can wrongly report a good version as slow.
+    // Turn off the replay, the health check that repeats recent calls on the new version. On an overloaded machine, it can wrongly report a
+    // good version as slow.
     const health = isLarge ? 'replay:off' : undefined
     peers.slice(1).forEach(lowerPriority)
     await this.#network.upgrade(this.#first, { modules, schedule, stable: '2s', ...omitUndefined({ health }) })
@@ -175,7 +176,7 @@ class Fleet {
     await this.#network.upgrade(this.#first, { modules, schedule: 'waves', stable: '1m' })
     await this.#waitUntilAllPeers('have paused or failed', async peer => {
       const progress = (await peer.status()).versions.find(({ version }) => version === 3)
-      // On a busy machine, the patch crashes before its trial begins. The phase is then `failed` instead of `rolledBack`.
+      // On a busy machine, the patch can crash before its trial begins. The phase is then `failed` instead of `rolledBack`.
       return progress?.phase === 'rolledBack' || progress?.phase === 'failed' || /paused/.test(progress?.reason ?? '')
     })
     return this.#network.peers.filter(peer => this.#phasesOf(peer, 3).has('preparing')).length

@@ -13,7 +13,10 @@ export type FleetProcessMessage =
   | { readonly sample: FleetSample }
   | { readonly failure: string }
 
-/** `realMax` is the most peers per core that run in real time. Above it, clocks are slowed until the load equals `slowed` peers per core. */
+/**
+ * Up to `realMax` peers per core, a fleet runs in real time. With more peers, the clocks are slowed down until the load equals that of
+ * `slowed` peers per core.
+ */
 const peersPerCore = { realMax: 20, slowed: 10 }
 
 /** Returns by what factor the clocks of a fleet must be slowed down. 1 stands for real time. */
@@ -22,8 +25,8 @@ export function computeClockSlowdown(count: number, cores = availableParallelism
 }
 
 /**
- * Like `measureFleet`, in a process under `faketime`. The peers inherit its clock, but their hosts keep the real one. The sample's
- * durations are in slowed time, and its processor times are real.
+ * Like `measureFleet`, but runs in a process whose clock `faketime` slows down. The peers inherit the slowed clock, but their host
+ * processes keep the real one. In the returned sample, durations are in slowed time, and processor times are in real time.
  *
  * @throws Error if `faketime` is missing, or if the fleet fails
  */

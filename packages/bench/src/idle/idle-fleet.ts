@@ -6,12 +6,12 @@ import { loadInstarBuild } from '../other-build.js'
 import type { BenchmarkSuiteContext } from '../suite.js'
 
 /**
- * Each metric is the time until all members show a stopped, killed or frozen peer as unreachable. `newcomer` is that time at a peer that
- * joins after the stop, counted from when it serves.
+ * Each metric is the time until all members show a stopped, killed or frozen peer as unreachable. `newcomer` is the time until a peer that
+ * joins after the stop shows the stopped peer as unreachable. That time is counted from when the joining peer begins to serve calls.
  */
 export const lossDetectionUnits = { stop: 's', newcomer: 's', kill: 's', freeze: 's' } as const
 
-/** The longest wait until a lost peer is shown as unreachable. A longer time is reported as this value. */
+/** The timeout for a lost peer to be shown as unreachable. If the detection takes longer, the benchmark reports this value. */
 const lossDetectionMsMax = 150_000
 const dayMs = 86_400_000
 /** The size of the IPv4 and TCP headers of one packet, with TCP timestamps. */

@@ -25,7 +25,10 @@ export function formatTableByCase(measurements: readonly BenchmarkMeasurement[])
   return table.toString()
 }
 
-/** Formats results as a table with one row per metric and one column per case. A case may have one baseline, which adds its ratios. */
+/**
+ * Formats results as a table with one row per metric and one column per case. If a case has a baseline (at most one), an extra column shows
+ * the ratios to that baseline.
+ */
 export function formatTableByMetric(measurements: readonly BenchmarkMeasurement[]): string {
   const columns = [...new Map(measurements.map(each => [each.case, each.baseline]))].flatMap(([name, baseline]) => [
     { name, head: name, field: 'value' as const },

@@ -13,8 +13,8 @@ import type { IdlePeriodOptions } from './subjects.js'
 const waitTimeoutMs = 600_000
 
 /**
- * Measures the memory of all processes of a peer, except the program that it runs. Meanwhile, it polls the status and the program, as a
- * monitoring system would.
+ * Measures the memory of all processes of a peer, except the program that it runs. Meanwhile, this function polls the peer's status and the
+ * program, as a monitoring system would.
  */
 export async function measureMemoryWithoutProgram(
   build: InstarBuild,
@@ -42,9 +42,9 @@ export async function measureMemoryWithoutProgram(
 }
 
 /**
- * Measures the memory of the peer process, without its children, right after the fifth and the last of `count` releases of a program. The
- * first release comes after `restMs`, and the peer gets five requests a second throughout. `resident` includes Node's own code, and
- * `anonymous` does not.
+ * Measures the memory of the peer process, without its children, during `count` releases of a program. It measures right after the fifth
+ * release and right after the last one. The first release comes after `restMs`, and the peer receives five requests a second throughout.
+ * `resident` includes Node's own code, and `anonymous` does not.
  */
 export async function measureMemoryAfterReleases(
   build: InstarBuild,
@@ -79,7 +79,8 @@ export async function measureMemoryAfterReleases(
     const last = readResidentMemoryMB(peer.pid ?? 0)
     return {
       ...last,
-      // Count only the growth of anonymous memory. The kernel may evict pages of Node's code at any time, which must not count as a saving.
+      // Count only the growth of anonymous memory. The kernel may evict pages of Node's code at any time. That lowers the resident size,
+      // but is not a real saving.
       'resident growth': (100 * (last.anonymous - fifth.anonymous)) / fifth.resident,
       'anonymous growth': 100 * (last.anonymous / fifth.anonymous - 1)
     }

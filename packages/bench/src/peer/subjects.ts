@@ -34,7 +34,7 @@ export async function measureNodeProcessCost(args: readonly string[], rest: Idle
   }
 }
 
-/** How long to wait after a peer's first start, so that the peer has written its code cache. */
+/** How long to wait after starting a peer for the first time, so that the peer has written its cache of compiled code. */
 const codeCachedAfterMs = 3500
 
 /** Measures a restarted peer and its host process. The peer's first start is not measured, because it also creates the data directory. */

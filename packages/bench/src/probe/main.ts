@@ -1,5 +1,5 @@
-// Node loads this module into a real peer, before the peer's own code. It serves the measurement requests of `Probe`. So every build is
-// measured in the same way, and no build needs counters for the benchmarks.
+// Node loads this module into a real peer, before the peer's own code. The module serves the measurement requests of `PeerUsageProbe`. So
+// every build is measured in the same way, and no build needs its own counters for the benchmarks.
 
 import { subscribe } from 'node:diagnostics_channel'
 import { rmSync } from 'node:fs'
@@ -62,8 +62,8 @@ async function takeProfile(): Promise<object> {
 }
 
 /**
- * Patches Yamux's stream class to count the bytes of gossip. The peer's bundle does not export that class, so this function finds it when
- * the first stream gets an event listener.
+ * Patches Yamux's stream class to count the bytes of gossip. The peer's bundle does not export that class, so this function finds the class
+ * when the first stream gets an event listener.
  */
 function installGossipCounter(): void {
   const targets: { addEventListener: EventTarget['addEventListener'] } = EventTarget.prototype

@@ -37,7 +37,10 @@ export class PeerUsageProbe {
     return JSON.parse(await httpGetText({ socketPath: this.#socketPath, path: '/usage' })) as PeerResourceUsage
   }
 
-  /** Returns the text of a `.cpuprofile` for the time since the last call, or since the start. It needs `isProfiled`. */
+  /**
+   * Returns the text of a `.cpuprofile` for the time since the last call, or since the start. The probe must have been created with the
+   * option `isProfiled`.
+   */
   takeProfile(): Promise<string> {
     return httpGetText({ socketPath: this.#socketPath, path: '/profile' })
   }

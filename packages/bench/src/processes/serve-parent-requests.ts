@@ -1,7 +1,7 @@
 import { messageOf } from '@instar/core'
 import type { WorkerResponse } from './worker.js'
 
-/** Handles the requests of the parent process, and exits when the parent exits. This runs in a process that `Worker` has started. */
+/** Handles the requests of the parent process, and exits when the parent exits. This runs in a process that `WorkerProcess` has started. */
 export function serveParentRequests<Request, Result>(handle: (request: Request) => Promise<Result>): void {
   // Ignore Ctrl-C, which the terminal sends to all its processes. The parent is responsible for stopping this process.
   process.on('SIGINT', () => undefined)

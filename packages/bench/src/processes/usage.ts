@@ -41,7 +41,10 @@ export function readProcessMemoryMB(pid: number): number {
   return (kibibytes * 1024) / 1e6
 }
 
-/** Returns the resident memory of one process. Unlike `readProcessMemoryMB`, it does not change when other processes of Node start. Linux only. */
+/**
+ * Returns the resident memory of one process. Unlike the result of `readProcessMemoryMB`, this figure does not change when other Node
+ * processes start. Linux only.
+ */
 export function readResidentMemoryMB(pid: number): { resident: number; anonymous: number } {
   const field = readProcStatusMB(pid)
   return { resident: field('VmRSS'), anonymous: field('RssAnon') }
@@ -54,8 +57,8 @@ function readProcStatusMB(pid: number): (field: string) => number {
 
 /**
  * Watches the resident memory of a process and its children. Returns a function that stops watching and returns the peak in MB. The kernel
- * records each process's peak between two samples, so no peak is missed. The code of Node and the system's libraries counts once. Linux
- * only.
+ * records each process's peak between two samples, so no peak is missed. The shared code of Node and of the system's libraries is counted
+ * only once. Linux only.
  * @param isCounted selects the children by their command line, in which each argument ends with a zero byte
  */
 export function watchPeakMemory(pid: number, isCounted: (commandLine: string) => boolean): () => number {

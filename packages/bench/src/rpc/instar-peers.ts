@@ -82,8 +82,8 @@ export class BenchPeerPool {
 }
 
 async function startBehindRelay(network: LocalNetwork): Promise<StartedPeer> {
-  // `--announce` with a DNS name makes a peer act as a relay. Its port is a placeholder: the client uses the relay's real port, which is
-  // known only after the start.
+  // `--announce` with a DNS name makes a peer act as a relay. The port in that address is a placeholder: the client uses the relay's real
+  // port, which is known only after the start.
   const [relay, peer] = [network.addPeer('relay'), network.addPeer('relayed')]
   await relay.start({ words: ['--announce', '/dns4/localhost/tcp/1', '--set', 'relay.mbits=100000'] })
   await peer.start()

@@ -16,7 +16,7 @@ import {
 
 const runsDefault = 5
 const durationMs = { full: 1_000, quick: 200 }
-/** Number of unmeasured runs of each load, in which the connections reach full speed. */
+/** The number of unmeasured warm-up runs of each workload. They let the connections reach full speed. */
 const warmUps = 1
 /** The number of warm-up calls. V8 optimizes code after a number of calls, so a slow subject warms up longer: grpc-js takes about ten seconds. */
 const callsUntilOptimized = { full: 60_000, quick: 5_000 }
@@ -47,7 +47,8 @@ export const rpcSuite: BenchmarkSuite = {
       for (const load of rpcWorkloads) {
         const wantedOf = (started?: StartedRpcSubjects) => started?.all.filter(({ name }) => wanted(load, name)) ?? []
         const caseOf = (subject: string): string => caseName(load, subject)
-        // Do not apply `--only` again. `wantedOf` has already applied it, before the subjects of the other build got a suffix in their names.
+        // Do not apply the `--only` filter again. `wantedOf` has already applied it to the original names, before a suffix was added to the
+        // names from the other build.
         const samples = await measureSelectedCases(
           { ...context, only: undefined },
           {
@@ -71,13 +72,13 @@ export const rpcSuite: BenchmarkSuite = {
       }
     } finally {
       progress('stopping')
-      // Subjects that failed to start have stopped themselves.
+      // Ignore the benchmark subjects that failed to start, because they have already stopped themselves.
       await Promise.allSettled(starting.map(async each => (await each)?.stop()))
     }
   }
 }
 
-/** Starts those of the planned subjects that use Instar, with the code of another clone. */
+/** Starts the planned benchmark subjects that use Instar, and runs them with the code of another clone of Instar. */
 async function startOtherBuild(
   clone: string,
   ...[plans, ...rest]: Parameters<typeof startSubjects>

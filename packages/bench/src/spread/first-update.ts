@@ -1,5 +1,5 @@
-// Measures the download of a peer's first update of Instar, after the peer was installed by hand from a server archive. For each build, the
-// update has the same Node, and the same amount of changed code.
+// Measures the download of a peer's first update of Instar, after the peer was installed by hand from a server archive. For every measured
+// build, the update keeps the same Node binary and changes the same amount of code.
 
 import { execFileSync } from 'node:child_process'
 import { cpSync, globSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
@@ -26,8 +26,8 @@ const editEveryNthModule = 10
 const nextInstarVersion = instarVersion.replace(/\d+$/, patch => String(Number(patch) + 1))
 
 /**
- * Measures the bytes that a newly installed peer downloads for its first update of Instar. It measures an emulated next release, and with
- * `--against` also an update from each build to the other one.
+ * Measures the bytes that a newly installed peer downloads for its first update of Instar. The update is an emulated next release. If
+ * `--against` names a second build, this also measures an update from each build to the other.
  */
 export async function measureFirstUpdateDownload(context: BenchmarkSuiteContext): Promise<void> {
   const { only, against, runs = 1, signal, report, progress } = context
@@ -72,8 +72,8 @@ function packAndInstall(subject: string, clone: string, scratch: string): Instal
 }
 
 /**
- * Creates an update by copying a build's files and raising their version number. With `isEdited`, it also changes modules and bundles them
- * again, as a real release does.
+ * Creates an update of Instar by copying a build's files and raising their version number. If `isEdited` is true, this also changes some
+ * modules and bundles them again, as a real release does.
  */
 function writeUpdate(folder: string, { clone, installed }: InstalledBuild, isEdited: boolean): void {
   rmSync(folder, { recursive: true, force: true })
@@ -94,7 +94,10 @@ function writeUpdate(folder: string, { clone, installed }: InstalledBuild, isEdi
     rmSync(join(folder, path), { recursive: true })
 }
 
-/** Publishes an update at a peer that runs from the clone. Returns the bytes that reach an installed peer until it has the update. */
+/**
+ * Publishes an update of Instar at a peer that runs from the clone. A second peer runs from the installed archive. Returns the number of
+ * bytes that the second peer receives until it has the update.
+ */
 async function measureUpdateBytes({ clone, installed }: InstalledBuild, update: string): Promise<number> {
   const { createLocalNetwork, runInstar } = await loadInstarBuild(clone)
   const network = await createLocalNetwork({ classes: [join(clone, 'packages/bench/dist/fixtures/bench-class.js')] })

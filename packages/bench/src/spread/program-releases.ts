@@ -21,7 +21,10 @@ interface ReleaseSeries {
   readonly uplinkMbits?: number
   /** Builds, signs and publishes with three commands, as several signers do, instead of `instar release`. */
   readonly isProposal?: true
-  /** Releases plain folders. Otherwise each release has a module with a contract, and is called through it. */
+  /**
+   * If true, each release is a plain folder of files. Otherwise each release also has a module with a contract, and the benchmark calls the
+   * program through that contract.
+   */
   readonly isPlain?: true
   /** Also measures the second release in a network that never had the first one, to show what delta transfers save. */
   readonly comparesDeltas?: true
@@ -47,7 +50,7 @@ const programCommandLine = `${process.execPath}\0main.js\0`
 const swarmBytes = 20e6
 const nodeVersions = ['24.20.0', '24.21.0']
 
-/** `--quick` measures only the first series. */
+/** The series of releases to measure. With `--quick`, only the first series is measured. */
 const allSeries: readonly ReleaseSeries[] = [
   {
     name: 'esbuild binary',
@@ -222,7 +225,10 @@ async function runOrThrow(build: InstarBuild, words: readonly string[]): Promise
   if (code !== 0) throw new Error(err)
 }
 
-/** Sends one request to a peer. A program without a contract has no methods, so the request then reads the peer's policy instead. */
+/**
+ * Sends one request to a peer. A program without a contract has no methods, so for such a program the request reads the peer's policy
+ * instead of calling a method.
+ */
 async function call({ peer: { control } }: Member, { isPlain }: ReleaseSeries): Promise<void> {
   await (isPlain ? control.policy() : control.call({ method: 'read', args: [{ id: '1' }], timeoutMs: 60_000 }))
 }
@@ -253,8 +259,8 @@ async function measureRelease(release: Release, signal: AbortSignal): Promise<Sa
 }
 
 /**
- * Measures until all receivers have stored a release on disk. Meanwhile, it calls first the publisher and then the first receiver, to find
- * the slowest call.
+ * Measures until all receivers have stored a release on disk. Meanwhile, it makes calls to find the highest latency. It calls the publisher
+ * until the download begins, and then the first receiver.
  */
 async function watchRelease({ series, publisher, receivers }: Release, signal: AbortSignal): Promise<Sample> {
   const [first] = receivers
@@ -271,7 +277,8 @@ async function watchRelease({ series, publisher, receivers }: Release, signal: A
   while (!receivers.every(hasNew)) {
     const calledMs = performance.now()
     if (!hasNew(publisher)) uploadedMs = calledMs
-    // Once the download has begun, call the receiver instead. The publisher may then switch versions, which would delay its calls.
+    // Once the download has begun, call the receiver instead of the publisher. From then on the publisher may switch versions, which would
+    // delay calls to the publisher.
     const isPublished = bundlesAt(first).some(id => !before.bundles.includes(id))
     await call(isPublished ? first : publisher, series)
     slowestMs = Math.max(slowestMs, performance.now() - calledMs)

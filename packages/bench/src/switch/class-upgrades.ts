@@ -24,7 +24,10 @@ interface Load {
   readonly pace: number
 }
 
-/** Which measurements `--only` selects for a subject: the events of the upgrade, and the restart. */
+/**
+ * The measurements that the `--only` option selects for one benchmark subject: which events of the upgrade to measure, and whether to
+ * measure a restart.
+ */
 interface SelectedEvents {
   readonly events: ReadonlySet<Event>
   readonly restart: boolean
@@ -32,7 +35,10 @@ interface SelectedEvents {
 
 type Run = Partial<Record<Event, SwitchSample | undefined>> & { restartMs?: number }
 
-/** Measures the calls to a class during each event of an upgrade, for each size of the state and each kind of upgrade. */
+/**
+ * Measures the calls to a class during each stage of an upgrade, such as the switch or a rollback. It does so for each size of the state
+ * and each kind of upgrade.
+ */
 export async function measureClassUpgrades(context: BenchmarkSuiteContext, rounds: number): Promise<void> {
   const { quick, against } = context
   const subjects: Subject[] = []
@@ -75,7 +81,8 @@ async function measureLoad(
       const found = subject.events.has(event) ? own.flatMap(run => run[event] ?? []) : []
       if (found.length > 0) samples.set(subject.name, found)
     }
-    // The baselines are the upgrade `whole`, which pauses calls until the entire state is converted, and the same case in the other build.
+    // Compare each case with two baselines. One is the upgrade kind `whole`, which pauses calls until the entire state is converted. The
+    // other is the same case in the other build.
     for (const name of samples.keys())
       compareWithBaselines({
         suite: 'switch',
@@ -100,13 +107,15 @@ async function runEvents(
 ): Promise<Run> {
   const run: Run = {}
   const wants = (...some: Event[]): boolean => restart || some.some(event => events.has(event))
-  // Without a fixed call rate, the metric `kept` needs a baseline: the call rate while no upgrade runs.
+  // The metric `kept` is the share of the call rate that remains during an upgrade. Without a fixed call rate, it needs a baseline: the
+  // call rate while no upgrade runs.
   if (events.has('nothing') || pace === Infinity) run.nothing = await peer.measureBaseline()
   if (!wants('introduction', 'building', 'upgrade', 'rolling back')) return run
   const introduction = await peer.measureIntroduction(shape)
   run.introduction = introduction.whole
   run.building = introduction.building
-  // The new state is built at different times: for `twin` when the version is introduced, and for `entries` just before the upgrade.
+  // The kinds of upgrade build the new state at different times. `twin` builds it when the peer begins to serve the new version, and
+  // `entries` builds it just before the upgrade.
   if (wants('upgrade', 'rolling back') || (shape === 'entries' && wants('building'))) {
     const upgrade = await peer.measureUpgrade()
     run.upgrade = upgrade.whole

@@ -68,8 +68,8 @@ async function measureRehearsal(build: InstarBuild, rows: number) {
 }
 
 /**
- * Returns the processor time of the peer's row-counting processes during `work`. It samples them while they run, because the time of an
- * exited sandbox is not added to its peer.
+ * Returns the processor time of the peer's row-counting processes during `work`. The processes are sampled while they run, because the
+ * processor time of an exited sandboxed process is not added to the peer's total.
  */
 async function sampleCounterCpuMs(peer: number, work: Promise<unknown>): Promise<number> {
   const timesMs = new Map<number, number>()

@@ -54,8 +54,9 @@ async function measureUpgrade({ build, next }: Subject, signal: AbortSignal) {
 }
 
 /**
- * Sends POST requests sequentially, which the peer is not allowed to retry. The measurement begins with the approval, and ends a second
- * after the first response of release 2, so it includes the stop of release 1. `pause` is the longest time between two responses.
+ * Sends requests sequentially. They use POST, so the peer is not allowed to retry them. The measurement begins when the upgrade is
+ * approved, and ends a second after the first response of release 2, so it includes the stop of release 1. `pause` is the longest time
+ * between two responses.
  */
 async function measureCallsDuringUpgrade(url: string, approve: () => Promise<unknown>, signal: AbortSignal) {
   const call = (): Promise<string | undefined> =>

@@ -50,7 +50,7 @@ export async function measureProgramPauses(context: BenchmarkSuiteContext, round
   }
 }
 
-/** Writes folders of random files. Each folder gets `100 * share` files. */
+/** Writes `folders` folders of random files into the folder `data`. `share` scales the amount: each folder contains `100 * share` files. */
 export async function writeRandomFiles(data: string, share: number, folders = 410, bytes = 50_000): Promise<void> {
   for (let folder = 0; folder < folders; folder++) {
     await mkdir(`${data}/${folder}`)
@@ -58,7 +58,7 @@ export async function writeRandomFiles(data: string, share: number, folders = 41
   }
 }
 
-/** Writes an SQLite database with `share` gigabytes of random data. */
+/** Writes an SQLite database of random data into the folder `data`. `share` is the size in gigabytes. */
 export function writeRandomDatabase(data: string, share: number): void {
   const db = new DatabaseSync(join(data, 'rows.db'))
   db.exec(`CREATE TABLE rows AS WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT ${250_000 * share})

@@ -45,7 +45,7 @@ export async function measureReleaseTimeAndDisk(context: BenchmarkSuiteContext, 
   }
 }
 
-/** Makes three releases, and rolls the last one back. Requests change 1 % of the files in between. */
+/** Makes three releases, and rolls the last one back. Between the releases, requests change 1 % of the program's data files. */
 async function measureThreeReleases(build: InstarBuild, fill: (data: string) => unknown) {
   const adopt = mkdtempSync(join(tmpdir(), 'instar-bench-'))
   await fill(adopt)
@@ -65,7 +65,8 @@ async function measureThreeReleases(build: InstarBuild, fill: (data: string) => 
     const [first, , later] = [await upgrade(2, '0s'), await upgrade(3, '0s'), await upgrade(4, '1h')]
     const pause = await measureLongestOutageMs(peer.httpUrl, () => peer.control.rollBack(4).then(() => runs(3)))
     await peer.until('has set the data aside', ({ setAside }) => setAside !== undefined)
-    // `du` counts a hard-linked file only for the first folder. So the second figure is the extra space that `aside` needs.
+    // `du` counts a hard-linked file only in the first folder that contains it. So the second figure is the extra space for the `aside`
+    // folder, which holds the data that the rollback has set aside.
     const used = execFileSync('du', ['-s', '-B1000000', 'files', 'aside'], { cwd: join(peer.dataDirectory, 'state') })
     return {
       'cp -a': copied.ms,

@@ -18,7 +18,7 @@ interface StorePeerInit {
   readonly build: InstarBuild
   /** The size of the state. */
   readonly bytes: number
-  /** Calls per second, half of them commands. With `Infinity`, 64 calls are open all the time. */
+  /** The number of calls per second. Half of the calls are commands. `Infinity` means that 64 calls are always in flight. */
   readonly pace: number
   readonly signal: AbortSignal
 }

@@ -72,7 +72,8 @@ async function measureEvents(context: CaseContext): Promise<void> {
     warmUps: 1,
     async measure({ pid, url, subscribers }) {
       const [beforeMs, startMs] = [readCpuMsWithExitedChildren(pid), performance.now()]
-      // Each write waits for the events of the previous one. Otherwise the peer would skip results, and do less work.
+      // Each write waits until the subscribers have received the events of the previous write. Otherwise the peer would skip intermediate
+      // results, and do less work.
       for (let i = 0; i < writes; i++) {
         const text = `${i}`.padEnd(textBytes, 'x')
         await subscribers.expectEvent(text, () => post(`${url}/put`, [0, text]))

@@ -66,7 +66,8 @@ function withOldCalls(
     try {
       return [{ version, method, args: pair?.args.up(args) as ArgumentList }]
     } catch {
-      // Skip a call that cannot be converted. A history runs into the same error later, and reports it together with its call.
+      // Skip a call that cannot be converted. A generated test hits the same error later, and reports the error together with the call that
+      // caused it.
       return []
     }
   })
@@ -74,8 +75,8 @@ function withOldCalls(
 }
 
 /**
- * Collects the `arguments` or `assume` functions of `defineCalls` for a version. The version inherits those of earlier versions for methods
- * whose argument types have not changed.
+ * Collects a version's `arguments` or `assume` functions, as given to `defineCalls`. A version inherits a method's function from earlier
+ * versions if the method's argument types have not changed.
  */
 function collectInheritedFunctions<T>(
   lineage: CheckedVersions,
@@ -199,7 +200,10 @@ function deriveArgumentsArbitrary({ input }: Method): fc.Arbitrary<ArgumentList>
 
 const propertyNames = new WeakMap<object, ReadonlySet<string>>()
 
-/** Returns the names of all properties that a validator declares, at any depth. Other keys of a value are data, as in `z.record`. */
+/**
+ * Returns the names of all properties that a validator declares, at any depth. Any other key in a value is data and not a property name,
+ * like the keys of a `z.record`.
+ */
 export function collectDeclaredPropertyNames(validator: Method['output']): ReadonlySet<string> {
   const known = propertyNames.get(validator)
   if (known !== undefined) return known

@@ -71,11 +71,12 @@ const replacedShare = 0.5
 const attemptsPerValue = 3
 
 /**
- * Chooses the edge cases for one generated test. Consecutive values of `turn` cycle through all pairs of a string family and a number
- * family.
+ * Chooses the edge cases for one generated test. It uses one family (group of related edge cases) of strings and one of numbers.
+ * Consecutive values of `turn` cycle through all such pairs.
  */
 export function createEdgeCaseMutator(turn: number, limits: ValidatorLimits, random: Random): EdgeCaseMutator {
-  // The counts of string families and number families are coprime, so every combination eventually occurs.
+  // A family is a group of related edge cases. The number of string families and the number of number families are coprime, so every
+  // combination eventually occurs.
   return createMutator(
     [pickRoundRobin(Object.values(textFamilies), turn), pickRoundRobin(Object.values(numberFamilies), turn)],
     limits,
@@ -144,7 +145,8 @@ function withRenamedKey(
     const key = rename(first[0])
     const withMember = (member: unknown): ArgumentList =>
       withValueAtPath(args, path, Object.fromEntries([[key, member], ...others]))
-    // Keep the renamed key only if the validator checks the value under that key. A validator that accepts a symbol there checks nothing.
+    // Use the renamed key only if the validator really checks the value under that key. Test this with a symbol as the value: a validator
+    // that accepts a symbol does not check the value at all.
     if (accepts(withMember(first[1])) && !accepts(withMember(Symbol()))) return withMember(first[1])
   }
   return args

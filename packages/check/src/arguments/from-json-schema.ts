@@ -112,7 +112,8 @@ function createStringArbitrary(schema: ValidatorJsonSchema): fc.Arbitrary<string
       const fitting = new Set(texts.filter(text => text.length >= least && text.length <= most))
       return fc.constantFrom(...[...fitting].slice(0, letters.length))
     } catch {
-      // If the schema has a `format`, fall back to plain letters, which the validator may still accept.
+      // No text could be generated from the pattern. If the schema also has a `format`, fall back to plain letters, which the validator may
+      // still accept.
       if (schema['format'] === undefined)
         throw new UnsupportedSchemaError(`no text can be generated for the pattern ${schema['pattern']}`)
     }

@@ -60,12 +60,15 @@ export class CoverageRecorder {
     this.#recordGap('neverFinished', part, isReached)
   }
 
-  /** Records that a command has an effect outside of its version's state: on a timer, a queued call, or the running version's state. */
+  /**
+   * Records that a command had an effect outside the state of the called version. For example, it changed a timer, a queued call, or the
+   * state of the running version.
+   */
   recordSideEffect(call: CheckedCall): void {
     this.#recordGap('neverChanged', this.#formatSubject(call), true)
   }
 
-  /** Records which names in the `stored` option of a derived upgrade have matched an entry of the state. */
+  /** Records which names in a derived upgrade's `stored` option have matched an entry of the state. That option lists the entries to convert. */
   recordStoredMatches({ version, derivation }: DerivedUpgradeStep, names: ReadonlySet<string>): void {
     for (const name of derivation.stored)
       this.#recordGap('neverStored', `"${name}" of version ${version}`, names.has(name))

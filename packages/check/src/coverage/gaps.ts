@@ -27,7 +27,7 @@ export interface CheckGap {
     | 'neverFinished'
   /** The version, method, list or part of the state, for example `v2.reply`. */
   readonly subject: string
-  /** For `ownFault`: one of the skipped calls, with its error. */
+  /** Set if `kind` is `ownFault`: one example of the skipped calls, together with its error. */
   readonly example?: string
 }
 

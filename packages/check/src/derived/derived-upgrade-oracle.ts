@@ -1,14 +1,16 @@
-// Predicts responses across derived upgrades and extensions, which have no specification.
+// Predicts responses across derived upgrades and extensions (upgrades that only add to a contract). Neither kind has a specification.
 //
-// Such versions share one stored state. After each step, the oracle converts the real state to each served version, and gives it to that
-// version's class. The classes do not use the converters, so a wrong converter makes their responses differ from those of the simulation
-// objects.
+// The versions of such an upgrade share one stored state. After each test step, this oracle converts the real state to each served version,
+// and gives the result to that version's class. The classes do not use the converters. So if a converter is wrong, the classes respond
+// differently from the simulation objects.
 //
-// - An old class keeps its own state as long as only old callers write. So its responses also verify the transform and its reverse.
+// - An old class keeps its own state as long as only old callers write. So the old class's responses also verify the transform and the
+//   reverse transform.
 // - An old class cannot verify data that only the new contract can write. After a command writes such data, the oracle stops predicting
 //   across that upgrade.
-// - A new class may fill in fields for which a future simulation object has only a default. So these responses are compared after
-//   conversion with `down`. Likewise, old responses are compared after conversion with `up` if the author drops old data on purpose.
+// - A new class may fill in fields for which a future simulation object has only a default. So responses of the new version are converted
+//   with `down` before they are compared. Likewise, responses of the old version are converted with `up` if the author drops old data on
+//   purpose.
 
 import { omitUndefined } from '@instar/core'
 import { isStatePreservingVersion } from '@instar/simulator-runtime/internal'
@@ -49,7 +51,10 @@ interface DerivedUpgradeOracleInit {
   readonly loadEntries: () => Promise<StoredEntries>
 }
 
-/** Predicts and verifies the responses across the derived upgrades and extensions of one history. It does nothing if there are none. */
+/**
+ * Predicts and verifies the responses across the derived upgrades and extensions of one generated test. The oracle does nothing if there
+ * are none.
+ */
 export class DerivedUpgradeOracle {
   readonly converters: ReadonlyMap<DerivedUpgradeStep, StateConverter>
   readonly #init: DerivedUpgradeOracleInit
@@ -59,8 +64,8 @@ export class DerivedUpgradeOracle {
   /** The calls whose arguments have already been checked. The cache saves time, because most queries repeat after each step. */
   readonly #checkedCalls = new WeakSet<CheckedCall>()
   /**
-   * The revision whose expected state is only approximate. Its own class produced that state with the last command, but the real state may
-   * lack some of that command's data.
+   * The revision (contract version) whose expected state is only approximate. That revision's class produced the expected state by running
+   * the last command, but the real state may lack some of the data that the command wrote.
    */
   #approximatedRevision: number | undefined
   #running: ReferenceObject | undefined
@@ -72,9 +77,10 @@ export class DerivedUpgradeOracle {
   }
 
   /**
-   * Checks the converters on the real state, and fills in the expected states. Call it after each change.
+   * Checks the converters on the real state, and fills in the expected states. Call this after each change.
    *
-   * @param command the command that has just run. Its class keeps its own state, so that the next queries verify the command's effect
+   * @param command the command that has just run. The class of the command's version keeps its own state instead of receiving the converted
+   *   one, so that the next queries verify the command's effect
    * @throws ViolationError
    */
   async refresh(command?: CheckedCall): Promise<void> {
@@ -87,8 +93,8 @@ export class DerivedUpgradeOracle {
       if (step.version > life.current) reference.stopPredicting(step.version, 1)
       else if (declaresDataLoss(step) || this.#withNewData.has(step)) reference.stopPredicting(step.version - 1, -1)
     }
-    // A handwritten `past` method may do less than the old class did, because the new class has dropped data. In that case, the old class's
-    // own state is not a valid prediction.
+    // If the new class has dropped data, a handwritten method of the past simulation object may do less than the old class did. In that
+    // case, the old class's own state is not a valid prediction.
     const isApproximated = own && called && !reference.canPredict(called) && !this.#isLossyHandwrittenCall(command)
     this.#approximatedRevision = isApproximated ? called : undefined
     if (isApproximated) reference.setExpectedState(called, own)
@@ -142,13 +148,14 @@ export class DerivedUpgradeOracle {
     let { method } = call
     for (const step of direction === 'down' || steps.some(declaresDataLoss) ? steps : []) {
       const pair = findMethodPair(step, direction, method)
-      // A new handwritten method has no converter, so its responses cannot be compared after conversion. Only its queries on a converted
-      // state must match exactly (R10).
+      // A new, handwritten method has no converter, so its responses cannot be converted for the comparison. Accept the mismatch, except
+      // for a query whose expected state was converted from the real state: such a query must match exactly (R10).
       if (pair === undefined) return this.#isCommand(call) || this.#approximatedRevision !== undefined
       converters.push(pair.result[direction])
       method = direction === 'up' ? pair.new : pair.old
     }
-    // Also compare without the fields that later extensions have added, because some validators let undeclared fields through.
+    // Also compare the responses without the fields that later extensions (upgrades that only add to the contract) have added. Some
+    // validators let such undeclared fields through.
     const later = this.#listSteps(call.version, lineage.versions.length)
     const extensions = later.filter((_, i) => later.slice(0, i + 1).every(step => step.isExtension))
     const strips = extensions.flatMap(step => findMethodPair(step, 'up', call.method)?.result.down ?? [])
@@ -156,8 +163,8 @@ export class DerivedUpgradeOracle {
   }
 
   /**
-   * Creates the checker that detects whether an old version's commands erase new fields in the current state. Returns `undefined` unless
-   * derived simulation objects serve that version as a past version.
+   * Creates the checker that detects whether an old version's commands erase new fields in the current state. This requires that `version`
+   * is older than the running version, and is served through derived simulation objects. Otherwise returns `undefined`.
    */
   createWriteBackChecker(
     version: number,
@@ -172,12 +179,12 @@ export class DerivedUpgradeOracle {
     return new WriteBackChecker({ steps, object: this.#running, queries, moment })
   }
 
-  /** The running class with the real state, as of the last {@link refresh}. */
+  /** An instance of the running version's class that holds the real state, as of the last {@link refresh}. */
   get running(): ReferenceObject | undefined {
     return this.#running
   }
 
-  /** Appends the likely causes to the message about a wrong response, such as entries that `stored` does not name. */
+  /** Appends the likely causes to the message about a wrong response, such as entries that are missing from the upgrade's `stored` option. */
   addLikelyCauses(violation: CheckViolation): CheckViolation {
     if (!['type', 'sequence', 'identity'].includes(violation.kind)) return violation
     const { low, high } = this.#init.life
@@ -205,7 +212,8 @@ export class DerivedUpgradeOracle {
       try {
         entries = await (this.converters.get(step) as StateConverter).convert(entries, direction)
       } catch (error) {
-        // Ignore this failure, because no real peer would convert these entries. The converter was published before the class that stored them.
+        // Ignore this failure, because no real peer would convert these entries. The converter belongs to an older upgrade, and a later
+        // class has stored the entries.
         if (
           error instanceof ViolationError &&
           direction === 'down' &&
@@ -222,13 +230,17 @@ export class DerivedUpgradeOracle {
   #fillExpectedState(version: number, entries: StoredEntries): void {
     const reference = this.#init.reference()
     const revision = revisionOfVersion(this.#init.lineage, version)
-    // After a migration, the views of a specification may not fit the real state.
+    // A specification's view is a function that reads a stored state as a plain value. After a migration, the view may be unable to read
+    // the real state.
     const isUnreadable = reference.viewOf(revision) !== undefined && this.#findUnpatched(version) !== revision
     if (reference.canPredict(revision) || isUnreadable) return
     reference.setExpectedState(revision, this.#createObject(this.#findUnpatched(version), entries))
   }
 
-  /** Returns the version before any patches, because a patch must give the same responses as the unpatched class. */
+  /**
+   * If `version` is a patch, returns the nearest earlier version that is not a patch. Otherwise returns `version`. A patch must give the
+   * same responses as that unpatched class.
+   */
   #findUnpatched(version: number): number {
     const { lineage } = this.#init
     const isPatch =
@@ -262,7 +274,7 @@ export class DerivedUpgradeOracle {
       if (step.version <= Math.min(oldest, this.#init.life.current)) this.#withNewData.add(step)
   }
 
-  /** Whether a call to an old version goes through both a handwritten `past` method and an upgrade that drops data. */
+  /** Whether a call to an old version passes through both a handwritten method of a past simulation object and an upgrade that drops data. */
   #isLossyHandwrittenCall({ version, method }: CheckedCall): boolean {
     const { current } = this.#init.life
     const steps = version < current ? this.#listSteps(version, current) : []

@@ -1,4 +1,4 @@
-// Tests the author's converters on single values. It uses the same rules as a peer, but names the converter that is at fault.
+// Tests the author's converters on single values. These tests apply the same rules as a peer, but also name the converter that is at fault.
 
 import { messageOf } from '@instar/core'
 import { findLostItemPath, findLostValuePath, formatFirstIssue } from '@instar/simulator-runtime/internal'
@@ -30,7 +30,7 @@ export function findMethodPair(
   return derivation.methods.find(each => each[direction === 'up' ? 'old' : 'new'] === method)
 }
 
-/** Returns whether the author has declared that `up` drops data. */
+/** Returns whether the author has declared that the upgrade's `up` converter drops data. */
 export function declaresDataLoss({ derivation }: DerivedUpgradeStep): boolean {
   return derivation.removed.length > 0 || derivation.loses.length > 0
 }
@@ -90,7 +90,7 @@ export async function toNewArguments(
   try {
     type.up(valid)
   } catch (error) {
-    // The round trip below reports every other error.
+    // Handle only `Disallowed` here. `convertUpAndBack` below reports every other error.
     if ((error as { instar?: unknown } | undefined)?.instar === 'disallowed') return undefined
   }
   return (await convertUpAndBack(type, valid)) as ArgumentList

@@ -8,12 +8,15 @@ import { convertAndValidate, convertUpAndBack, type ConverterDirection, type Typ
 
 const unnamedEntriesMax = 5
 
-/** Converts the states of one history as a derived upgrade does, and checks each converted entry. */
+/** Converts the states of one generated test as a derived upgrade does, and checks each converted entry. */
 export class StateConverter {
   /** The names in the upgrade's `stored` option that have matched an entry. */
   readonly matchedNames = new Set<string>()
   readonly #step: DerivedUpgradeStep
-  /** For each sublevel, one example of an entry that contains an object and that the `stored` option does not name. */
+  /**
+   * For each sublevel (key prefix) of the state, one example of an entry that the author may have forgotten: the entry contains an object,
+   * but the upgrade's `stored` option does not list it.
+   */
   readonly #unnamedEntries = new Map<string, string>()
   /** Caches the last conversion in each direction, because most entries stay the same from one step to the next. */
   readonly #last = new Map<ConverterDirection, { readonly from: StoredEntries; readonly to: StoredEntries }>()
@@ -38,7 +41,7 @@ export class StateConverter {
     return to
   }
 
-  /** Describes the entries that the author may have forgotten to list in `stored`. Returns `undefined` if there are none. */
+  /** Describes the entries that the author may have forgotten to list in the upgrade's `stored` option. Returns `undefined` if there are none. */
   describeUnnamedEntries(): string | undefined {
     if (this.#unnamedEntries.size === 0) return undefined
     const { version, derivation } = this.#step

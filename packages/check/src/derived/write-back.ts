@@ -30,14 +30,14 @@ interface HiddenValue extends NestedValue {
   readonly query: CheckedCall
   /** The complete response as an old client sees it, converted back to the new types. */
   readonly known: unknown
-  /** The upgrade whose `down` drops the value. */
+  /** The upgrade whose `down` converter drops this value. */
   readonly step: DerivedUpgradeStep
 }
 
 interface WriteBackCheckerInit {
   /** The upgrades from the old client's version to the running one, oldest first. */
   readonly steps: readonly DerivedUpgradeStep[]
-  /** The running class, with the state before the command. */
+  /** An instance of the running version's class, which holds the state from before the command. */
   readonly object: ReferenceObject
   /** Queries of the running version. */
   readonly queries: readonly CheckedCall[]
@@ -45,10 +45,16 @@ interface WriteBackCheckerInit {
 }
 
 const attemptsMax = 24
-/** Limits the work per query. A large state can have thousands of hidden values, and checking a few of them is enough. */
+/**
+ * Limits the work per query. A large state can have thousands of hidden values (values that old clients cannot see), and checking a few of
+ * them is enough.
+ */
 const hiddenValuesPerQueryMax = 8
 
-/** Checks whether the commands of one old version erase new fields when they write back a record. An instance applies to one state. */
+/**
+ * Checks whether the commands of one old version erase new fields when they write back a record (read-modify-write). Each checker is valid
+ * for only one state of the object.
+ */
 export class WriteBackChecker {
   readonly #init: WriteBackCheckerInit
   #hidden: Promise<readonly HiddenValue[]> | undefined
@@ -57,7 +63,10 @@ export class WriteBackChecker {
     this.#init = init
   }
 
-  /** Searches for an old command that would erase a new field, unless its `past` method merges the record with the stored one. */
+  /**
+   * Searches for an old version's command that risks erasing a new field. Such a command is safe only if its method in the past simulation
+   * object merges the given record with the stored record.
+   */
   async findErasingCall(
     commands: readonly MethodCallPool[],
     sample: (pool: MethodCallPool) => CheckedCall,
@@ -123,7 +132,8 @@ export class WriteBackChecker {
     const control = object.copy()
     if (isErrorResponse(await control.call(next.method, whole, moment))) return false
     if (!areEqualValues(await this.#queryHiddenValue(hidden, control), hidden.value)) return false
-    // Also check the state. A command that adds an equal record can push the original out of a query's result without erasing it.
+    // Also check the stored state, because the query alone can mislead. A command that adds an equal record can push the original record
+    // out of the query's result without erasing that record.
     return countStoredCopies(after, hidden.value) < countStoredCopies(object, hidden.value)
   }
 
@@ -159,7 +169,7 @@ export class WriteBackChecker {
   }
 }
 
-/** Converts the arguments or the result of a method through several upgrades. Returns `undefined` if one of them cannot. */
+/** Converts the arguments or the result of a method through several upgrades. Returns `undefined` if one of the upgrades cannot convert the value. */
 function convertAcrossUpgrades(
   steps: readonly DerivedUpgradeStep[],
   direction: ConverterDirection,
@@ -174,7 +184,8 @@ function convertAcrossUpgrades(
     try {
       translated = { method: direction === 'up' ? pair.new : pair.old, value: pair[part][direction](translated.value) }
     } catch {
-      // Ignore the error, because the value may be an invalid guess. The round-trip check reports converters that throw for valid values.
+      // Ignore the error, because the value may be an invalid guess. If a converter throws for a valid value, the separate round-trip check
+      // reports that.
       return undefined
     }
   }
@@ -193,7 +204,10 @@ function listRecords(args: ArgumentList): readonly NestedValue[] {
   return listNestedValues(args).filter(({ value }) => isPlainObject(value) && Object.keys(value).length > 0)
 }
 
-/** Lists the records that enclose a hidden value, in the form that an old client sees. Each path leads from its record to that value. */
+/**
+ * Lists the records that enclose a hidden value (a value that old clients cannot see). Each record is in the form that an old client sees,
+ * and its `path` leads from the record to the hidden value.
+ */
 function listEnclosingRecords({ known, path }: HiddenValue): readonly NestedValue[] {
   return path
     .map((_, depth) => ({ value: valueAtPath(known, path.slice(0, depth)), path: path.slice(depth) }))
@@ -201,8 +215,8 @@ function listEnclosingRecords({ known, path }: HiddenValue): readonly NestedValu
 }
 
 /**
- * Returns the arguments that a new client would send, which include the hidden value. Returns `undefined` if the arguments do not contain
- * that value's record.
+ * Adds a hidden value (one that old clients cannot see) to the arguments, so that they are what a new client would send. Returns
+ * `undefined` if the arguments do not contain the record to which the value belongs.
  */
 function withHiddenValue(args: ArgumentList, hidden: HiddenValue): ArgumentList | undefined {
   for (const { path, value } of listRecords(args)) {
@@ -216,8 +230,8 @@ function withHiddenValue(args: ArgumentList, hidden: HiddenValue): ArgumentList 
 }
 
 /**
- * Puts the record that encloses a hidden value into a call's arguments. The other arguments may be set to the record's id, guessed from its
- * fields and from the query's arguments.
+ * Puts the record that encloses a hidden value (one that old clients cannot see) into a call's arguments. This may also set the other
+ * arguments to the record's id. The id is guessed from the record's fields, and from the arguments of the query that returned the record.
  */
 function withRecord(args: ArgumentList, hidden: HiddenValue, random: Random): ArgumentList | undefined {
   const fitting = listRecords(args).flatMap(({ path, value }) =>

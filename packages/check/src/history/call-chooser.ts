@@ -22,14 +22,15 @@ import { secondMemberId } from '../versions.js'
 import type { CallStep, TestHistory } from './steps.js'
 import { areSameResponses, type CheckedCall, toCheckedCallKey } from '../reference/calls.js'
 
-/** Returns an instance of a version's class that holds the expected state, or `undefined` if that state is unknown. */
+/** Returns an instance of a version's class, loaded with the expected state. Returns `undefined` if that state is unknown. */
 type ReferenceObjectLookup = (version: number) => ReferenceObject | undefined
 
 const attemptsPerCall = 12
 const attemptsPerProbe = 4
 /**
- * How many probes (queries that check the state) each test step adds. `gained` is the number of new probes per query method. `kept` is the
- * number that remain; older ones are dropped. An event such as an upgrade can change every entry, so it adds more probes than a call.
+ * How many probes (queries that check the state) are added after a call and after an event. `gained` is the number of new probes per query
+ * method. `kept` is the number of probes that are retained; older probes are dropped. An event such as an upgrade can change every entry,
+ * so it adds more probes than a call.
  */
 const addedProbes = { call: { gained: 1, kept: 2 }, event: { gained: 5, kept: 7 } } as const
 
@@ -66,8 +67,8 @@ export class CallChooser {
   }
 
   /**
-   * Chooses the caller of a step. If the call fails for the planned caller but succeeds for the second member, the second member is usually
-   * chosen.
+   * Chooses the caller of a step. The test includes a second member besides the tested node. If the call fails for the planned caller but
+   * succeeds for that second member, this usually chooses the second member.
    */
   async chooseCaller(step: CallStep): Promise<CallStep> {
     const { call, moment } = step
@@ -78,7 +79,10 @@ export class CallChooser {
     return (await fails(moment)) && !(await fails(fromMember)) ? { ...step, moment: fromMember } : step
   }
 
-  /** Chooses the call to make for a step. If `writeBack` is given, the choice is often an old command that writes back a record that it has read. */
+  /**
+   * Chooses the call to make for a test step. If `writeBack` is given, this often chooses a read-modify-write by an old client: an old
+   * version's command whose arguments contain a record from an earlier read.
+   */
   async choose({ call, moment, isOpening }: CallStep, writeBack?: WriteBackChecker): Promise<CheckedCall> {
     const random = createSeededRandom(moment.seed)
     const chance = random()
@@ -149,7 +153,10 @@ export class CallChooser {
     return pages.map(args => ({ version, method, args }))
   }
 
-  /** Searches for arguments with which a query succeeds and returns a different result. Falls back to the original query. */
+  /**
+   * Searches for other arguments with which a query succeeds and returns a different result than with its original arguments. Returns the
+   * original query if the search fails.
+   */
   async #findQuery(
     query: CheckedCall,
     attempts: number,
@@ -189,7 +196,7 @@ const attemptsPerPage = 12
 
 /**
  * Pages through a query as a client would, and returns the arguments of each page after the first. A contract does not say which value is
- * the cursor. So this function tries each value of a result in each argument, and follows the call that returns most new items.
+ * the cursor. So this function tries each value of a result in each argument, and continues with the call that returns the most new items.
  */
 async function findLaterPageArguments(
   first: ArgumentList,

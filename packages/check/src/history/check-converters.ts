@@ -13,8 +13,8 @@ import type { HistoryResult, TranscriptLine } from './result.js'
 import { isLifecycleEvent, type CallStep, type TestHistory } from './steps.js'
 
 /**
- * Checks the converters of derived upgrades without a database. Each class runs the history's calls of its own version, and passes its
- * converted state to the next class. That is fast, so even a short check tries all edge cases on the converters.
+ * Checks the converters of derived upgrades without a database. From the generated test, each class runs only the calls to its own version.
+ * Its state is then converted and passed to the next class. This is fast, so even a short check tries all edge cases on the converters.
  */
 export async function checkConvertersInMemory(
   lineage: CheckedVersions,
@@ -27,10 +27,14 @@ export async function checkConvertersInMemory(
   let object: ReferenceObject
   const chooser = new CallChooser(pools, history, () => object)
 
-  /** Runs the history's calls of one revision. Returns the converted state for the next revision, if a derived upgrade leads to it. */
+  /**
+   * Runs the generated test's calls to one revision (contract version). If a derived upgrade leads to the next revision, returns the state
+   * converted for that revision.
+   */
   async function runCalls(revision: number, entries: StoredEntries | undefined): Promise<StoredEntries | undefined> {
     const last = lineage.revisions.lastIndexOf(revision) + 1
-    // If a migration lies between this class and the next derived upgrade, that upgrade never sees this class's entries. So do not convert them.
+    // If a migration lies between this class and the next derived upgrade, the derived upgrade never sees this class's entries. So do not
+    // convert the entries.
     const next = lineage.versions.slice(revision, last).every(isStatePreservingVersion)
       ? lineage.derived.get(last + 1)
       : undefined

@@ -10,8 +10,8 @@ type Entry =
   | { readonly what: 'refused'; readonly revision: number; readonly method: string; readonly args: readonly unknown[] }
 
 /**
- * Describes one run of a shadow method, which mirrors another version's command in its own version's state. Contains copies of that state
- * before and after the run.
+ * Describes one run of a shadow method: a method that applies another version's command to the state of the method's own version. The
+ * record contains copies of that state from before and after the run.
  */
 export interface RecordedShadowRun {
   readonly revision: number
@@ -21,13 +21,19 @@ export interface RecordedShadowRun {
   readonly after: MemoryState
 }
 
-/** Records what the code does during one call: which commands each version runs, and which calls the shadow methods (`$m`) return. */
+/**
+ * Records what the checked code does during one call: which commands each version runs, and which calls the shadow methods return. A shadow
+ * method, such as `$post`, applies another version's command to its own version's state.
+ */
 export class ExecutionRecorder {
   #entries: Entry[] = []
   #busy = new WeakSet()
   /** For each error of the current call, the innermost method that threw it. */
   readonly #throwers = new Map<unknown, string>()
-  /** The runs of shadow methods (`$m`) in twin upgrades. They are recorded only if the upgrade has no specification. */
+  /**
+   * The runs of shadow methods in twin upgrades. A shadow method, such as `$post`, applies another version's command to its own version's
+   * state. The runs are recorded only if the upgrade has no specification.
+   */
   shadowRuns: RecordedShadowRun[] = []
   flaw: CheckViolation | undefined
 
@@ -53,7 +59,8 @@ export class ExecutionRecorder {
 
   commandsOf(revision: number): readonly TranslatedCall[] | undefined {
     const ran = this.#entries.flatMap(each => (each.what === 'ran' && each.revision === revision ? [each] : []))
-    // If an interceptor took part, the commands are unknown: it may have changed the calls before forwarding them to the object.
+    // An interceptor is a simulation object that can change calls before it forwards them to the object. So if one took part, the commands
+    // that really ran are unknown.
     return ran.some(each => each.instead) ? undefined : ran.map(each => each.call)
   }
 
@@ -84,7 +91,7 @@ export class ExecutionRecorder {
     }
   }
 
-  /** Returns whether a method of this instance is running. Calls between methods of the same instance are not recorded separately. */
+  /** Returns whether a method of the instance `self` is running. This is used to skip recording the calls between methods of the same instance. */
   isBusy(self: object): boolean {
     return this.#busy.has(self)
   }
@@ -126,7 +133,7 @@ export class ExecutionRecorder {
 }
 
 export interface RecordedClassRole {
-  /** What the class is used as, for example "the class of version 2". */
+  /** Describes the role of the class in messages, for example "the class of version 2". */
   readonly role: string
   readonly revision: number
   readonly instead: boolean

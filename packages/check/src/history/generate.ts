@@ -32,7 +32,10 @@ import {
 } from './steps.js'
 import { type CheckedCall, toCheckedCallKey } from '../reference/calls.js'
 
-/** The range for the number of steps, and the range for the percentage of events among them. */
+/**
+ * For each size of generated test: the range for its number of steps, and the range for the percentage of steps that are events, such as
+ * upgrades.
+ */
 const historySizes = {
   ordinary: { steps: [4, 45], events: [5, 25] },
   long: { steps: [120, 160], events: [3, 6] },
@@ -42,7 +45,10 @@ const historySizes = {
 /** Command counts for building large states, chosen to just exceed common page and batch sizes. */
 const largeStateCommands = [130, 130, 300, 130, 1200]
 const probesPerQuery = 6
-/** The share at the start of a history that has no session-ending commands, such as a logout. Most calls would fail after such a command. */
+/**
+ * The fraction of a generated test, counted from its start, in which no command may end the login session, as a logout does. Most calls
+ * would fail after such a command.
+ */
 const loggedInShare = 0.8
 const noOpeningCalls: OpeningSequence = { steps: [], closingMethods: new Set(), withOpeningValues: call => call }
 
@@ -123,8 +129,8 @@ export class HistoryGenerator {
   }
 
   /**
-   * Picks the opening calls of the newest version that is served at the start. If only a later version has opening calls, only some
-   * histories use them, because they must first advance to that version.
+   * Picks the opening calls, such as a login, of the newest version that is served at the start. If only a later version has opening calls,
+   * they are picked for only some of the tests, because such a test must first advance to that version.
    */
   #pickOpening(life: VersionLifecycle, random: Random): OpeningCalls | undefined {
     const openings = this.#openings.filter(({ version }) => version >= life.low)
@@ -162,7 +168,7 @@ function buildHistory(
   const life = new VersionLifecycle(lineage, start)
   const length = opened.steps.length + inRange(historySizes[size].steps)
   const eventShare = inRange(historySizes[size].events) / 100
-  // Some generated tests call only one version, to find simulation objects that lose the data written at their own version.
+  // Some generated tests call only one version. This finds simulation objects that lose the data which callers of the simulated version have written.
   const only = size === 'ordinary' && random() < 0.15 ? pickRandomInteger(1, newest, random) : undefined
   // Half of the tests begin with calls, before any event. Without those calls, the author's transforms would mostly see an empty state.
   const firstCalls = size === 'ordinary' && random() < 0.5 ? length / 3 : 0
@@ -179,7 +185,7 @@ function buildHistory(
   steps.push(...opened.steps)
   const openPools = pools.map(pool => withoutCommands(pool, opened.closingMethods))
   while (steps.length < length) {
-    // While only one version is served, make events more likely. Most mistakes show only after an event has added a second version.
+    // While only one version is served, make events such as upgrades more likely. Most mistakes show only after an event has added a second version.
     const share = life.high === life.low ? 3 * eventShare : eventShare
     const versions = listServedVersions(life, only)
     if (versions.length === 0 || (steps.length >= firstCalls && random() < share)) take(pickEvent(life, random))
@@ -291,8 +297,8 @@ const missesMax = 40
 const stateBytesMax = 512 * 1024
 
 /**
- * Returns version 1 commands that build a large state. It tries commands with numbered arguments, and keeps the commands that enlarge the
- * state. It begins with the opening calls of version 1, and stops early if the state no longer grows.
+ * Returns version 1 commands that build a large state. It tries commands whose arguments are made unique with a counter, and keeps the
+ * commands that enlarge the state. It begins with the opening calls of version 1, and stops early if the state no longer grows.
  *
  * @param object the class of version 1 in its initial state. The commands modify this state.
  */
@@ -309,7 +315,8 @@ async function generateLargeStateCommands(
     !isLifecycleEvent(step) && step.isOpening && step.call.version === 1 ? [step] : []
   )
   for (const { call, moment } of kept) chooser.recordCall(call, await object.call(call.method, call.args, moment))
-  // If there are opening calls, give all commands the same time. Spreading the commands over the past would move the clock backwards.
+  // The commands normally get times in the past, one second apart. If there are opening calls, give all commands the same time instead,
+  // because the clock would otherwise move backwards after those calls.
   const pauseMs = kept.length === 0 ? 1000 : 0
 
   async function tryToGrowState(ordinary: CheckedCall): Promise<boolean> {
@@ -343,8 +350,8 @@ async function generateLargeStateCommands(
 }
 
 /**
- * Returns a call whose strings and numbers differ from those of earlier calls. @param isDeep whether calls with several arguments all use
- * the same first argument
+ * Returns a call whose strings and numbers differ from those of earlier calls.
+ * @param isDeep if true, all calls with several arguments use the same first argument, so that their data accumulates under one key
  */
 function createNumberedCall(
   { calls, accepts }: MethodCallPool,
@@ -353,7 +360,7 @@ function createNumberedCall(
   random: Random
 ): CheckedCall {
   const call = pickRandom(calls, random)
-  // Leave most of the first few calls unchanged, so that the state also contains the plain keys that later test steps use.
+  // Leave most of the first few calls unchanged, so that the state also contains keys without an added number, which later test steps use.
   if (number < 5 && random() < 0.7) return call
   const letters = String(number).replace(/\d/g, digit => 'abcdefghij'.charAt(Number(digit)))
   const args = replaceNestedValues(call.args, accepts, ({ path, value }) => {

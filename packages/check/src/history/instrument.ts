@@ -182,7 +182,7 @@ async function recordShadowRun(
   return result
 }
 
-/** The context of each instance of a class. It cannot be stored in the instance, because instances are frozen. */
+/** The `ctx` of each instance of an author's class. It cannot be stored in the instance, because instances are frozen. */
 const contexts = new WeakMap<object, ObjectContext>()
 
 function createRecordingSubclass<T extends AnyClass>(
@@ -211,7 +211,7 @@ function createRecordingSubclass<T extends AnyClass>(
   return Watched
 }
 
-/** Names a method by the class in which it is written, which can be a base class. */
+/** Returns a method's name for messages. The name includes the class that defines the method, which can be a base class. */
 function describeMethod(prototype: object, method: string, role: string): string {
   if (!Object.hasOwn(prototype, method)) return describeMethod(Object.getPrototypeOf(prototype) as object, method, role)
   const { name } = prototype.constructor
@@ -356,7 +356,10 @@ async function checkEntryConversion({ sublevel, key }: MappedEntry, convertEntry
   )
 }
 
-/** Returns the written values, indexed by state name, sublevels and entry key. */
+/**
+ * Runs the conversion of one entry, and returns the values that it writes. Each value is indexed by the name of the state, the sublevels
+ * (key prefixes) and the entry's key.
+ */
 async function collectWrites(convertEntry: EntryConversion): Promise<ReadonlyMap<string, unknown> | undefined> {
   const writes = new Map<string, unknown>()
   const under = (prefix: readonly string[]): MappingWrites => ({

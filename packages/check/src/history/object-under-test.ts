@@ -37,8 +37,8 @@ export interface CommandId {
 const concurrentQueryCount = 24
 
 /**
- * Limits that are relaxed for the check, because it does not treat large results or slow code as mistakes. The outbox is unlimited, because
- * the check never delivers its calls.
+ * Limits that are relaxed for the check, because it does not treat large results or slow code as mistakes. The outbox (the queue of calls
+ * to other peers) is unlimited, because the check never delivers the queued calls.
  */
 const relaxedLimits = {
   keptAnswerBytesMax: Infinity,
@@ -109,7 +109,8 @@ export class ObjectUnderTest {
           peer: classOfRevision(this.#lineage, 1).members[0],
           now: () => this.moment.now,
           random: () => (this.#runningCalls > 0 ? this.moment.seed : Math.random()),
-          // Fail every outgoing call, even one to the node's own id, because the reference model does not deliver calls either.
+          // Fail every outgoing call, even one to the node's own id, because the reference model, which predicts the responses, does not
+          // deliver calls either.
           outgoing: () => Promise.reject(createNoPeersError()),
           limits: relaxedLimits,
           onSimulationFailed: failed => this.failures.push(failed),
@@ -152,7 +153,7 @@ export class ObjectUnderTest {
     return { ...response, message: this.recorder.describeErrorOrigin(response.message) ?? response.message }
   }
 
-  /** Sends a query repeatedly while a command runs, once per microtask, so that it can interleave at each `await` of the command. */
+  /** Sends a query repeatedly while a command runs, once per microtask, so that a query can run at each `await` of the command. */
   async queryConcurrently(query: CheckedCall): Promise<readonly CallResponse[]> {
     const asked: Array<Promise<CallResponse>> = []
     for (let turn = 0; turn < concurrentQueryCount; turn++) {
@@ -245,7 +246,7 @@ async function applyEvent(step: LifecycleEvent, init: ApplyLifecycleEventInit): 
   }
 }
 
-/** Runs a function, and rethrows an `InstarError` from the tested object as a violation by the checked code. */
+/** Runs a function, and rethrows an `InstarError` from the tested object as a `ViolationError`, which blames the checked code. */
 export async function reportErrorsAsViolations<T>(run: () => Promise<T>): Promise<T> {
   try {
     return await run()

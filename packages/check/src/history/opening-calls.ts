@@ -1,10 +1,11 @@
-// Begins histories with the author's opening calls, such as a login, and passes their values to the random calls.
+// Begins histories (generated tests) with the author's opening calls, such as a login, and passes the values from those calls to the random
+// calls.
 //
-// The opening calls first run on the class alone, in memory. They then become the first steps of the history, with the same times and
-// seeds. So the real object returns the same tokens.
+// The opening calls first run on the class alone, in memory. They then become the first steps of the history, where they run with the same
+// times and seeds. So the real object returns the same tokens as the in-memory run.
 //
 // A contract does not say which argument takes a token. So the check tries each value from the opening calls in each argument, once. If the
-// outcome changes, the class has recognised the value, and that argument is a *slot* for it.
+// outcome changes, the class has recognised the value. Such an argument is called a *slot* for that value.
 
 import { messageOf } from '@instar/core'
 import { createContractStub, createSeededRandom } from '@instar/simulator-runtime/internal'
@@ -26,13 +27,13 @@ import { type CheckedVersions, classOfRevision } from '../versions.js'
 import { createRegularUtcClock } from './clock.js'
 import { type CallStep, testCallerNames, type TestHistory } from './steps.js'
 
-/** Thrown if the author's opening calls fail on their own class. */
+/** Thrown if the author's opening calls, such as a login, fail even on the class for which they were written. */
 export class OpeningCallsError extends TypeError {}
 
-/** The opening calls of one history, such as a login, and the values that later calls reuse. */
+/** The opening calls of one generated test (its first calls, such as a login), and the values from them that later calls reuse. */
 export interface OpeningSequence extends Pick<TestHistory, 'withOpeningValues'>, Pick<RequestConditions, 'headers'> {
   readonly steps: readonly CallStep[]
-  /** The commands that invalidate a cookie or the token in their arguments, such as a logout. */
+  /** The commands, such as a logout, that end a login session. They invalidate a cookie, or the token that is passed in their arguments. */
   readonly closingMethods: ReadonlySet<string>
 }
 
@@ -46,7 +47,7 @@ interface OpeningRun extends Pick<RequestConditions, 'headers'> {
   readonly object: ReferenceObject
 }
 
-/** An argument in which the class recognises values from the opening calls, such as a token. */
+/** An argument that takes values from the opening calls: the class recognises such a value, for example a login token, in this argument. */
 interface ArgumentSlot {
   readonly path: NestedValue['path']
   readonly valueIndexes: readonly number[]
@@ -59,12 +60,12 @@ interface OpeningValueUsage {
 }
 
 /**
- * The probability of filling a slot with a value from the opening calls. The first slot usually takes a token. Later slots take ids, which
- * random commands also create.
+ * The probability of filling a slot (an argument that takes values from the opening calls) with such a value. A method's first slot usually
+ * takes a token. Its later slots take ids, which random commands also create.
  */
 const slotFillShare = { first: 0.92, later: 0.4 } as const
 
-/** The opening calls that the author has given for one version. */
+/** Generates the opening calls (the first calls of a test, such as a login) that the author has defined for one version. */
 export class OpeningCalls {
   readonly #lineage: CheckedVersions
   readonly #pool: VersionCallPool
@@ -79,14 +80,15 @@ export class OpeningCalls {
     this.#pool = pool
   }
 
-  /** Returns the calls for a history that begins at the time `nowMs`. @throws OpeningCallsError */
+  /** Returns the opening calls for a generated test that begins at the time `nowMs`. @throws OpeningCallsError */
   async generateSequence(nowMs: number, random: Random): Promise<OpeningSequence> {
     const { slots, closingMethods } = (this.#usage ??= await this.#findUsage())
     const { steps, values, headers } = await this.#run(nowMs, random)
     const firstSlots = [...slots.values()].flatMap(each => each.slice(0, 1))
 
     function withOpeningValues(call: CheckedCall, accepts: ArgumentsPredicate, random: Random): CheckedCall {
-      // The slots of a method that exists only in another version are unknown. Guess that it takes a token in the same argument as a known method.
+      // If a method exists only in another version, it is unknown which of its arguments take values from the opening calls. Guess that the
+      // method takes a token in the same argument as a known method does.
       const own =
         slots.get(call.method) ?? (firstSlots.length === 0 || random() < 0.5 ? [] : [pickRandom(firstSlots, random)])
       let { args } = call
@@ -138,7 +140,8 @@ export class OpeningCalls {
   }
 
   async #findUsage(): Promise<OpeningValueUsage> {
-    // This run has a fixed seed, so that the result does not depend on which history a worker gets first.
+    // Run the opening calls with a fixed time and seed. The result is cached, so it must not depend on which history (generated test) a
+    // worker runs first.
     const now = createRegularUtcClock().firstMs
     const run = await this.#run(now, createSeededRandom(0))
     const moment = { now, seed: 0, caller: testCallerNames[0], headers: run.headers }
@@ -194,11 +197,12 @@ async function findSlots(
     const valueIndexes: number[] = []
     for (const [i, { value, isResult }] of values.entries()) {
       const filled = withValueAtPath(args, path, value)
-      // If the call already succeeds with a sample value, only a token can make a difference. So try only strings that the opening calls
-      // have returned.
+      // If the call already succeeds with a sample value, only a token can change its outcome. So try only the values that could be tokens:
+      // strings that the opening calls have returned.
       const mayHelp = usual.isError || (isResult && typeof value === 'string')
       if (!mayHelp || values.findIndex(each => each.value === value) < i || !accepts(filled)) continue
-      // A response that only echoes the value counts as unchanged, because it does not show that the class recognises the value.
+      // If the response differs only by echoing the tried value, treat the response as unchanged. An echo does not show that the class
+      // recognises the value.
       const isUsual = ({ text, hasEffect }: typeof usual): boolean =>
         hasEffect === usual.hasEffect && [text, text.replaceAll(String(value), String(sample))].includes(usual.text)
       const copy = object.copy()

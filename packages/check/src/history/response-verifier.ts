@@ -45,8 +45,8 @@ export class ResponseVerifier {
   }
 
   /**
-   * Throws if a simulation object has failed. A real peer would only refuse the command or withdraw that version (§7), but the check
-   * reports the failure as a mistake.
+   * Throws if a simulation object has failed. A real peer would only refuse the command or stop serving that object's version (§7), but the
+   * check reports the failure as a mistake.
    */
   assertNoSimulationFailed(): void {
     const failed = this.#history.failures.find(
@@ -66,7 +66,7 @@ export class ResponseVerifier {
       throw createViolationError('type', response.message)
   }
 
-  /** Returns whether a call was refused. @throws ViolationError if the specification does not allow this (R8) */
+  /** Returns whether a call was refused. @throws ViolationError if the specification does not allow the refusal (R8) */
   async isRefused(call: CheckedCall, response: CallResponse): Promise<boolean> {
     if (!isErrorResponse(response) || response.code !== 'Disallowed') return false
     const { lineage, life, recorder, reference } = this.#history
@@ -78,7 +78,7 @@ export class ResponseVerifier {
     if (!reference().canPredict(revision)) return true
     const declared = /\(version (\d+)\) disallows this call of (\w+)/.exec(response.message)
     // The call may have been forwarded to another simulation object, which refused it. So accept the refusal if the specification allows it
-    // at either version.
+    // at the called version or at the refusing version.
     const candidates = [
       { revision, method: call.method, args: call.args },
       ...(recorder.refused === undefined ? [] : [recorder.refused]),
@@ -97,7 +97,7 @@ export class ResponseVerifier {
   /**
    * Compares a response with the expected response.
    *
-   * @param after the event directly before the call, if any
+   * @param after the event, such as an upgrade, that came directly before the call, if any
    * @param loses the author's description of the data that a rollback loses. Set only after a rollback.
    */
   compare(
@@ -115,7 +115,10 @@ export class ResponseVerifier {
     throw createViolationError(kind, text, formatResponseDifference(expected, response))
   }
 
-  /** Checks that an event has not changed a response (R10). This is for versions without a specification, whose correct responses are unknown. */
+  /**
+   * Checks that an event, such as an upgrade, has not changed a response (R10). This is for versions without a specification, whose correct
+   * responses are unknown.
+   */
   compareWithPrevious(call: CheckedCall, answer: CallResponse, after?: LifecycleEvent): void {
     const seen = this.#lastResponses.get(toCheckedCallKey(call))?.answer
     this.#lastResponses.set(toCheckedCallKey(call), { version: call.version, answer })
@@ -153,15 +156,15 @@ export class ResponseVerifier {
     this.#lastResponses.clear()
   }
 
-  /** Clears the stored responses of versions that are no longer served, because these versions have lost their data. */
+  /** Clears the stored responses of versions that are no longer served, because the data of these versions is lost. */
   clearUnservedResponses(): void {
     for (const [key, { version }] of this.#lastResponses)
       if (!this.#history.life.serves(version)) this.#lastResponses.delete(key)
   }
 
   /**
-   * Returns the calls at contract version `revision` into which the checked code translated the last call, or `undefined` if they are
-   * unknown.
+   * The checked code translates a call at one contract version into calls at other versions. Returns the calls at version `revision` that
+   * resulted from the last call, or `undefined` if they are unknown.
    *
    * @param at the contract version at which the last call was made
    */
@@ -171,7 +174,8 @@ export class ResponseVerifier {
     if (shadows !== undefined) return shadows
     const current = revisionOfVersion(lineage, life.current)
     const isNearer = (at < revision && revision <= current) || (at > revision && revision >= current)
-    // The host derives the simulation objects of an extension, so the recorder does not see them.
+    // For an extension (an upgrade that only adds to the contract), the host process derives the simulation objects itself. So the recorder
+    // does not see their calls.
     const upgrade = revision > current ? revision : lineage.revisions.find(each => each > revision)
     if (revision !== current && lineage.derived.get(upgrade ?? 0)?.isExtension === true) return undefined
     return isNearer ? recorder.commandsOf(revision) : undefined
@@ -179,8 +183,8 @@ export class ResponseVerifier {
 }
 
 /**
- * Checks a shadow method (`$m`) in a twin upgrade that has no specification (§7). A shadow method applies another version's command to its
- * own version's state. It also returns a list of calls that should make the same change.
+ * Checks a shadow method, such as `$post`, in a twin upgrade that has no specification (§7). A shadow method applies another version's
+ * command to its own version's state. It also returns a list of calls that should make the same change.
  *
  * This function runs those calls on a copy of the earlier state. The copy must then give the same responses as the state that the shadow
  * method changed.

@@ -191,8 +191,8 @@ class HistoryRunner {
     this.#verifier.assertNoSimulationFailed()
     if (this.#real.recorder.flaw !== undefined) throw new ViolationError(this.#real.recorder.flaw)
     if (step.event === 'upgrade') this.#coverage.recordUpgrade(this.#lifecycle.current)
-    // The event has crossed a derived upgrade, so another class now computes the responses from the shared state. Earlier responses are not
-    // comparable, and only the oracle can verify the new ones.
+    // The event has moved the object to the other side of a derived upgrade. So a different class now computes the responses from the
+    // shared state. The new responses cannot be compared with the earlier ones, and only the oracle's predictions can verify them.
     if ([...lineage.derived.keys()].some(each => each > current !== each > this.#lifecycle.current))
       this.#verifier.clearResponses()
     await this.#oracle.refresh()
@@ -204,8 +204,8 @@ class HistoryRunner {
   }
 
   /**
-   * Describes an entry that the old class could not read if a patch or an extension were rolled back. The old class
-   * would then run on the state that the new class wrote (§8).
+   * Describes an entry that the old class could not read after the rollback of a patch or an extension. Such a rollback keeps the state, so
+   * the old class would run on the entries that the new class wrote (§8).
    */
   async #findUnreadableAfterRollback(): Promise<string | undefined> {
     const { lineage } = this.#run
@@ -281,7 +281,7 @@ class HistoryRunner {
     if (await this.#verifier.isRefused(call, response)) return
     const revision = revisionOfVersion(this.#run.lineage, call.version)
     const expected = await this.#reference.call(call, moment, each =>
-      // If the call failed, do not compare its effects. The comparison of its response below gives a clearer report.
+      // If the call failed, do not compare its effects. The code below compares the call's response, which gives a clearer report.
       isErrorResponse(response) ? undefined : this.#verifier.findTranslatedCalls(revision, each)
     )
     if (expected !== undefined) this.#verifier.compare(call, response, expected)
@@ -417,8 +417,8 @@ export async function checkSpecificationInMemory({
         await note(response === undefined ? formatCheckedCall(call) : formatCallAndResponse(call, response))
         if (response !== undefined) chooser.recordCall(call, response)
         await chooser.renewProbes('call', version => life.serves(version), moment)
-        // Also run the call on the copies that went through the view (state to plain value and back). If the view loses data, the loss may
-        // show only after a call.
+        // Also run the call on the copies of the state that were converted to a plain value and back by the specification's view. If the
+        // view loses data, the loss may show only after a call.
         for (const { object } of copies) await object.call(method, args, moment)
         await assertViewsLossless(copies, reference, chooser.probes, moment)
       }
@@ -432,8 +432,8 @@ export async function checkSpecificationInMemory({
 }
 
 /**
- * Checks that the specification's view loses no observable data. A state must give the same responses after it is converted to a plain
- * value and back.
+ * Checks that the specification's view (its conversion from a stored state to a plain value) loses no observable data. A state must give
+ * the same responses after it is converted to a plain value and back.
  */
 async function assertViewsLossless(
   rewritten: readonly RoundTrippedState[],
@@ -475,7 +475,10 @@ class PreexistingFaults {
     this.#objects.set(1, first.copy())
   }
 
-  /** Runs a call, and returns whether the class broke its contract. Always false for the newest class, which can still be fixed. */
+  /**
+   * Runs a call, and returns whether the class broke its contract. Always returns false for the newest class: the author can still fix that
+   * class, so its faults must fail the check.
+   */
   async isFaulty(call: CheckedCall, moment: RequestConditions): Promise<boolean> {
     const revision = revisionOfVersion(this.#lineage, call.version)
     if (revision === this.#lineage.versions.length) return false

@@ -7,7 +7,7 @@ export interface ShrinkHistoryInit {
   readonly isOver: () => boolean
 }
 
-/** Up to this many setup commands are turned into regular steps, so that they appear in the transcript. */
+/** If a test has at most this many setup commands, they are turned into regular steps, so that they appear in the transcript. */
 const shownCommandsMax = 20
 
 /**
@@ -32,7 +32,7 @@ export async function shrinkHistory(failed: TestHistory, { fails, isOver }: Shri
       for (let from = history.steps.length - size; from >= 0; from -= size) {
         if (from < history.steps.length) await attempt({ steps: history.steps.toSpliced(from, size) })
       }
-      // Make only one pass for each larger chunk size. Repeat the single-step pass until no more steps can be removed.
+      // For chunks of several steps, make only one pass per chunk size. For single steps, repeat the pass until no more steps can be removed.
       if (size === 1 && history === before) return
       size = Math.ceil(size / 2)
     }

@@ -14,12 +14,15 @@ export type LifecycleEvent =
   | { readonly event: 'introduce' | 'withdraw' | 'rollBack' | 'commit' | 'retire' | 'restart' | 'crash' }
   | { readonly event: 'upgrade'; readonly by: number }
 
-/** The values of `ctx.caller`. Most histories use only the first. */
+/** The values of `ctx.caller`. Most generated tests use only the first. */
 export const testCallerNames = ['checker', 'second-caller', 'third-caller'] as const
 
 export interface CallStep {
   readonly call: CheckedCall
-  /** The call's time, seed and caller. Only calls advance the clock, so that no data expires during an event such as an upgrade. */
+  /**
+   * The call's time, seed and caller. The clock advances only at calls. It stands still during an event such as an upgrade, so that no data
+   * expires during the event.
+   */
   readonly moment: RequestConditions
   readonly beside?: CheckedCall
   /** Whether this is one of the author's opening calls, such as a login. Its arguments are never replaced. */
@@ -33,7 +36,7 @@ export interface TestHistory {
   readonly start: number
   /** The time zone of the process. */
   readonly zone: string
-  /** The time and the caller that apply before the first call. */
+  /** The time and the caller that the object sees before the test's first call. */
   readonly first: RequestConditions
   /** Commands of version 1 that build the initial state. They run in memory, and are not checked. */
   readonly setup: readonly CallStep[]
@@ -57,7 +60,7 @@ export class VersionLifecycle {
   /** The version to which the object can still roll back. `undefined` if no trial is running. */
   before: number | undefined
 
-  /** @param start the version with which a new peer begins. It also serves all earlier versions. */
+  /** @param start the version with which a new peer begins. That peer also serves all earlier versions. */
   constructor(
     {
       versions,
@@ -145,8 +148,8 @@ export class VersionLifecycle {
   }
 
   /**
-   * Whether a peer that runs `current` can chain the simulation objects up to `served`. In a chain, a `twin` simulation object cannot
-   * follow a `direct` one (§7).
+   * Whether a peer that runs version `current` can serve version `served` through a chain of simulation objects. In a chain, a simulation
+   * object of the `twin` model cannot follow one of the `direct` model (§7).
    */
   #canChainSimulations(current: number, served: number): boolean {
     const role = served < current ? 'past' : 'future'
@@ -159,14 +162,17 @@ export class VersionLifecycle {
     return models.every((model, i) => canExtendSimulationChain(model, models.slice(0, i), []))
   }
 
-  /** Whether the object can advance `by` versions in one switch. A single switch cannot include both a twin upgrade and an extension. */
+  /**
+   * Whether the object can advance `by` versions in one switch. A single switch cannot include both a twin upgrade and an extension (an
+   * upgrade that only adds to the contract).
+   */
   #canUpgradeInOneSwitch(by: number): boolean {
     const passed = this.#versions.slice(this.current, this.current + by)
     const hasTwin = passed.some(each => each.instar === 'upgrade' && each.map !== undefined)
     return !hasTwin || passed.every((_, i) => this.#derived.get(this.current + i + 1)?.isExtension !== true)
   }
 
-  /** Whether all served versions below this one have derived simulation objects, which keep no state. */
+  /** Whether all served versions below `version` are served by derived simulation objects, which keep no state. */
   #hasNoPastStates(version: number): boolean {
     return version === this.low || (this.#derived.has(version) && this.#hasNoPastStates(version - 1))
   }
@@ -188,8 +194,8 @@ export class VersionLifecycle {
 }
 
 /**
- * Returns whether a peer can serve the upgrade's other version: the old (`past`) or the new one (`future`). That requires a simulation
- * object or an unchanged contract.
+ * Returns whether a peer that runs one version of an upgrade can also serve the other version. `past` asks about serving the old version,
+ * and `future` about serving the new one. Either requires a simulation object or an unchanged contract.
  */
 function canServeOtherVersion(definition: VersionDefinitions[number] | undefined, role: 'past' | 'future'): boolean {
   if (definition?.instar !== 'upgrade') return definition !== undefined

@@ -77,7 +77,10 @@ export async function formatStoredStates(
   return parts.join('   ')
 }
 
-/** Formats a state using the specification's view. Lists the raw entries if no view can read the state. */
+/**
+ * Formats a state using the specification's view, the function that reads a stored state as a plain value. Lists the raw entries if no view
+ * can read the state.
+ */
 async function formatState(entries: StoredEntries, revision: number, reference: ReferenceModel): Promise<string> {
   const read = reference.viewOf(revision)
   try {
@@ -112,13 +115,13 @@ export class TrialWriteChecker {
     this.#stored = stored
   }
 
-  /** Call this right before a patch (an upgrade that keeps the contract) is applied. */
+  /** Saves the stored entries for a later comparison. Call this right before a patch (an upgrade that keeps the contract) is applied. */
   async begin(): Promise<void> {
     this.#before = await this.#stored.loadEntries('object')
     this.#firstDifference = undefined
   }
 
-  /** Describes the first entry that the old class's `readEntry` rejects. Call this right before rolling back a patch. */
+  /** Describes the first entry that the old class cannot read, according to its `readEntry` function. Call this right before rolling back a patch. */
   async findUnreadableEntry(patch: number, { version, readEntry, state }: OldClass): Promise<string | undefined> {
     const expected = state?.entries()
     for (const [key, value] of await this.#stored.loadEntries('object')) {

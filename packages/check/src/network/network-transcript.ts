@@ -10,7 +10,7 @@ export interface NetworkTranscriptLine {
   what: string | NodeCall
 }
 
-/** The caller name for the calls that `atRest` makes. The transcript shows such a call only if it caused the failure. */
+/** The caller name for the calls that the author's final check, `atRest`, makes. The transcript shows such a call only if it caused the failure. */
 export const atRestCallerName = 'atRest'
 const nodeCallsMax = 24
 
@@ -31,7 +31,7 @@ export function formatNetworkTranscript(
     call => (call.error === undefined && !isOfTimer(call)) || isNew(formatNodeCall(call))
   )
   const chosen = distinct.length <= nodeCallsMax / 3 ? distinct : distinct.filter(call => !isRoutine(call))
-  // Hide the queries between nodes that precede the failing line. A query changes nothing, so it rarely explains the failure.
+  // Hide the queries that nodes sent to each other before the failing line. A query changes nothing, so it rarely explains the failure.
   const earlier = new Set(lines.slice(0, wrong && lines.indexOf(wrong)).map(({ what }) => what))
   const shown = new Set(
     chosen.filter(call => chosen === distinct || call.kind !== 'query' || !earlier.has(call)).slice(-nodeCallsMax)

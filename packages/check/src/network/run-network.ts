@@ -48,8 +48,8 @@ export interface NetworkHistoryResult extends Pick<HistoryResult, 'calls' | 'eve
 }
 
 /**
- * Runs one history on a network of several nodes, and verifies the author's properties `answers` and `atRest`. It also fails if a call
- * between nodes breaks a contract (R6).
+ * Runs one generated test on a network of several nodes, and verifies it with the author's functions `answers` and `atRest`. The test also
+ * fails if a call between nodes breaks a contract (R6).
  */
 export async function runNetworkHistory(run: NetworkHistoryRun): Promise<NetworkHistoryResult> {
   try {
@@ -61,7 +61,10 @@ export async function runNetworkHistory(run: NetworkHistoryRun): Promise<Network
 
 const clientNames = ['kim', 'lou', 'max']
 const defaultRestMs = 15_000
-/** How long the check waits for queued calls to arrive before `atRest`. The outbox's retry delay is up to 30 seconds. */
+/**
+ * How long the check waits for queued calls to arrive before it calls `atRest`. The delay between two attempts to deliver a queued call is
+ * up to 30 seconds.
+ */
 const queueWaitSecondsMax = 60
 
 interface RecordedClientCall {
@@ -168,7 +171,8 @@ class NetworkRunner {
         onSimulationFailed: ({ cause, kind }) => {
           if (kind !== 'opaque' && kind !== 'earlier') this.#fail({ kind: 'simulation', text: `at ${name}, ${cause}` })
         },
-        // Watch for errors at the sender too. It refuses some calls locally, such as an undeclared one, and the author's code may swallow the error.
+        // Watch for errors at the sending node too. The sender refuses some calls locally, such as a call that its class has not declared,
+        // and the author's code may swallow the error.
         onCallEnded: ({ peer, method, outcome }) => {
           if (outcome !== 'ok' && isBug(outcome))
             this.#fail({ kind: 'type', text: `the call of ${method} from ${name} to ${peer} failed with ${outcome}` })
@@ -212,7 +216,10 @@ class NetworkRunner {
     }
   }
 
-  /** Ends all faults, waits for running work, and then calls `atRest`. The nodes are not upgraded, so they may still run different versions. */
+  /**
+   * Ends all injected faults, waits for running work, and then calls the author's final check, `atRest`. The nodes are not upgraded first,
+   * so they may still run different versions.
+   */
   async #settleAndVerify(): Promise<void> {
     const { specification, scenario } = this.#run
     const network = this.#network
@@ -227,7 +234,8 @@ class NetworkRunner {
         await this.#applyEvent({ kind: 'switch', node: name, step: introduceEvent })
     await this.#awaitQueues()
     await network.run(specification.restMs ?? defaultRestMs)
-    // A call can wait for a version that its receiver does not serve yet. Such a network is not at rest.
+    // A queued call can be stuck, waiting for a version that its receiver does not serve yet. The network is then not at rest, so `atRest`
+    // is skipped.
     const isAtRest = await this.#awaitQueues()
     this.#coverage.recordNetworkPart('atRest', isAtRest)
     if (isAtRest) await network.until(this.#verifyAtRest())
@@ -250,7 +258,7 @@ class NetworkRunner {
     const length = this.#lines.length
     try {
       const verdict = await atRest(nodes, this.#history)
-      // Remove the calls that `atRest` made from the transcript, because its verdict already describes the problem.
+      // Remove from the transcript the calls that `atRest` made, because the result of `atRest` already describes the problem.
       this.#lines.length = length
       if (verdict !== true) this.#fail({ kind: 'rest', text: verdict }, line)
     } catch (error) {
@@ -269,7 +277,8 @@ class NetworkRunner {
       nodes: this.#checkedNodes.map(node => node.name),
       pick: items => pickRandom(items, random),
       at: (contract, wanted) => {
-        // Rank all nodes, so that the choice stays the same if shrinking removes the crash of another node.
+        // Give every node a random rank, even a node that is down. The chosen node then stays the same if shrinking (simplifying a failed
+        // test) removes the crash of another node.
         const rank = createSeededRandom(random())
         const ranked = [...this.#nodes.values()].map(node => ({ node, rank: rank() })).sort((a, b) => a.rank - b.rank)
         const found = ranked.find(
@@ -392,8 +401,8 @@ class CheckedNode {
   readonly #versionsByContract = new Map<Contract, readonly number[]>()
 
   /**
-   * @param known maps contracts to their versions, where these are known. Other contracts are recognized by their methods, because each
-   *   bundle has its own copies.
+   * @param known maps contract objects to their versions, where these are known. Any other contract object is matched to a version by its
+   *   methods, because each bundle has its own copies of the contracts.
    */
   constructor(
     readonly name: string,
@@ -421,7 +430,10 @@ class CheckedNode {
     return Math.max(...this.versionsWith(contract).map(timeOf))
   }
 
-  /** Applies an event, such as an upgrade, that `life` allows. `life` is updated synchronously, before the returned promise settles. */
+  /**
+   * Applies an event, such as an upgrade, to the node. The node's version lifecycle, `life`, must allow the event. `life` is updated
+   * synchronously, before the returned promise settles.
+   */
   switch(step: LifecycleEvent, network: TestNetwork): Promise<void> {
     const { life } = this
     const { low, current } = life
@@ -442,7 +454,8 @@ class CheckedNode {
     const exact = this.known.get(contract) ?? all.find(version => contractOfVersion(this, version) === contract)
     if (exact !== undefined) return all.filter(version => revisions[version - 1] === revisions[exact - 1])
     const alike = all.filter(version => areSameContracts(contractOfVersion(this, version), contract))
-    // Prefer the versions whose types match too, because the versions before and after a derived upgrade often have the same methods.
+    // Among the versions with the same methods, prefer those whose types also match. The versions before and after a derived upgrade often
+    // have the same methods, and differ only in their types.
     const same = alike.filter(version => haveSameTypes(contractOfVersion(this, version), contract))
     return same.length > 0 ? same : alike
   }

@@ -13,11 +13,14 @@ export type NetworkEvent =
 /** An event, and the pause before it. The seed determines all random choices until the next step. */
 export type NetworkStep = NetworkEvent & { readonly pauseMs: number; readonly seed: number }
 
-/** The planned steps of one history with several nodes. After the last step, the check ends all faults and calls `atRest`. */
+/**
+ * The planned steps of one generated test with several nodes. After the last step, the check ends all injected faults and calls the
+ * author's final check, `atRest`.
+ */
 export interface NetworkScenario {
   /** The version with which the nodes of the checked class begin. */
   readonly start: number
-  /** Whether the nodes of the checked class also serve the next version from the start. */
+  /** If true, the nodes of the checked class begin the test by serving both their own version and the next one. */
   readonly isIntroduced: boolean
   readonly slowShare: number
   readonly clocksAheadMs: Readonly<Record<string, number>>
@@ -25,8 +28,8 @@ export interface NetworkScenario {
 }
 
 /**
- * The sets of pauses between steps, of which each history uses one. They produce simultaneous calls, calls in quick succession, or calls
- * between which timers fire.
+ * Lists of possible pauses between steps. Each generated test draws its pauses from one list. The three lists produce simultaneous calls,
+ * calls in quick succession, and calls between which timers fire.
  */
 const pausePatternsMs = [
   [0, 0, 0, 0, 3, 20],
@@ -160,7 +163,10 @@ export async function shrinkScenario(
   await attempt({ steps: scenario.steps.map(step => ({ ...step, pauseMs: Math.min(step.pauseMs, 50) })) })
 }
 
-/** Removes steps, and adds their pauses to the next step. So later steps keep their times, and their order relative to timers and messages. */
+/**
+ * Removes steps, and adds their pauses to the next remaining step. So the later steps still happen at the same times, and in the same order
+ * relative to timers and messages.
+ */
 function withoutSteps(steps: readonly NetworkStep[], from: number, count: number): readonly NetworkStep[] {
   const pauseMs = steps.slice(from, from + count + 1).reduce((sum, step) => sum + step.pauseMs, 0)
   return steps.toSpliced(from, count).map((step, i) => (i === from ? { ...step, pauseMs } : step))

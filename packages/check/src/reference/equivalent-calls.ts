@@ -10,9 +10,12 @@ export type TranslatedCall = Pick<ExecutedCommand, 'method' | 'args' | 'result'>
 export type SampleCallSource = (target: EquivalentCallSearch) => readonly TranslatedCall[]
 
 /**
- * Searches for calls at this version that reproduce a change made at another version. Shadow methods (`$m`) normally supply these calls,
- * but a `direct` simulation object has no shadow methods. The search tries making no call, the original call, and some sample calls. If
- * none fits, it returns `undefined`, and the responses of later versions cannot be predicted.
+ * Searches for calls at the target version that reproduce a state change made at another version. Normally a shadow method (`$m`), which
+ * mirrors the other version's command, returns these calls. But a `direct` simulation object sees only the calls of its own version, and
+ * has no shadow methods.
+ *
+ * The search tries three candidates: no call at all, the original call, and some sample calls. If none reproduces the change, it returns
+ * `undefined`, and the responses of later versions cannot be predicted.
  */
 export async function findEquivalentCalls(
   target: EquivalentCallSearch,
@@ -69,11 +72,14 @@ export interface EquivalentCallSearch {
   readonly value: unknown
   readonly reads: (state: MemoryState) => Promise<unknown>
   readonly moment: RequestConditions
-  /** The calls at the other version that caused the change. */
+  /** The calls that ran at the other version, and whose effect the search must reproduce. */
   readonly origin: readonly ExecutedCommand[]
 }
 
-/** Checks the calls that a real shadow method (`$m`) returned (§7). They must have the effect that the specification requires. */
+/**
+ * Checks the result of a shadow method (`$m`) in the checked code (§7). Such a method mirrors another version's command, and returns
+ * equivalent calls to its own version. These calls must have the effect that the specification requires.
+ */
 export async function assertCallsHaveSpecifiedEffect(
   executed: readonly ExecutedCommand[] | undefined,
   calls: readonly TranslatedCall[],
@@ -95,8 +101,9 @@ export async function assertCallsHaveSpecifiedEffect(
 }
 
 /**
- * Checks that the results that a shadow method (`$m`) has declared for its calls equal their actual results.
- * @param what describes the calls for the message
+ * Checks the results that a shadow method (`$m`, which mirrors another version's command) has declared. The method returns equivalent calls
+ * together with their expected results, and these must equal the actual results.
+ * @param what a description of the calls, for the error message
  */
 export function assertShadowResultsMatch(
   calls: readonly TranslatedCall[],

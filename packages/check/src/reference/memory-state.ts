@@ -15,7 +15,7 @@ import { formatValueShort } from '../plain-values.js'
 const prefix = '!state!'
 const asBytes = { keyEncoding: 'buffer', valueEncoding: 'buffer' } as const
 
-/** The entries of one state, as they are stored. A key begins with the names of its sublevels. */
+/** The entries of one state, as they are stored. A key begins with the names of its sublevels (nested key spaces). */
 export type StoredEntries = ReadonlyMap<ByteKey, Buffer>
 
 export class MemoryState {
@@ -126,7 +126,7 @@ export function toStoredValue(bytes: Buffer): unknown {
   }
 }
 
-/** Formats a key together with the names of its sublevels, such as `rooms/a`. */
+/** Formats a key together with the names of its sublevels (nested key spaces), such as `rooms/a`. */
 export function formatEntryKey(key: ByteKey): string {
   const { names, rest } = splitSublevelKey(key)
   return [...names, byteKeyToBuffer(rest).toString('utf8')].join('/')

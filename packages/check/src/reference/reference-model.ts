@@ -15,12 +15,15 @@ import { isErrorResponse, ReferenceObject, type CallResponse, type RequestCondit
 import type { MemoryState } from './memory-state.js'
 import type { CheckedCall } from './calls.js'
 
-/** Returns the calls that the checked code ran at one version during a request. Returns `undefined` if nothing was observed. */
+/**
+ * Returns the calls that the checked code ran at one version during a request. Returns `'opaque'` if the code could not express its change
+ * as calls, and `undefined` if nothing was observed.
+ */
 export type ObservedCallsLookup = (revision: number) => readonly TranslatedCall[] | 'opaque' | undefined
 
 /**
- * A copy of a version's state, converted to a plain value and back by the specification's view. The copy must give the same responses as
- * the original.
+ * A copy of a version's state after a round trip: the specification's `views` have converted the state to a plain value and back. The copy
+ * must give the same responses as the original.
  */
 export interface RoundTrippedState {
   readonly revision: number
@@ -29,16 +32,21 @@ export interface RoundTrippedState {
 }
 
 /**
- * Predicts the correct responses of every version (R9). The real class of each version runs on its own state. After each command, the
- * functions of the specifications update the states of all other versions. If an upgrade has no specification, the versions on its other
- * side become unpredictable after a command. For a derived upgrade, the `DerivedUpgradeOracle` then restores their expected states.
+ * Predicts the correct responses of every version (R9). The model runs the real class of each version on a separate state. After a command
+ * at one version, the functions of the specifications update the states of all other versions.
+ *
+ * The model cannot carry a command's effect across an upgrade that has no specification, so the versions beyond that upgrade become
+ * unpredictable. If that upgrade is derived, the `DerivedUpgradeOracle` restores their expected states afterwards.
  */
 export class ReferenceModel {
   readonly #lineage: CheckedVersions
   readonly #specifications: ReadonlyMap<number, SpecificationRunner>
   readonly #samples: SampleCallSource
   #objects = new Map<number, ReferenceObject>()
-  /** The served revisions whose state is unknown. They may hold data of their own, so `map` cannot recreate their state. */
+  /**
+   * The revisions (versions that changed the contract) that are served, but whose state the model cannot predict. Such a state may contain
+   * data that no other version has, so the specification's `map` cannot recreate it.
+   */
   #unknown = new Set<number>()
 
   private constructor(lineage: CheckedVersions, samples: SampleCallSource) {
@@ -49,7 +57,7 @@ export class ReferenceModel {
     )
   }
 
-  /** Creates the predictions for all versions up to `start`. Each version begins with its initial state. */
+  /** Creates a model that predicts the responses of all versions up to `start`. Each of these versions begins with its initial state. */
   static async create(lineage: CheckedVersions, samples: SampleCallSource, start = 1): Promise<ReferenceModel> {
     const reference = new ReferenceModel(lineage, samples)
     for (const [to, link] of reference.#specifications) {
@@ -84,7 +92,10 @@ export class ReferenceModel {
     return copy
   }
 
-  /** Returns the specification's function that reads the state of this contract version, if there is one. */
+  /**
+   * Returns the specification's function that converts the state of this revision (a version that changed the contract) to a plain value.
+   * Returns `undefined` if there is none.
+   */
   viewOf(revision: number): ((state: MemoryState) => Promise<unknown>) | undefined {
     const [asOld, asNew] = [
       this.#specifications.get(this.#adjacentRevision(revision, 1) ?? 0),
@@ -94,7 +105,10 @@ export class ReferenceModel {
     return asNew === undefined ? undefined : state => asNew.read('new', state)
   }
 
-  /** Returns copies of all states, each converted to a plain value and back by the specification's view. */
+  /**
+   * Returns a round-tripped copy of each expected state. The specification's `views` convert the state to a plain value, and then convert
+   * that value back to a state.
+   */
   async roundTripStates(): Promise<readonly RoundTrippedState[]> {
     const found: RoundTrippedState[] = []
     for (const [to, link] of this.#specifications) {
@@ -113,7 +127,10 @@ export class ReferenceModel {
     return found
   }
 
-  /** Creates the expected state of a new version from that of the previous version, using the specification's `map`. */
+  /**
+   * Computes the expected state of a new version when the peer begins to serve it. The specification's `map` derives that state from the
+   * previous version's state.
+   */
   async introduce(revision: number): Promise<void> {
     if (this.#objects.has(revision) || this.#unknown.has(revision)) return
     const from = this.#adjacentRevision(revision, -1)
@@ -125,19 +142,22 @@ export class ReferenceModel {
     this.#objects.set(revision, new ReferenceObject(classOfRevision(this.#lineage, revision), revision, state))
   }
 
-  /** Removes a version that is no longer served. Data that only this version had is lost (R22). */
+  /** Removes the expected state of a version that is no longer served. Data that only this version's state contained is lost (R22). */
   drop(revision: number): void {
     this.#objects.delete(revision)
     this.#unknown.delete(revision)
   }
 
-  /** Sets the object that holds the expected state of a revision. */
+  /** Sets the object that holds the expected state of a revision (a version that changed the contract). */
   setExpectedState(revision: number, object: ReferenceObject): void {
     this.#objects.set(revision, object)
     this.#unknown.delete(revision)
   }
 
-  /** Stops predicting the revision `from`, and all newer (`direction` 1) or older (`direction` -1) revisions. */
+  /**
+   * Stops predicting the responses of the revision `from` (a version that changed the contract). It also stops for all newer revisions if
+   * `direction` is 1, and for all older revisions if `direction` is -1.
+   */
   stopPredicting(from: number, direction: -1 | 1): void {
     for (const revision of this.#objects.keys()) {
       if ((revision - from) * direction < 0) continue
@@ -192,8 +212,8 @@ export class ReferenceModel {
     const object = this.#objects.get(revision)
     const kind = classOfRevision(this.#lineage, revision).contract.methods[method]?.kind
     if (object === undefined) {
-      // Without an expected state for this version, the effects of a command are unknown. So a command ends the predictions for all
-      // versions.
+      // The model has no expected state for this version, so it cannot tell how a command changes the other versions' states. After such a
+      // command, stop predicting all versions.
       if (kind === 'command') this.stopPredicting(1, 1)
       return undefined
     }
@@ -265,8 +285,8 @@ export class ReferenceModel {
   }
 
   /**
-   * Converts an old command, and runs it on the new class of a derived upgrade. Otherwise an old command would make all later versions
-   * unpredictable, and their specifications would go unchecked.
+   * Carries a command of the old version across a derived upgrade: converts the command, and runs it on the upgrade's new class. Otherwise
+   * each such command would make all later versions unpredictable, and the specifications of those versions would go unchecked.
    */
   async #forwardAcrossDerived(
     revision: number,

@@ -26,17 +26,17 @@ import { MemoryState } from './memory-state.js'
 
 const noPeersMessage = 'a history of one node reaches no peer'
 
-/** Creates the error with which every call to another peer fails in a single-node history. */
+/** Creates the error with which every call to another peer fails in a generated test with a single node. */
 export function createNoPeersError(): CallError {
   return new CallError('Unreachable', { message: noPeersMessage })
 }
 
-/** Whether a call has failed because it calls another peer. Only a history with several nodes can verify such a call. */
+/** Whether a call has failed because the method calls another peer. Only a generated test with several nodes can verify such a call. */
 export function isNoPeersFailure(response: CallResponse): boolean {
   return isErrorResponse(response) && response.code === 'Failed' && response.message.includes(noPeersMessage)
 }
 
-/** Returns the members that `ctx.members` lists in a single-node history. */
+/** Returns the members that `ctx.members` lists in a generated test with a single node. */
 export function listSingleNodeMembers({ members }: CheckedClass): readonly ClassMembers[] {
   return [{ names: 'any', members: members.map(id => ({ id, labels: {}, groups: [], isReachable: true })) }]
 }
@@ -54,7 +54,10 @@ export interface RequestConditions {
   readonly now: number
   readonly seed: number
   readonly caller: string
-  /** The HTTP headers that result from the author's opening calls, such as a cookie. The names are in lower case. */
+  /**
+   * The HTTP headers of the request, such as a cookie. They result from the calls that the author's `opening` function makes at the start
+   * of each test, such as a login. The names are in lower case.
+   */
   readonly headers?: Readonly<Record<string, string>> | undefined
 }
 
@@ -76,8 +79,8 @@ export async function captureCallResponse(call: Promise<unknown>): Promise<CallR
 }
 
 /**
- * Runs a class on its own, without any upgrade, to produce the expected responses. The object under test must give the same responses at
- * this class's version.
+ * Runs a class on its own, without any upgrade, to produce the expected responses. The code under test must give the same responses to
+ * calls that use this class's version.
  */
 export class ReferenceObject {
   readonly #definition: CheckedClass
@@ -118,7 +121,10 @@ export class ReferenceObject {
     this.#state = state
   }
 
-  /** Runs a call. A failed call changes nothing, and a query cannot write. If the call succeeds, `browser` receives the response headers. */
+  /**
+   * Runs a call. A failed call changes nothing, and a query cannot write. If the call succeeds, the simulated `browser` receives the
+   * response's HTTP headers, such as cookies.
+   */
   call(
     method: string,
     args: readonly unknown[],
@@ -193,9 +199,9 @@ export class ReferenceObject {
             Promise.reject(wrapPeerCallError(createNoPeersError(), { facade, peer, contract, name }) as Error)
           )
         ),
-      // Ignore calls to other peers, because they cannot affect this object.
+      // Ignore the calls that the object queues for other peers, because they cannot affect this object.
       after: (_peer, contract) => createContractStub(contract, () => undefined) as never,
-      // Timers never fire in a history of one node. The generated tests call the timers' commands directly.
+      // Timers never fire in a generated test with a single node. Instead, the test directly calls the commands that the timers would run.
       setTimer: (name, contract) => context.after(name, contract) as never,
       clearTimer: () => undefined,
       self: () => ({}) as never

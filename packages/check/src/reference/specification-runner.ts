@@ -78,7 +78,8 @@ export class SpecificationRunner {
   }
 
   /**
-   * Computes the state value that the other version should have after a command ran at the version `side`.
+   * Applies the effect of a command that ran at one version (`side`) to the other version's state value (`other`), and returns the new
+   * value. The specification's `shadows` function for that command computes the value.
    *
    * @throws ViolationError if the specification's function throws
    */

@@ -29,7 +29,7 @@ export function toModuleUrls(
   return { versions: versions.map(address), specifications: specifications.map(address) }
 }
 
-/** Returns the files that the modules can read: those in the same folders, and installed packages. */
+/** Returns the paths that the author's modules are allowed to read: the modules' own folders, and the installed packages. */
 function listReadablePaths({ versions, specifications }: CheckModuleUrls): readonly string[] {
   const folders = new Set([...versions, ...specifications].map(each => dirname(fileURLToPath(each))))
   return [...folders].flatMap(folder => [folder, ...listModuleLookupPaths(folder)])

@@ -65,7 +65,7 @@ export async function toBuiltClass(
   }
 }
 
-/** Reads the classes of published versions from the bundles of the local peer, so that a command needs no old source. */
+/** Reads the classes of published versions from the bundles of the local peer, so that a command does not need the source code of old versions. */
 export class PublishedClasses {
   readonly #log: VersionLog
   readonly #dataDirectory: string
@@ -97,8 +97,8 @@ export class PublishedClasses {
     const { built, facts } = await this.#inspect(found, source)
     return stripUpgradeCode({
       built,
-      // Keep the features (`uses`) that the published descriptor lists. Otherwise a peer that has already run this code might need an
-      // update of Instar before it could revert to it.
+      // Keep the list of required Instar features (`uses`) from the published descriptor, instead of the newly inspected list. Otherwise a
+      // peer that has already run this code might need an update of Instar before it could revert to the code.
       facts: { ...facts, uses },
       builtProgram,
       publishedCalls: calls,
@@ -108,12 +108,12 @@ export class PublishedClasses {
   }
 
   /**
-   * Starts to inspect the programs of the newest version in the background. A release needs the program that it replaces, and can build its
-   * own files meanwhile.
+   * Starts to inspect the programs of the newest published version in the background. Building a release later needs the settings of the
+   * program that the release replaces. Meanwhile, the command can build the new release's files.
    */
   prefetchPrograms(): void {
     for (const [name, each] of classesAtVersion(this.#log, this.#log.length))
-      // Ignoring an error here is safe, because `at` retries the inspection and reports the error.
+      // Ignoring an error here is safe, because the method `at` retries the inspection and reports the error.
       if (each.program !== undefined)
         this.#inspect(each, `${name} at version ${this.#log.length}`).catch(() => undefined)
   }

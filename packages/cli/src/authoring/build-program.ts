@@ -16,7 +16,7 @@ import { claimFileName } from '@instar/program'
 import { collectMigrationStepFiles } from './step-files.js'
 
 /**
- * Makes one bundle for each platform and each process that has its own files. It writes no files.
+ * Builds the bundles of a program, without writing any files. Each process that has its own files has one bundle for each platform.
  *
  * @param module the absolute path of the author's module
  * @throws InstarError `BundleBuildFailed`
@@ -53,7 +53,8 @@ export async function buildProgram(facts: ProgramMetadata, module: string): Prom
 }
 
 /**
- * Builds a new release of a single-platform program: it keeps the `earlier` settings, and takes the main files from `folder`.
+ * Builds a new release of a single-platform program. The release keeps the settings of `earlier`, and takes the files of its main process
+ * from `folder`.
  * @throws InstarError `BundleBuildFailed`
  */
 export async function buildProgramFolder(earlier: Program, folder: string): Promise<BuiltProgram> {
@@ -112,7 +113,8 @@ async function readPublicFiles(folder: string, module?: string): Promise<Program
 }
 
 /**
- * Refuses files that probably hold secrets. Only the command line can allow them, because a module may come from another person.
+ * Refuses files that probably hold secrets. Only the command-line option `--public` can allow such files. A module cannot, because someone
+ * other than the user may have written it.
  *
  * @param allowed the values of `--public`: files or folders, relative to the release
  * @throws InstarError BadInput
@@ -132,7 +134,10 @@ export function assertNoSecrets(
   }
 }
 
-/** Lists the folder volumes that no process mounts, and whose placeholder occurs in no command and no variable. */
+/**
+ * Lists the folder volumes (named data folders) that the program never uses. A volume is unused if no process mounts it, and no command or
+ * environment variable contains its placeholder `{name}`.
+ */
 export function listUnusedVolumes(program: Program): string[] {
   const mounts = listProgramProcesses(program).flatMap(each => Object.values(each.image?.mounts ?? {}))
   const text = JSON.stringify(program)
@@ -141,7 +146,10 @@ export function listUnusedVolumes(program: Program): string[] {
   )
 }
 
-/** Warns of volumes that no command uses. This is not an error, because a symbolic link in the data folder can point into the volume. */
+/**
+ * Warns of volumes that no command uses. This is not an error, because the program may still reach the volume through a symbolic link in
+ * its data folder.
+ */
 function warnOfUnusedVolumes(program: Program): string[] {
   return listUnusedVolumes(program).map(
     name => `No command uses the volume ${name}. Check its name, or pass {${name}} to the program.`
@@ -161,7 +169,10 @@ function formatFirstPaths(paths: readonly string[]): string {
   return paths.slice(0, 3).join(', ') + (paths.length > 3 ? ` and ${formatCount(paths.length - 3, 'more file')}` : '')
 }
 
-/** Warns of a `--ready` or `--settled` check that is a single word. It runs as a command, but may be an HTTP path without its leading slash. */
+/**
+ * Warns of a `--ready` or `--settled` check that is a single word. Peers run such a word as a command, but the author may have meant an
+ * HTTP path and forgotten its leading slash.
+ */
 function warnOfPathLikeChecks({ ready, settled }: Program): string[] {
   return Object.entries({ ready, settled }).flatMap(([name, check]) => {
     const [word = '', ...rest] = Array.isArray(check) ? check : []
@@ -171,8 +182,8 @@ function warnOfPathLikeChecks({ ready, settled }: Program): string[] {
 }
 
 /**
- * Returns a warning if the `run` command lacks the placeholder `{data}`. Without it, the program cannot find its data directory. This is
- * not an error, because some programs store nothing.
+ * Returns a warning if the `run` command lacks the placeholder `{data}`. Without the placeholder, the program cannot find its data
+ * directory. The omission is not an error, because some programs store nothing.
  */
 function warnOfMissingDataPlaceholder(program: Program, module: string): string[] {
   const words = listProgramProcesses(program).flatMap(({ run, env = {} }) => [...run, ...Object.values(env)])

@@ -52,7 +52,8 @@ export async function buildInstarUpdate(
     title: options.title ?? `Instar ${release}`,
     notes: options.notes,
     createdAt: new Date(nowMs).toISOString(),
-    // Require only the release of Instar that version 1 requires, so that peers that do not update can still advance past this version.
+    // Give this update the same minimum release of Instar as version 1. Peers that do not install the update can then still advance to
+    // later versions.
     runtime: versionEntryOf(log, 1).descriptor.runtime,
     supersedes: [],
     instar: { release, files, schedule, stableMs },

@@ -46,7 +46,7 @@ import { buildProgramFromImages, classifySourceArgument } from './program-images
 import { listSchedulingFunctionRefs } from './schedule-code.js'
 import { assertMigrationsNotOmitted, listPreviouslyShippedSteps } from './step-files.js'
 
-/** What the local peer knows about the network. */
+/** The local peer's view of the network (its versions, trust documents and peers), from which a command builds a release. */
 export interface AuthoringContext extends PlannerContext {
   readonly trust: VerifiedTrust
   readonly published: PublishedClasses
@@ -129,7 +129,10 @@ export function readAuthoringContext(options: PeerCommandOptions, io: Io): Promi
   })
 }
 
-/** Builds the next version from modules, a program's folder or images. By default, it supersedes a failed or halted version. Writes no files. */
+/**
+ * Builds the next version from modules, a program's folder or images. By default, the new version supersedes (replaces) a version that has
+ * failed or was halted. Writes no files.
+ */
 export async function buildNextVersion(
   paths: readonly string[],
   view: AuthoringContext,

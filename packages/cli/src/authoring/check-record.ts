@@ -5,7 +5,7 @@ import { writeAtomically } from '../files.js'
 import { defaultProposalFolder } from '../options/upgrade.js'
 
 /**
- * The result of `instar upgrade check` for one bundle. It is stored next to the proposal, in a file named after the bundle id. Signers get
+ * The result of `instar upgrade check` for one bundle. It is stored next to the proposal, in a file named after the bundle id. Signers see
  * a warning if the record is missing. The record is unsigned, so it does not prove that the check ran.
  */
 export interface UpgradeCheckRecord {
@@ -44,8 +44,8 @@ async function readCheckRecord(out: string, bundle: string): Promise<UpgradeChec
 }
 
 /**
- * Returns the newest check record of a bundle. Also searches the default proposal folder, because an author may pass `--out` to the build
- * but not to the check.
+ * Returns the newest record of `instar upgrade check` for a bundle. It searches `folder` and also the default proposal folder, because an
+ * author may pass `--out` to the build but not to the check.
  */
 async function findCheckRecord(bundle: string, folder: string, cwd: string): Promise<UpgradeCheckRecord | undefined> {
   const beside = await readCheckRecord(folder, bundle)
@@ -53,7 +53,7 @@ async function findCheckRecord(bundle: string, folder: string, cwd: string): Pro
   return beside === undefined || (other !== undefined && other.checkedAt > beside.checkedAt) ? other : beside
 }
 
-/** Puts the newest record of each class into the folder of the proposal, so that the signers get it. */
+/** Copies each class's newest result of `instar upgrade check` into the folder of the proposal, so that the signers receive the results. */
 export async function copyCheckRecords({ classes }: Descriptor, folder: string, cwd: string): Promise<void> {
   for (const { bundle } of classes) {
     const record = await findCheckRecord(bundle, folder, cwd)

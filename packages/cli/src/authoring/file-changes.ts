@@ -1,5 +1,5 @@
-// Shows signers which files of a program a version adds, changes and removes. The list comes from manifests whose hashes are in the
-// descriptors, so the author of a proposal cannot hide a file.
+// Shows signers which files of a program a version adds, changes and removes. The list is computed from the bundles' manifests. The signed
+// descriptors contain the hashes of these manifests, so the author of a proposal cannot hide a file.
 
 import { hash } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
@@ -32,10 +32,13 @@ type ChangedPaths = Readonly<Record<(typeof changeKinds)[number], readonly strin
 /** What a version changes in the files of one program on one platform. */
 export interface ProgramFileChanges extends Partial<ChangedPaths> {
   readonly className: string
-  /** Absent if the program has only one process. */
+  /** The name of the process whose files are compared. Absent if the program has only one process. */
   readonly process?: string
   readonly platform: string
-  /** The version with which the files are compared. Absent if all files count as added. */
+  /**
+   * The earlier version whose files are the baseline of the comparison. Absent if there is no baseline, in which case all files are listed
+   * as added.
+   */
   readonly since?: number | undefined
   readonly warning?: string | undefined
 }
@@ -74,7 +77,10 @@ export async function computeProgramFileChanges(
   }: {
     readonly descriptor: Descriptor
     readonly log: VersionLog
-    /** The versions that live peers run. A peer on an older version receives all changes since that version, so those changes are listed too. */
+    /**
+     * The versions that reachable peers currently run. A peer that is several versions behind will receive all changes since its own
+     * version, so the result lists those changes too.
+     */
     readonly liveVersions?: readonly number[]
     readonly programFiles: ReadonlyArray<{ readonly bundle: string; readonly manifest: BundleManifest | undefined }>
   },
@@ -187,7 +193,7 @@ export function formatProgramFileChanges(
 
 const rowsMax = 20
 
-/** A file, or a folder with the changed paths below it. */
+/** One row of the summary: either a single file, or a folder together with the changed paths inside it. */
 type Row = readonly [name: string, paths: readonly string[]]
 
 /**

@@ -11,7 +11,10 @@ import { estimateTrialMs, type PlannedPeer, type RollOutSimulationInit, type Wai
 interface CountedGroup {
   readonly group: LimitedGroup
   readonly index: number
-  /** The members that are silent or on trial, in the group's order. The next call of `findWait` removes the members whose trial has ended. */
+  /**
+   * The members that are down, because they are unreachable or on trial. They are in the same order as in the group. The next call of
+   * `findWait` removes the members whose trial has ended.
+   */
   down: Array<{ readonly peer: string; readonly position: number; readonly untilMs: number }>
   waitingCount: number
   lastEndMs: number
@@ -50,8 +53,8 @@ export class SimulatedGroupLimits {
   }
 
   /**
-   * Returns the reason why a group keeps a peer from upgrading now, or undefined. If the last member of a group needs an approval, marks it
-   * as approved.
+   * Returns the reason why one of the peer's groups keeps the peer from upgrading now, or undefined if no group does. The schedule may
+   * require an approval before the last member of a group upgrades. For that member, this method also simulates the approval.
    */
   findWait(planned: PlannedPeer, nowMs: number): WaitDecision | undefined {
     const { beforeLast } = planned.upgrade.schedule

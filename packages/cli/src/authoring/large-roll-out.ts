@@ -6,8 +6,8 @@
 // 3. The schedule's other conditions and the groups' limits are evaluated only for the first peer of each queue. The other peers wait
 //    behind it.
 //
-// A scheduling function is slow, so its `go()` applies to a whole sample of similar peers. With `or`, each alternative has its own
-// `WaveTracker` and queues.
+// Running a scheduling function is slow. So once it returns `go()` for one peer, that result applies to a whole sample (a set of similar
+// peers). If the schedule uses `or`, each alternative has its own `WaveTracker` and queues.
 
 import {
   buildUpgradeWaveOrder,
@@ -46,11 +46,14 @@ interface Queue {
   nextIndex: number
 }
 
-/** A queue of similar peers that the waves already allow to upgrade. `wait` and `isLimited` are copied from the last peer that had to wait. */
+/**
+ * A queue of similar peers that the waves already allow to upgrade. `wait` and `isLimited` say why the queue is blocked. They are copied
+ * from the last of its peers that had to wait.
+ */
 interface EligibleQueue extends Queue, Pick<PlannedPeer, 'wait' | 'isLimited'> {
-  /** The strategy without its waves, or undefined if it has only waves. */
+  /** The strategy's conditions other than its waves, such as a maintenance window. Undefined if the strategy consists only of waves. */
   readonly conditions: Strategy | undefined
-  /** The conditions need no evaluation before this time. */
+  /** The earliest time at which `conditions` must be evaluated again. */
   dueMs: number
 }
 
@@ -62,10 +65,13 @@ interface ScheduleAlternative {
   readonly queues: Map<string, EligibleQueue>
 }
 
-/** Commits can shorten a wait of the `gradual` strategy. The simulation rechecks those waits at most this many times per roll-out. */
+/**
+ * Under the `gradual` strategy, a peer's wait can become shorter when other peers commit. The simulation rechecks such waits at most this
+ * many times per roll-out.
+ */
 const recountsMax = 1000
 
-/** Simulates a roll-out in about linear time. It writes its results into the planned peers. */
+/** Simulates a roll-out in about linear time. It writes its results, such as start times, into the {@link PlannedPeer} objects that it is given. */
 export class LargeRollOutSimulation {
   readonly #init: RollOutSimulationInit
   readonly #planned: ReadonlyMap<string, PlannedPeer>
@@ -73,12 +79,15 @@ export class LargeRollOutSimulation {
   readonly #alternatives: ScheduleAlternative[] = []
   readonly #samples: readonly PeerSample[]
   readonly #sampleByPeer = new Map<string, PeerSample>()
-  /** The samples for which each scheduling function has returned `go()`. */
+  /** For each scheduling function, the samples (sets of similar peers) for which it has returned `go()`. */
   readonly #allowed = new Map<CodeRef, Set<PeerSample>>()
   /** The peers on trial, grouped by the duration of their trial. */
   readonly #trials = new Map<number, Queue>()
   #nowMs: number
-  /** The time of the last progress: a peer became ready or committed. If a schedule names a later time, it is that time. */
+  /**
+   * The time from which the simulation measures a lack of progress. It is the last time at which a peer became ready or committed. If a
+   * schedule waits for a later, fixed time, that time is used instead.
+   */
   #progressMs: number
   #commitsCount = 0
   #isAborted = false
@@ -238,11 +247,15 @@ export class LargeRollOutSimulation {
     return decision
   }
 
-  /** Returns the time at which to evaluate these parts of a schedule again. The current time means the next round. */
+  /**
+   * Returns the time at which to evaluate these parts of a schedule again. If the result is the current time, they are evaluated in the
+   * next round of the simulation.
+   */
   #computeRecheckMs({ untilMs = 0 }: WaitDecision, parts: readonly SimpleStrategy[], planned: PlannedPeer): number {
     const nowMs = this.#nowMs
     if (untilMs > nowMs) return untilMs
-    // With `and`, the combined wait has no end time if any part lacks one. So compute the earliest time from the parts themselves.
+    // If parts are combined with `and`, and the wait of one part has no end time, the combined wait has none either. So compute the
+    // earliest possible time from the individual parts.
     const namedMs = Math.max(...parts.map(part => earliestMs(part, planned)))
     this.#progressMs = Math.max(this.#progressMs, namedMs)
     if (namedMs > nowMs) return namedMs
@@ -251,8 +264,8 @@ export class LargeRollOutSimulation {
       if (part.type === 'window')
         return isInMaintenanceWindow([part], nowMs) ? 0 : (nextWindowOpeningMs([part], nowMs) ?? 0)
       if (part.type !== 'function') return 0
-      // A scheduling function can depend on the time without returning an end for its wait. So run it again after each trial at first, and
-      // later every hour.
+      // A scheduling function's decision can depend on the time, even if the function does not say when its wait ends. So poll it with a
+      // backoff: the interval begins at the duration of one trial, and grows to an hour.
       const trialsCount = Math.floor(Math.max(idleMs, (nowMs - planned.readyMs) / 8) / estimateTrialMs(planned))
       return nowMs + Math.min(Math.max(1, trialsCount) * estimateTrialMs(planned), hourMs)
     })
@@ -271,8 +284,8 @@ export class LargeRollOutSimulation {
   }
 
   /**
-   * Records a reason to wait for each peer that has not begun. A queued peer gets the reason of its queue. A peer that still waits for its
-   * wave gets the reason of the peers ahead of it.
+   * Records why each peer that has not begun its upgrade is waiting. A peer in a queue takes the reason why that queue is blocked. A peer
+   * whose wave has not begun takes the reason why the peers of earlier waves are waiting.
    */
   #explainWaits(): void {
     for (const { line, queues } of this.#alternatives) {
@@ -308,6 +321,6 @@ function withoutWaves(strategy: Strategy, peer: RemotePeerAttributes): Strategy 
   const conditions = flattenStrategy(strategy).filter(
     ({ type }) => !['eager', 'waves', 'canary', 'rolling'].includes(type)
   )
-  // Add `eager`, because a strategy with only conditions would get the default waves.
+  // Add the strategy `eager` (no waves), because Instar would apply the default waves to a strategy that has only conditions.
   return conditions.length === 0 ? undefined : { type: 'all', of: [...conditions, { type: 'eager' }] }
 }

@@ -7,9 +7,15 @@ import {
 } from '@instar/core'
 import { isActiveInRollOut } from './planned-peer.js'
 
-/** A set of similar peers, which the simulation represents by the first one. The peers begin and commit in the order of the list. */
+/**
+ * A set of similar peers. The simulation uses the first peer to represent all of them. The peers begin and commit their upgrades in the
+ * order of `peers`.
+ */
 export interface PeerSample {
-  /** Samples have the same `kind` if they differ only in their roll-out position. */
+  /**
+   * Identifies the attributes that the sample's peers share. Two samples have the same `kind` if their peers differ only in their position
+   * in the roll-out order.
+   */
   readonly kind: number
   readonly first: RemotePeerAttributes
   readonly peers: readonly string[]
@@ -17,18 +23,21 @@ export interface PeerSample {
   committedCount: number
 }
 
-/** Splitting by labels and groups may multiply the number of kinds of peers by at most this factor. */
+/**
+ * Limits how finely peers are divided into samples. Splitting them by labels and groups may increase the number of distinct sets of peers
+ * by at most this factor.
+ */
 const kindsMax = 16
 /**
- * The target number of samples. Each sample costs at least one run of a scheduling function. If there are many kinds of peers, one sample
- * covers several of the `rollOutPositionBuckets`.
+ * The target number of samples (sets of similar peers). Each sample costs at least one run of a scheduling function. Normally a sample
+ * covers one of the `rollOutPositionBuckets`. If there are many kinds of peers, a sample covers several buckets, to stay near this target.
  */
 const samplesTarget = 120
 
 /**
- * Divides peers into a few samples of similar peers. Built-in conditions distinguish peers only by class. A scheduling function can also
- * read roll-out positions, groups and labels, so `isDetailed` splits by these too. Attributes with many values, such as a host name, are
- * ignored.
+ * Divides peers into a few samples (sets of similar peers). The built-in conditions of a schedule distinguish peers only by class. A
+ * scheduling function can also read a peer's position in the roll-out order, its groups and its labels. So if `isDetailed` is true, the
+ * peers are also split by these attributes, except by those that have many different values, such as a host name.
  */
 export function dividePeersIntoSamples(all: readonly RemotePeerAttributes[], isDetailed: boolean): PeerSample[] {
   const peers = all.toSorted((a, b) => a.place - b.place)
@@ -53,8 +62,8 @@ export function dividePeersIntoSamples(all: readonly RemotePeerAttributes[], isD
 }
 
 /**
- * Converts a sample to the peer counts that a schedule gets as input. With `isOwn`, the counts exclude the one waiting peer that evaluates
- * the schedule.
+ * Converts a sample (a set of similar peers) to the peer counts that a schedule receives as input. `isOwn` means that the peer which
+ * evaluates the schedule belongs to this sample. That peer is then left out of the counts.
  */
 export function sampleToPeerCounts(
   sample: PeerSample,

@@ -62,21 +62,21 @@ import { listNewRequirements } from './requirements.js'
 
 /** What an upgrade will probably do at each peer, according to what the local peer knows now. */
 export interface UpgradePlan {
-  /** For an update of Instar: what the members will do. */
+  /** Lines of text that say what the members will do. Present only if the version is an update of Instar. */
   readonly update?: readonly string[]
   readonly version: number
   readonly title: string
   readonly classes: readonly ClassPlan[]
   readonly peers: readonly PeerPlan[]
-  /** The waves in the first channel that has peers. */
+  /** The predicted waves of the first release channel (such as `beta`) that has peers. */
   readonly rollOut: RollOutPlan
-  /** The waves in further channels. */
+  /** The predicted waves of the other release channels, besides the channel that `rollOut` describes. */
   readonly furtherRollOuts?: ReadonlyArray<RollOutPlan & { readonly channel: string }>
   /** The upgrade paths of the members of each channel. Absent in a network without channels. */
   readonly paths?: readonly ChannelUpgradePath[]
   /** The requirements that this version adds for peers, such as a configuration value or a free port. */
   readonly requirements: readonly string[]
-  /** Size of the local peer's state, if known. An upgrade that builds a second state needs about this much extra disk space. */
+  /** Size of the local peer's state, if known. An upgrade that builds the new state beside the old one needs about this much extra disk space. */
   readonly stateBytes?: number
   readonly blockers: readonly string[]
   /** Risks for callers, and risks of upgrading the local peer. Warnings do not stop the upgrade. */
@@ -107,7 +107,7 @@ interface PeerPlan {
 
 /** The inputs of {@link planUpgrade}. */
 export interface UpgradePlanInit {
-  /** The descriptors of all published versions, in order. They may include the upgrade itself. */
+  /** The descriptors of all published versions, in order. The upgrade that is being planned may already be among them. */
   readonly known: readonly Descriptor[]
   readonly trusted: TrustState
   readonly status: PeerStatus
@@ -248,7 +248,7 @@ async function planRollOut(
       overstays: false
     }
     const className = (lineage && classNameAtVersion(log, lineage, version)) ?? name
-    // A peer with the policy `ask` counts as blocked, because waves do not wait for its operator's approval.
+    // A peer whose operator must approve each version (the policy `ask`) is marked as blocked, because the waves do not wait for that approval.
     return {
       facts: { ...facts, ...omitUndefined({ isBlocked: asks }), class: className },
       upgrade: lineage && running < version ? findClassUpgrade(log, lineage, version) : undefined
@@ -338,7 +338,8 @@ function listNetworkBlockers(status: PeerStatus, superseded: readonly number[]):
     .map(
       each => `The other members of the group wait for those that count as down now: ${formatShortPeerIds(each.down)}.`
     )
-  // A peer that has not joined, such as the temporary peer of a build server, takes no part in the roll-out.
+  // Omit the local peer's own problems if it has not joined the network, because it then takes no part in the roll-out. An example is the
+  // temporary peer of a build server.
   return [...forks, ...down, ...(joined ? problems : [])]
 }
 

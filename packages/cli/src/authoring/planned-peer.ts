@@ -20,7 +20,7 @@ type Upgrade = Pick<ClassUpgrade, 'schedule' | 'stableMs' | 'future' | 'probatio
 export interface RollOutSimulationInit {
   readonly version: number
   readonly nowMs: number
-  /** When the release was built. The deadline minus this time gives the duration that the roll-out may take. */
+  /** The time when the release was built. The roll-out is allowed to take as long as the period from this time to the schedule's deadline. */
   readonly createdMs: number
   /** All members. A member has no `upgrade` if the release does not change its class. */
   readonly peers: ReadonlyArray<{ readonly facts: RemotePeerAttributes; readonly upgrade: Upgrade | undefined }>
@@ -56,22 +56,22 @@ export interface PlannedPeer {
 /** One hour. */
 export const hourMs = 3_600_000
 /**
- * After this time without progress, the simulation treats a wait without an end time as endless. Every weekly window opens at least once
- * within this time.
+ * If a simulated roll-out makes no progress for this long, the simulation gives up on the peers whose wait has no known end. The limit
+ * exceeds a week, so that every weekly maintenance window opens at least once.
  */
 export const simulatedIdleMsMax = 8 * 24 * hourMs
 
-/** Whether a peer is neither silent nor blocked. */
+/** Whether a peer is reachable, and is not blocked by a local problem such as a full disk. */
 export function isActiveInRollOut({ reachable, isBlocked }: RemotePeerAttributes): boolean {
   return reachable && isBlocked !== true
 }
 
-/** Returns the time from the start of a peer's upgrade until the others know of its commit. */
+/** Estimates the time from the start of a peer's upgrade until the other peers learn that it has committed. */
 export function estimateTrialMs({ upgrade }: PlannedPeer): number {
   return waveOverheadMs + Math.max(upgrade.stableMs, requiredCaughtUpMs(upgrade))
 }
 
-/** The inputs of a schedule that do not describe the peer that evaluates it. */
+/** The inputs of a schedule that are the same for all peers. They omit the fields about the peer that evaluates the schedule. */
 export type SharedScheduleInputs = Omit<ScheduleInputs, 'self' | 'approved' | 'stableMs'>
 
 /**
@@ -103,7 +103,8 @@ export async function evaluatePeerSchedule(
   if (!outcome.ok) return wait(`the schedule fails: ${fullTextOf(outcome.cause)}`)
   const { decision } = outcome
   if (decision.decision === 'upgrade') return undefined
-  // Do not grant the approval if the strategy uses `or`, because the peer can then upgrade through another alternative.
+  // Do not simulate the operator's approval if the strategy uses `or`, because the peer can then upgrade through another alternative,
+  // without an approval.
   if (decision.kind !== 'approval' || approved || upgrade.schedule.strategy.type === 'any') return decision
   planned.approved = true
   planned.wait = decision

@@ -8,8 +8,9 @@ import type { ProgramCommandSettings } from '../options/program.js'
 import { inspectClassBundle } from './build-class.js'
 import { buildProgramFolder } from './build-program.js'
 
-// An author can release a program as a plain folder, without writing a module. Version 1 then gets a generated module without routes, so
-// the peer forwards every request to the program. A later folder inherits the module and the settings of the version that it replaces.
+// An author can release a program as a plain folder, without writing a module. Instar then generates the module for version 1. That module
+// declares no routes, so the peer forwards every request to the program. If a later release is also a plain folder, it inherits the module
+// and the settings of the version that it replaces.
 
 /** Returns the bundle of the module that Instar generates for a program without routes. Its bundle id is the same in all networks. */
 export async function buildGeneratedModuleBundle(): Promise<BuiltBundle> {
@@ -18,12 +19,12 @@ export async function buildGeneratedModuleBundle(): Promise<BuiltBundle> {
   return createModuleBundle('program.mjs', new TextEncoder().encode(code))
 }
 
-/** Builds the first class of a network from a program's folder. @throws InstarError `BadInput`, `BundleBuildFailed` */
+/** Builds the class for version 1 of a new network from a program's folder. @throws InstarError `BadInput`, `BundleBuildFailed` */
 export async function buildClassFromFolder(folder: string, given: ProgramCommandSettings): Promise<BuiltClass> {
   return buildClassFromProgram(await buildProgramFolder(resolveProgramSettings(folder, given), folder), folder)
 }
 
-/** Makes the first class of a network from a built program. */
+/** Builds the class for version 1 of a new network from a built program. */
 export async function buildClassFromProgram(builtProgram: BuiltProgram, source: string): Promise<BuiltClass> {
   const { built, facts } = await inspectClassBundle(await buildGeneratedModuleBundle(), source)
   const hints = mayBeUndeclaredWorker(builtProgram.program) ? [workerHint] : []
@@ -33,7 +34,11 @@ export async function buildClassFromProgram(builtProgram: BuiltProgram, source: 
 const workerHint =
   'The command does not contain {port}. Peers restart the program until it listens on the port in $PORT. If it is a worker, add --endpoint none. If it has a fixed port, add --endpoint port:http:<number>.'
 
-/** Completes the settings of the command line with those of an earlier release, and with the defaults. @throws InstarError BadInput */
+/**
+ * Merges the settings of a program. The command line (`given`) overrides the settings of an earlier release, and these override the
+ * defaults.
+ * @throws InstarError BadInput
+ */
 export function resolveProgramSettings(folder: string, given: ProgramCommandSettings, earlier?: Program): Program {
   const defaults = { run: [], ready: 'port', config: [], files: { any: '0'.repeat(64) } } satisfies Program
   const base = {
@@ -50,8 +55,8 @@ export function resolveProgramSettings(folder: string, given: ProgramCommandSett
 }
 
 /**
- * Returns the settings that a folder can inherit from an earlier image release. The image's processes, commands and ports do not apply to a
- * folder.
+ * Returns the settings that a program in a folder inherits if the earlier release was a container image. It omits the image's processes,
+ * commands and ports, because they do not apply to a folder.
  */
 function withoutImageSettings(
   { chosen, volumes, overlap, migrations, onUpgrade }: Program,
@@ -73,10 +78,11 @@ function withoutImageSettings(
 
 /** Applies the settings of the command line to a program, and checks the result. @throws InstarError BadInput */
 export function applyProgramSettings(source: string, given: ProgramCommandSettings, base: Program): Program {
-  // Merge new volumes with the earlier ones. Otherwise adding a volume would silently remove the earlier volumes from rollbacks and backups.
+  // Merge the new volumes with those of the earlier release. Otherwise adding a volume would silently remove the earlier volumes from
+  // rollbacks and backups.
   const volumes = given.volumes && { volumes: { ...base.volumes, ...given.volumes } }
   const { settled, overlap, migrations = 'none', onUpgrade = ['none'], ...others } = { ...base, ...given, ...volumes }
-  // Omit the settings that are turned off, so that an older Instar, which does not know them, can read the release.
+  // Omit the settings that are turned off. An older Instar may not know these settings, and can then still read the release.
   const program: Program = {
     ...others,
     ...(settled !== undefined && settled !== 'none' && { settled }),
@@ -95,7 +101,8 @@ function createProgramBuildError(source: string, problem: string): InstarError {
 
 function validatePlaceholders(program: Program): string | undefined {
   const { settled, onUpgrade, config, endpoints = {} } = program
-  // For an image, check only the author's own commands. The image's commands may use braces for something other than placeholders.
+  // For an image, check only the commands that the author has specified. The commands built into the image may use braces for something
+  // other than placeholders.
   const { run, ready } = program.image === undefined ? program : (program.chosen ?? {})
   const names = [run, ready, settled, onUpgrade, ...Object.values(endpoints).map(each => each.ready)]
     .flat()

@@ -62,15 +62,15 @@ export interface ImageProgramInit {
   readonly given: ProgramCommandSettings
   readonly earlier?: Program | undefined
   readonly workplace: ImageBuildContext
-  /** The values of `--public`. */
+  /** The values of `--public`: paths that may be published although they look like secrets. */
   readonly public?: readonly string[]
   /** The folders with keys and with the peer's data, which a release must never contain. */
   readonly privateFolders: readonly string[]
 }
 
 /**
- * Builds a program from an image or a compose file. The program inherits the settings that the author chose for an earlier release, but not
- * those that came from the earlier image.
+ * Builds a program from an image or a compose file. The program inherits the settings that the author chose explicitly for an earlier
+ * release. It does not inherit settings that were read from the earlier release's image.
  *
  * @throws InstarError `BadInput`, `BundleBuildFailed`
  */
@@ -110,7 +110,10 @@ export async function buildProgramFromImages(source: SourceArgument, init: Image
   throw new InstarError('BadInput', `--volume names ${mistyped}, but ${basename(path)} has no such volume: ${advice}.`)
 }
 
-/** Builds only the bundles of a folder or of images, to compare them with a version. */
+/**
+ * Builds only the bundles of a program from a folder or from images, so that they can be compared with the bundles of a proposed or
+ * published version.
+ */
 export async function buildProgramBundles(
   source: SourceArgument,
   workplace: ImageBuildContext
@@ -146,8 +149,8 @@ function resolveImageChoices(
 }
 
 /**
- * Returns the author's settings that an image inherits from an earlier release. If that release was a folder, its commands and ports are
- * dropped, because they do not apply to an image.
+ * Returns the author's settings that a container image inherits from an earlier release. If the earlier release was a folder, the folder's
+ * commands and ports are dropped, because they do not apply to an image.
  */
 function extractInheritedChoices(earlier: Program | undefined): AuthorOverrides {
   if (earlier === undefined || earlier.image !== undefined) return earlier?.chosen ?? {}

@@ -34,7 +34,7 @@ export async function formatSchedulingFunctionCode(proposal: Proposal, path: str
 }
 
 /**
- * Reads the scheduling functions from the folder of the proposal file `path`, and returns a lookup for their modules.
+ * Reads the scheduling functions from the folder of the proposal file `path`, and returns a function that looks up the code of each one.
  *
  * @throws InstarError BundleInvalid if a bundle does not match its hash in the descriptor
  */
@@ -53,7 +53,10 @@ async function loadFunctionModule({ bundle, entry }: CodeRef, proposalPath: stri
   return existsSync(folder) ? (await readBundleWithId(bundle, folder)).files.get(entry) : undefined
 }
 
-/** Splits code at every JavaScript line terminator, so that a malicious bundle cannot make code look like part of a comment. */
+/**
+ * Splits code at every JavaScript line terminator, including U+2028 and U+2029. Otherwise a malicious bundle could end a `//` comment with
+ * such a character, and the code after it would look like part of the comment.
+ */
 function splitLines(code: string): readonly string[] {
   return code.trimEnd().split(/\r\n|[\n\r\u2028\u2029]/)
 }

@@ -1,9 +1,10 @@
-// The plan of a release runs the real schedule for each peer, on a simulated clock. In each round, all waiting peers see the same state of
-// the others. The peers that may upgrade form a wave. Then the clock jumps to the next moment at which a decision can change.
+// Predicts the roll-out of a release by running the real schedule for each peer, on a simulated clock. In each round, all waiting peers see
+// the same state of the others. The peers that may upgrade form a wave. Then the clock jumps to the next moment at which a decision can
+// change.
 // For a large network, large-roll-out.ts replaces these rounds with a faster method.
 //
-// The simulation assumes that peers are idle, trials succeed, operators approve at once, and silent and blocked peers never recover. It
-// ignores the deadline, so that it can report which peers the deadline would force to upgrade early.
+// The simulation assumes that peers are idle, trials succeed, operators approve at once, and unreachable and blocked peers never recover.
+// It ignores the deadline, so that it can report which peers the deadline would force to upgrade early.
 
 import {
   estimateIntroductionMs,
@@ -33,7 +34,7 @@ import {
 
 /** The predicted roll-out. Its times are relative to the publication, and exclude downloads and transforms. */
 export interface RollOutPlan {
-  /** The waves in order. `waits` lists, without duplicates, the last reason why each peer of the wave had to wait. */
+  /** The waves in order. A wave's `waits` lists why its peers had to wait. It contains the last reason of each peer, without duplicates. */
   readonly waves: ReadonlyArray<{
     readonly afterMs: number
     readonly peers: readonly string[]
@@ -43,17 +44,20 @@ export interface RollOutPlan {
   readonly durationMs?: number
   /** The peers whose operators must approve. */
   readonly approvals: readonly string[]
-  /** Set if a scheduling function has run only for samples of the peers. */
+  /** Set if, to save time, the simulation has run a scheduling function once for each set of similar peers instead of once for each peer. */
   readonly isSampled?: true
   readonly warnings: readonly string[]
 }
 
 const minuteMs = 60_000
-/** Up to this many members, the simulation evaluates the schedule for each waiting peer in each round. That takes quadratic time. */
+/**
+ * In a network with at most this many members, the simulation evaluates the schedule for each waiting peer in each round. That takes
+ * quadratic time, so larger networks use a faster method.
+ */
 const exactSimulationPeersMax = 100
 /**
- * The work budget, which ends a simulation after a few seconds. One evaluation of a schedule costs one unit for each member, plus
- * `sandboxWorkUnits` for each scheduling function.
+ * The work budget of a simulation. The simulation ends when it has used up the budget, which takes a few seconds. One evaluation of a
+ * schedule costs one unit for each member, plus `sandboxWorkUnits` for each scheduling function.
  */
 const workUnitsMax = 5_000_000
 const sandboxWorkUnits = 2000
@@ -235,7 +239,8 @@ class RollOutSimulation {
     const parts = [...new Set(this.#waiting().flatMap(each => flattenStrategy(each.upgrade.schedule.strategy)))]
     const windows = parts.filter(each => each.type === 'window')
     const opensMs = (windows.length === 0 ? undefined : nextWindowOpeningMs(windows, nowMs)) ?? Infinity
-    // A scheduling function can depend on the time without returning an end for its wait. So run it again at least every hour.
+    // A scheduling function's decision can depend on the time, even if the function does not say when its wait ends. So run the function
+    // again at least every hour.
     const stepMsMax = parts.some(each => each.type === 'function') ? hourMs : Infinity
     const againMs = nowMs + Math.min(Math.max(minuteMs, idleMs), stepMsMax)
     return Math.min(knownMs, againMs, opensMs > nowMs ? opensMs : Infinity)
@@ -246,7 +251,8 @@ class RollOutSimulation {
   }
 
   #warnOfLatePeers(begun: readonly PlannedPeer[]): string[] {
-    // Ignore the peers that waited for a group's limit, because the deadline never overrides that limit.
+    // Ignore the peers that waited because too many members of their group were down. The deadline never overrides a group's limit, so it
+    // would not make these peers upgrade earlier.
     const late = begun.filter(each => !each.isLimited && each.startMs > each.readyMs + this.#allowedMs(each))
     const last = late.at(-1)
     if (last === undefined) return []

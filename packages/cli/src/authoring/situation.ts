@@ -41,7 +41,10 @@ const phaseByStatus: Readonly<Record<UpgradeStanding, Phase>> = {
   failed: 'rolledBack'
 }
 
-/** Converts a test situation to schedule inputs. Members of the peer's groups are listed individually; other peers are only counted. */
+/**
+ * Converts a test scenario to the inputs of a schedule. Peers that share a group with the local peer are listed individually. All other
+ * peers are only counted.
+ */
 export function situationToScheduleInputs(situation: Situation): ScheduleInputs {
   const { now = defaultSituationTimeMs, version = 2, approved = false, stableMs = 60_000, peers = [] } = situation
   const nowMs = new Date(now).getTime()

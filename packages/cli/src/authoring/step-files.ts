@@ -1,4 +1,4 @@
-// Finds the migration steps of a program in its built bundles, so that the descriptor lists exactly the files that peers get.
+// Finds the migration steps of a program in its built bundles, so that the release's descriptor lists exactly the step files that peers receive.
 
 import { readFileSync } from 'node:fs'
 import { join, posix } from 'node:path'
@@ -23,7 +23,7 @@ import { findLastServiceVersion, type BuiltProgram } from '@instar/planner'
 import { bundleFolderOf } from '@instar/node/control'
 import { findManifestWithId } from './file-changes.js'
 
-/** A file, folder or link of a bundle. Only an executable file has a hash. */
+/** A file, folder or symbolic link in a bundle. `hash` is set only for an executable file. */
 interface BundleEntry {
   readonly path: string
   readonly isFolder?: boolean
@@ -31,8 +31,8 @@ interface BundleEntry {
 }
 
 /**
- * Returns the steps in the folder `migrations`, with their hashes. Hidden files and subfolders do not count as steps, so they can hold
- * shared code.
+ * Returns the migration steps (executables that each convert the data once) in the folder `migrations`, with their hashes. Hidden files and
+ * subfolders do not count as steps, so they can hold shared code.
  *
  * @throws InstarError BadInput
  */
@@ -68,8 +68,8 @@ export function collectMigrationStepFiles(program: Program, bundles: readonly Pr
 }
 
 /**
- * Refuses a release that contains the migrations folder of a recent release, but does not set `--migrations`. Its steps would not run, so
- * the new code would start on unconverted data.
+ * Refuses a release that does not set `--migrations`, although it contains the folder that a recent release used for its migration steps.
+ * Without the option, the steps in that folder would not run, so the new code would start on unconverted data.
  * @throws InstarError BadInput
  */
 export function assertMigrationsNotOmitted({ program, bundles }: BuiltProgram, log: VersionLog, module?: string): void {
@@ -94,8 +94,8 @@ export function assertMigrationsNotOmitted({ program, bundles }: BuiltProgram, l
 }
 
 /**
- * Returns the step files that the `earlier` release already contained as ordinary files (`BuiltProgram.shipped`). The list is empty if the
- * local peer lacks that release's bundle.
+ * Returns the migration step files that the `earlier` release already contained, but as ordinary files, because it did not set `migrations`
+ * (see `BuiltProgram.shipped`). The list is empty if the local peer lacks the earlier release's bundle.
  */
 export async function listPreviouslyShippedSteps(
   { program, steps = {} }: BuiltProgram,
@@ -113,7 +113,10 @@ function folderInBundle(path: string, { image }: Pick<Program, 'image'>): string
   return image === undefined ? posix.join(path, '/') : `${posix.resolve(image.cwd ?? '/', path).slice(1)}/`
 }
 
-/** Lists a folder of the main process, with relative paths, for each platform. */
+/**
+ * Lists the contents of the folder `path` in the bundle of the program's main process. Returns one list for each platform. The listed paths
+ * are relative to the folder.
+ */
 function listFolderEntries(path: string, { files, image }: Program, bundles: readonly ProgramFiles[]): BundleEntry[][] {
   const folder = folderInBundle(path, { image })
   return bundles

@@ -79,7 +79,10 @@ async function uploadBundle(client: ControlClient, id: string, folder: string): 
   })
 }
 
-/** The fixed overhead of one file and of one request, each expressed as the number of bytes that take as long to upload. */
+/**
+ * The fixed overhead of uploading one file (`fileCostBytes`) and of making one request (`requestCostBytes`). Each overhead is expressed as
+ * the number of bytes that could be uploaded in the same time.
+ */
 const fileCostBytes = 8 * 1024
 const requestCostBytes = 256 * 1024
 
@@ -131,9 +134,13 @@ async function* streamFileContents(files: readonly ManifestFile[], folder: strin
   yield part.subarray(0, filled)
 }
 
-/** Maps each changed bundle of an upgrade to the bundle that it replaces, which is the base of its deltas. */
+/**
+ * Maps each changed bundle of an upgrade to the old bundle that it replaces. The old bundle is the base against which deltas (binary
+ * differences) are computed.
+ */
 export function findDeltaBases({ classes, version, instar }: Descriptor, log: VersionLog): ReadonlyMap<string, string> {
-  // Each bundle gets only one base. Use that of the lowest source version, because peers may have skipped the superseded versions.
+  // Each new bundle has only one delta base. If the release can begin from several versions, take the base from the lowest one, because
+  // peers may have skipped the later, superseded versions.
   const pairs = classes
     .toSorted((a, b) => sourceVersionOf(b, version) - sourceVersionOf(a, version))
     .flatMap(each => {

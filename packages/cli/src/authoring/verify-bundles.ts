@@ -40,9 +40,9 @@ interface VersionToVerify {
 /** Whether the bundle of a class matches the source code. */
 interface VerifiedClass extends Pick<ClassUpgrade, 'newClass' | 'bundle'> {
   readonly same: boolean
-  /** The source module of the class. Absent if none of the given modules belongs to it. */
+  /** The source module of the class. Absent if none of the given modules matches the class. */
   readonly module?: string
-  /** The module's file name in the bundle. Present only if the source has another name. */
+  /** The module's file name in the bundle. Present only if the source file has a different name. */
   readonly renamed?: string
   /** The folder that was compared with the bundle's assets, if the bundle has any. */
   readonly assets?: string
@@ -50,7 +50,7 @@ interface VerifiedClass extends Pick<ClassUpgrade, 'newClass' | 'bundle'> {
 
 /**
  * Rebuilds the given modules and program folders, and compares the results with the bundles of a version.
- * @throws CheckFailed
+ * @throws CheckFailedError
  */
 export async function verifyVersionAgainstSources(
   named: string,
@@ -145,8 +145,8 @@ interface RebuiltModule {
 }
 
 /**
- * Finds the source module of a bundle. The first choice is a module that builds an identical bundle, the second a module with the same file
- * name. A single module is always paired with a single bundle.
+ * Finds the source module of a bundle. It prefers a module that builds an identical bundle, and otherwise takes a module with the same file
+ * name. If there is only one module and only one bundle, they are paired even if neither rule matches.
  */
 function findSourceModule(
   { bundle, entry }: ClassUpgrade,
@@ -161,7 +161,7 @@ function findSourceModule(
   )
 }
 
-/** Returns the folder from which a bundle's assets were built, and the id that the bundle would have without them. */
+/** Returns the folder from which a bundle's assets were built, and the id that the bundle would have without its assets. */
 async function findAssets({ newClass, entry }: ClassUpgrade, bundleFolder: string) {
   const { createModuleBundle, readBundle } = await import('@instar/bundler')
   const { files } = await readBundle(bundleFolder)
@@ -197,7 +197,7 @@ async function compareClassBundle(
 interface VerifiedProgram extends ProcessBundle {
   readonly newClass: string
   readonly same: boolean
-  /** The folder that matches, or else the most similar one. Absent if no folder was given. */
+  /** The reviewer's folder that matches the bundle. If none matches, this is the most similar folder. Absent if no folder was given. */
   readonly folder?: string
   /** The paths that differ. Absent if all are equal, or if this machine does not have the bundle. */
   readonly changed?: readonly string[]

@@ -8,7 +8,7 @@ import {
   type WavePeer
 } from '@instar/core'
 
-/** The peers to which the same `rolling` limits apply, in roll-out order. */
+/** A queue of the peers that are subject to the same limits of the `rolling` strategy. The peers are in roll-out order. */
 interface Queue {
   readonly limits: ReturnType<typeof findRollingLimits>
   readonly peers: readonly WavePeer[]
@@ -18,18 +18,22 @@ interface Queue {
 }
 
 /**
- * Applies the rules of `computeWaveWait` to all peers of a class at once, for a simulated roll-out without failures. It keeps running counts,
- * so a whole roll-out costs about as much as a few single decisions.
+ * Decides when the waves allow each peer of a class to upgrade, in a simulated roll-out without failures. It applies the same rules as
+ * `computeWaveWait`, which decides for a single peer. It updates its counts incrementally, so a whole roll-out costs about as much as a few
+ * calls of that function.
  */
 export class WaveTracker {
   readonly #waves: Array<{ readonly length: number; passedCount: number }>
   /** The wave index of each peer that has not committed yet. */
   readonly #waveIndexes = new Map<string, number>()
   readonly #queues: readonly Queue[]
-  /** The peers that may upgrade but have not committed yet. `#busyByLimit` has the same peers for each `rolling` limit. */
+  /**
+   * The peers that are allowed to upgrade but have not committed yet. `#busyByLimit` groups these peers by the limits of the `rolling`
+   * strategy that apply to them.
+   */
   readonly #busy = new Set<string>()
   readonly #busyByLimit: ReadonlyMap<Queue['limits'][number], Set<string>>
-  /** The totals of the waves that have begun. */
+  /** Totals over the waves that have begun: the number of these waves, of their peers, and of those peers that have committed (`passedCount`). */
   readonly #begun = { wavesCount: 0, peersCount: 0, passedCount: 0 }
 
   constructor(order: WaveOrder, peers: readonly WavePeer[]) {

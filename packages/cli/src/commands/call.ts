@@ -203,11 +203,12 @@ async function readTicket(file: string, io: Io): Promise<string> {
 async function choosePeer(client: Client, options: Options): Promise<{ peer: string; running: number | undefined }> {
   const idSuffix = options.peer?.replace(/^…/, '') ?? ''
   const signal = AbortSignal.timeout(options.timeout)
-  // The client can look up a complete peer id, even if no other peer has reported that id.
+  // Use a complete peer id directly. The client can look up such an id even if no other peer has reported it.
   const candidates = /^\w{52}$/.test(idSuffix)
     ? [{ peer: idSuffix }]
     : client.peers().filter(({ peer, isMember }) => isMember && peer.endsWith(idSuffix))
-  // Each peer has its own state, so never fall back to another peer unless the user has asked for one.
+  // Without `--peer` and `--class`, try only the peer that issued the ticket. Each peer has its own state, so a silent fallback to another
+  // peer would use different data.
   const isOwn = options.peer === undefined && options.class === undefined
   for (const { peer } of isOwn ? candidates.slice(0, 1) : candidates) {
     // Ignore a peer that cannot be reached, because the next candidate may match.

@@ -16,7 +16,10 @@ interface Options extends PeerCommandOptions, ConfirmOptions {
   readonly remove?: string[]
 }
 
-/** Matches the values that `--set` accepts as `name=value`. Grants, mounts and bindings are not secret, so they may appear on the command line. */
+/**
+ * Matches the settings that `--set` accepts in the form `name=value`: grants, mounts, and the settings of volumes and endpoints. Their
+ * values are not secret, so they may appear on the command line.
+ */
 const inlineValuePattern = /^((?:folder|endpoint|port|grant|mount|kept)\.[^=]+)=(.+)$/s
 
 export function addServiceConfigCommand(service: CliCommand): void {

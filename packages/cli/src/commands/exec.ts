@@ -57,7 +57,8 @@ async function streamExec(client: ControlClient, request: object, { streams }: I
     lines.end()
     throw thrown
   })
-  // Enable raw mode only now. The request can wait for a switch to finish, and Ctrl-C must be able to interrupt that wait.
+  // Enable the terminal's raw mode only after the peer has responded. The request may have to wait for an upgrade's switch, and in raw mode
+  // Ctrl-C could not interrupt that wait.
   if (hasTerminal) stdin.setRawMode(true)
   stdout.on('resize', () => send(size()))
   stdin
@@ -70,7 +71,7 @@ async function streamExec(client: ControlClient, request: object, { streams }: I
       await Promise.all([writeBase64(stdout, last.stdout), writeBase64(stderr, last.stderr)])
     }
   } catch {
-    // The connection has ended. The caller reports the missing exit code.
+    // The connection has ended before an exit code arrived. The calling function reports that the exit code is missing.
   }
   if (hasTerminal) stdin.setRawMode(false)
   stdin.destroy()

@@ -83,7 +83,7 @@ async function haltLocally(target: HoldTarget, options: Options, io: Io): Promis
     await withControlClient<unknown>(options, io, client =>
       target === 'all' ? client.changePolicy({ set: { hold: 'unload' } }) : client.hold(target)
     )
-  // Read the status only after setting the hold, because an upgrade can begin at any moment until then.
+  // Read the status only after setting the hold, which keeps this peer from upgrading. Until the hold is set, an upgrade can begin at any moment.
   const after = await withControlClient(options, io, client => client.status())
   const begun = after.versions.filter(
     ({ version, phase }) =>
@@ -102,7 +102,10 @@ async function haltLocally(target: HoldTarget, options: Options, io: Io): Promis
     )
 }
 
-/** Rolls back a version that is on trial. If that is impossible, holds the version, so that the peer at least does not commit it. */
+/**
+ * Rolls back a version that is on trial. If that is impossible, puts a hold on the version (a stop at this peer only), so that the peer at
+ * least does not commit it.
+ */
 async function rollBackOrHold(version: number, options: Options, io: Io): Promise<void> {
   await withControlClient(options, io, async client => {
     try {
@@ -118,8 +121,8 @@ async function rollBackOrHold(version: number, options: Options, io: Io): Promis
 }
 
 /**
- * Whether the peer runs a version or a later one. An update of Instar counts only if it is on trial or committed, because a peer can pass
- * its number without installing it.
+ * Whether the peer runs `version` or a later version. If `version` is an update of Instar, the update itself must be on trial or committed,
+ * because a peer can move on to later versions without installing an update.
  */
 function hasReachedVersion({ versions, running }: PeerStatus, version: number): boolean {
   const update = versions.find(each => each.version === version && each.instar !== undefined)
@@ -130,7 +133,7 @@ async function resumeLocally(target: HoldTarget, options: Options, io: Io): Prom
   const { dryRun = false } = options
   const { warnings = [], versions } = await fetchStatusForTarget(target, options, io)
   if (!dryRun) await withControlClient(options, io, client => client.resume(target))
-  // During a rollback, this command only retries the rollback. A remaining halt is then not an error.
+  // If the version is being rolled back, `instar resume --local` only retries the rollback. So it is not an error if the version stays halted.
   const isRollingBack = versions.some(({ version, phase }) => version === target && phase === 'rollingBack')
   const error =
     dryRun || isRollingBack ? undefined : describeRemainingStop(target, await fetchStatusForTarget(target, options, io))
@@ -142,7 +145,10 @@ async function resumeLocally(target: HoldTarget, options: Options, io: Io): Prom
   if (error !== undefined) throw new CheckFailed(error)
 }
 
-/** Describes a halt or another stop that still blocks the target after `instar resume --local`. Returns undefined if there is none. */
+/**
+ * Describes what still blocks the target version after `instar resume --local`, such as a halt in the whole network. Returns undefined if
+ * nothing blocks it.
+ */
 function describeRemainingStop(target: HoldTarget, { trust, versions, running }: PeerStatus): string | undefined {
   if (trust.halts.some(each => each.version === target))
     return `v${target} is still halted in the whole network: run instar resume ${target}.`
@@ -178,7 +184,7 @@ function formatHoldResult(
 
 /**
  * Shows what the rollback would lose at this peer, and asks for confirmation.
- * @throws Refused if the user declines, InstarError BadInput without a terminal
+ * @throws CommandRefusedError if the user declines, or InstarError BadInput if there is no terminal
  */
 async function confirmRollbackLoss(version: number, options: Options, io: Io): Promise<void> {
   const { versions } = await withControlClient(options, io, client => client.why())

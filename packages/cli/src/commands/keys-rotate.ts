@@ -113,7 +113,7 @@ export interface RoleThreshold {
 }
 
 /**
- * Parses an option such as `targets=2`, which means that two targets keys must sign. The user can repeat the option.
+ * Parses an option such as `targets=2`, which means that two keys of the role `targets` must sign. The user can repeat the option.
  *
  * @throws InvalidArgumentError
  */

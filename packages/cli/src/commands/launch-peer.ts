@@ -1,5 +1,5 @@
-// Chooses which release of Instar runs a peer: the installed one, or one that an update has delivered. No other command ever runs a
-// delivered release.
+// Chooses which release of Instar runs a peer: the release installed on the machine, or a release that an update has delivered over the
+// network. A delivered release is used only to run the peer, and never for other commands.
 
 import { fileURLToPath } from 'node:url'
 import { errorCodeOf, hasService, InstarError, omitUndefined } from '@instar/core'
@@ -14,13 +14,14 @@ import { createEventFormatter, formatPeerCounts } from '../output/status-text.js
 import { keepNextTickFast } from './fast-ticks.js'
 import { limitYoungGeneration } from './young-generation.js'
 
-/** With this exit code, a peer asks its launcher to start it again. */
+/** A peer exits with this code to make the launcher script (`launcher.sh`) start it again. */
 const restartExitCode = 75
 const statusTimeoutMs = 5000
 
 /**
- * Runs a peer in this process, or replaces the process with the launcher script.
- * @param keyWords the command-line arguments for online keys, which the peer does not store
+ * Runs a peer in this process, or replaces this process with the launcher script, which supervises a peer that updates Instar by itself.
+ * @param keyWords the command-line arguments for the online keys (the snapshot key and the timestamp key). The peer does not store these
+ *   arguments
  */
 export async function launchPeer(io: Io, options: PeerOptions, keyWords: readonly string[]): Promise<void> {
   const { isSelfUpdateEnabled, maybeClearStartMarker, needsLauncher, summarisePeerData } = await import('@instar/node')
@@ -51,7 +52,8 @@ export async function launchPeer(io: Io, options: PeerOptions, keyWords: readonl
     ...keyWords,
     ...(io.isJson ? ['--json'] : [])
   ]
-  // Pass the passphrase to a delivered release only if it needs the passphrase to open the online keys.
+  // The launcher may run a release of Instar that an update has delivered. Pass it the passphrase only if it needs the passphrase to open
+  // the online keys (the snapshot key and the timestamp key).
   const env = omitUndefined({ ...others, [passphraseEnvVariable]: onlineKeys && passphrase }) as Record<string, string>
   if (!(await needsLauncher(options)))
     return runPeer(io, { ...options, runsAs: 'installed' }, () => becomeScript(launcherArguments, env))
@@ -62,8 +64,8 @@ export async function launchPeer(io: Io, options: PeerOptions, keyWords: readonl
 }
 
 /**
- * Throws if a peer already runs in this data directory. Otherwise a second launcher would count its refused starts as crashes of the
- * release on trial.
+ * Throws if a peer already runs in this data directory. A second launcher script would fail to start the peer there, and would mistake
+ * these failures for crashes of the Instar release that is on trial.
  */
 async function assertNotRunning(data: string, io: Io): Promise<void> {
   const isRunning = await withControlClient({ data, timeout: statusTimeoutMs }, io, client => client.status()).then(
@@ -74,7 +76,7 @@ async function assertNotRunning(data: string, io: Io): Promise<void> {
     throw new InstarError('DataDirectoryInUse', `The data directory ${data} is in use: stop its peer first.`)
 }
 
-/** The time after the start by which `bundle-loader.mjs` has cached the compiled code. */
+/** This long after the process has started, `bundle-loader.mjs` has finished caching the compiled code. */
 const codeCachedAfterMs = 3100
 
 /** Runs a peer until it stops. Calls `restart` if the peer has stopped in order to restart with another release of Instar. */
@@ -122,10 +124,10 @@ function logsToSystemdJournal(io: Io): boolean {
 
 async function startAndFollowPeer(peer: Peer, dataDirectory: string, output: Io): Promise<void> {
   const { setHeapGrowth } = await import('@instar/node')
-  // Set this timer before the start, because the start loads the roster, which can take a long time.
+  // Set this timer before starting the peer, because the start can take a long time to load the roster (the list of known peers).
   setTimeout(limitYoungGeneration, codeCachedAfterMs, peer, setHeapGrowth).unref()
   await peer.start()
-  // Do not await the readiness report, because the command would miss the peer's first events meanwhile.
+  // Do not await the notification to systemd, because the command would miss the peer's first events while it waits.
   void maybeNotifySystemdReady(output)
   const client = createControlClient(await readControlAccess(dataDirectory))
   await printStartBanner(peer, client, dataDirectory, output)
@@ -183,7 +185,7 @@ async function printPeerEvents(client: ControlClient, output: Io): Promise<void>
  */
 const problemDelayMs = 3000
 
-/** Returns a function that prints each problem once, after the problem has lasted for `problemDelayMs`. */
+/** Returns a function that prints each problem once, as soon as the problem has lasted for `problemDelayMs`. With `--json`, there is no delay. */
 function createProblemPrinter(output: Io): (problems: readonly string[], at: string) => void {
   const known = new Map<string, NodeJS.Timeout>()
   return (problems, at) => {

@@ -79,7 +79,10 @@ function resolveSinceOption(text: string, nowMs: number): string {
   }
 }
 
-/** Formats a JSON log line as the local time, the writing process and the message. Only the peer's own lines have further fields. */
+/**
+ * Formats a JSON log line as text that shows the local time, the process that wrote the line, and the message. For the peer's own lines, as
+ * opposed to the service's output, the text also shows the remaining JSON fields.
+ */
 function formatLogLine(line: string): string {
   const {
     time,
@@ -98,7 +101,8 @@ function formatLogLine(line: string): string {
 
 async function checkAuditLog(options: PeerCommandOptions, io: Io): Promise<void> {
   const directory = resolveDataDirectory(options, io)
-  // Fetch the last audit entry from a running peer before reading the files, so that the files are sure to contain that entry.
+  // If the peer is running, fetch its last audit entry first, and read the log files afterwards. In this order, intact files always contain
+  // that entry.
   const running = await withControlClient(options, io, client => client.status()).catch(
     ignoreErrorCode('PeerNotRunning')
   )

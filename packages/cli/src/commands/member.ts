@@ -90,16 +90,18 @@ function addRevoke(member: CliCommand): void {
       }
       const change = buildRevocation(named, status, io)
       const signing = await readmitWitnessedMembers(named, status, options, io)
-      // Keep expired serials in the revocation list. Otherwise their holders would look like members with an expired certificate, and a
-      // renewal would admit them again.
+      // The revocation list keeps the serial numbers of certificates even after these have expired. Otherwise a revoked peer would look
+      // like a member whose certificate has merely expired, and a renewal would admit it again.
       await publishAdmissionChange(() => change, signing, io)
     })
   addAdmissionOptions(command, 'revocation.json')
 }
 
 /**
- * Signs new certificates for the members whose use of an invitation was confirmed by a peer that is being revoked. Otherwise their
- * membership would end when the invitation expires. Returns the options for the revocation, which reuse the open keystore.
+ * Signs new certificates for the members whose witness is being revoked. A witness is the peer that confirmed that a member used its
+ * invitation in time. Without new certificates, these members would lose their membership when the invitation expires.
+ *
+ * Returns the options for signing the revocation. They contain the keystore if this function has opened it.
  */
 async function readmitWitnessedMembers(
   { peers, serials }: RevocationTargets,
@@ -133,17 +135,19 @@ function listFailedPeers(version: number, { peers }: PeerStatus): readonly strin
   )
 }
 
-/** An upper bound on the number of peers that one peer knows. With this limit, `why` lists all of them. */
+/** An upper bound on the number of peers that one peer knows. Passed as the limit of a `why` request, it makes the report list all peers. */
 const knownPeersMax = 100_000
 
 /**
- * Returns the other peers for which this peer's upgrade to a version waits.
+ * Returns the other peers that this peer waits for before it can upgrade to `version`.
  *
- * @throws InstarError BadInput if there are no such peers, or if they are most of the network, because the version is then still spreading
+ * @throws InstarError BadInput if there are no such peers. Also if they are most of the network, which only means that the version is still
+ *   spreading
  */
 function listBlockingPeers(version: number, { versions }: WhyReport, status: PeerStatus): readonly string[] {
   const gates = versions.find(each => each.version === version)?.gates ?? []
-  // Use only the first closed gate. The peers that later gates wait for may be honest, and merely blocked by the same first gate.
+  // Use only the first closed gate (a check that must pass before the upgrade). The peers that later gates wait for may be honest, and may
+  // merely be stuck at that same first gate.
   const peers = (gates.find(({ open }) => !open)?.waitsFor ?? []).filter(peer => peer !== status.peer)
   const size = status.peers.filter(({ admitted }) => admitted).length + 1
   if (peers.length > 0 && peers.length <= size / 2) return peers
@@ -182,7 +186,7 @@ function buildRevocation(
     known.filter(({ peer }) => !named.has(peer)),
     ({ certificate }) => certificate?.invitation
   )
-  /** Returns the other peers that joined with the same invitation. */
+  /** Returns the peers that joined with this invitation, except those that the user has named for revocation. */
   const guestsOf = (invitation: string): readonly string[] => guests.get(invitation)?.map(({ peer }) => peer) ?? []
   for (const guest of serials.flatMap(guestsOf)) output.line(`This revokes the certificate of ${guest} as well.`)
   const invitations = known.flatMap(({ peer, certificate }) => (named.has(peer) ? (certificate?.invitation ?? []) : []))
@@ -195,7 +199,10 @@ function buildRevocation(
   return { revoke: [...new Set(revoke)], exclude: peers.map(peer => ({ peer })) }
 }
 
-/** Builds the admission change for `instar member revoke --undo`. @throws InstarError BadInput if a name is neither revoked nor declared gone */
+/**
+ * Builds the change to the network's admission rules for `instar member revoke --undo`.
+ * @throws InstarError BadInput if a named peer or certificate is neither revoked nor declared gone
+ */
 function buildRevocationUndo(
   { serials, peers }: RevocationTargets,
   { revoked: held, excluded }: AdmissionMetadata
@@ -209,9 +216,9 @@ function buildRevocationUndo(
 }
 
 /**
- * Builds the admission change that abandons missing pages of the admission document. The change repeats the revocations and exclusions that
- * this peer still has from earlier pages.
- * @throws InstarError BadInput if a page is not missing
+ * Builds a change that gives up missing pages (separately stored parts) of the admission document. The change repeats the revocations and
+ * exclusions that this peer still has from earlier pages.
+ * @throws InstarError BadInput if a named page is not missing
  */
 async function buildPageRemoval(
   forgetPages: readonly string[],
@@ -235,7 +242,10 @@ async function buildPageRemoval(
   return { forgetPages, revoke, exclude }
 }
 
-/** Builds the admission change for `instar member revoke --support`. @throws InstarError BadInput if a peer is not a support member */
+/**
+ * Builds the change to the network's admission rules for `instar member revoke --support`.
+ * @throws InstarError BadInput if a peer is not a support member (a member that may read the errors of other peers)
+ */
 function buildSupportRemoval({ serials, peers }: RevocationTargets, { support }: AdmissionMetadata): AdmissionChange {
   const others = [...serials, ...peers.filter(each => !support.has(each))]
   if (others.length === 0) return { unmark: peers }
@@ -272,8 +282,8 @@ function addGone(member: CliCommand): void {
 }
 
 /**
- * Builds the admission entries that mark peers as gone. Each contains the peer's restart counter (epoch), so it stops applying if the
- * peer starts again.
+ * Builds the entries of the admission document that declare peers gone, so that no other peer waits for them. Each entry contains the
+ * peer's restart counter (epoch), so the entry stops applying if the peer starts again.
  *
  * @throws InstarError BadInput if a peer cannot be declared gone
  */
@@ -284,7 +294,8 @@ function toGoneEntries(named: readonly string[], { peer: self, peers, admission 
     if (peer === self) throw new InstarError('BadInput', `${shortenPeerId(peer)} is the local peer, and it is running.`)
     if (excluded.has(peer) && excluded.get(peer) === undefined)
       throw new InstarError('BadInput', `${shortenPeerId(peer)} is revoked, so no peer waits for it.`)
-    // Fall back to the existing entry, because the local peer deletes the announcements of gone members, and the user may name such a member again.
+    // The user may name a member that is already declared gone. The local peer has deleted the announcements of such a member, so take its
+    // epoch (restart counter) from the existing exclusion.
     const upToEpoch = epochs.get(peer) ?? excluded.get(peer)
     if (upToEpoch !== undefined) return { peer, upToEpoch }
     throw new InstarError('BadInput', `${shortenPeerId(peer)} has never sent an announcement, so no peer waits for it.`)
@@ -316,7 +327,8 @@ function addGroup(member: CliCommand): void {
       const status = await withControlClient(options, io, client => client.wholeStatus())
       const add = await resolvePeerIdsForSigning(options.add ?? [], status, io)
       const remove = await resolvePeerIdsForSigning(options.remove ?? [], status, io)
-      // A peer without a service never grants another member a slot to go down, so it would block the whole group.
+      // A member may go down only after the other members of its group grant it a slot (their permission). A peer without a service never
+      // grants one, so it would block the whole group.
       const idle = [status, ...status.peers].find(each => add.includes(each.peer) && !hasService(each))
       if (idle !== undefined)
         throw new InstarError('BadInput', `${idle.peer} has no service, so it cannot be in a group.`)

@@ -114,7 +114,10 @@ In a script, where you cannot type a passphrase:
   addDryRunOption(addNewPassphraseOptions(command))
 }
 
-/** Separates `--class none` from the modules. @throws InstarError BadInput */
+/**
+ * Removes the value `none` from the modules that `--class` names, and sets `isWithoutService` if that value was given.
+ * @throws InstarError BadInput
+ */
 function extractNoClassOption({ class: given = [], ...options }: Options): Omit<BuildOptions, 'workplace'> {
   const modules = given.filter(each => each !== noServiceClassName)
   const isWithoutService = modules.length < given.length
@@ -127,7 +130,7 @@ function listAdoptedFolders(adopt: Options['adopt']): string[] {
   return [adopt?.data ?? [], Object.values(adopt?.volumes ?? {})].flat()
 }
 
-/** Refuses to adopt a folder for a volume that no program declares, because the program would never see that folder. */
+/** Throws if `--adopt` names a volume that no program declares, because no program would ever see the adopted folder. */
 function assertVolumesDeclared({ adopt }: Options, modules: GenesisInit['modules']): void {
   const declared = modules.flatMap(({ module }) => listFolderVolumes(module.builtProgram?.program))
   const name = Object.keys(adopt?.volumes ?? {}).find(each => !declared.includes(each))

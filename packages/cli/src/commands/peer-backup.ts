@@ -45,7 +45,8 @@ async function runBackup(io: Io, name: string, options: PeerCommandOptions): Pro
     const message = `${dirname(file)} is not a folder in which you can write: create it, or name another one.`
     throw new InstarError('BadInput', message, { cause })
   })
-  // Refuse anything but an ordinary file. The backup would replace a path such as /dev/stdout or a symbolic link, instead of writing to its target.
+  // Refuse a path that exists and is not a regular file, such as /dev/stdout or a symbolic link. The backup would replace that path,
+  // instead of writing to its target.
   if ((await lstat(file).catch(ignoreMissingFile))?.isFile() === false)
     throw new InstarError('BadInput', `${name} is a link, a pipe or a device: name an ordinary file.`)
   const { writeBackup } = await import('@instar/node/backup')

@@ -62,7 +62,8 @@ export function addPeerStartCommand(peer: CliCommand): void {
     .run(async (io, options: Options) => {
       const dataDirectory = (options.install === true ? resolveNewDataDirectory : resolveDataDirectory)(options, io)
       const installs = usesSystemd(command, dataDirectory, options)
-      // Under the launcher, ignore the options that `--install` has left for the unit, because the launcher passes them in `INSTAR_OPTIONS`.
+      // If the launcher script has started this process, do not load the start options that `--install` wrote for the systemd unit. The
+      // launcher already passes those options in `INSTAR_OPTIONS`.
       const left = io.env['INSTAR_RUNS_AS'] === undefined ? loadUnitStartOptions(dataDirectory) : {}
       if (left.ticket === undefined) await assertPeerExists(dataDirectory)
       await (installs ? installWithSystemd : startInForeground)(
@@ -101,8 +102,8 @@ export function addJoinCommand(program: CliCommand): void {
       'instar join --install --allow-programs --file production.env < invitation.txt'
     )
     .run(async (io, argument: string, options: Options & AdoptOptions) => {
-      // Several error messages tell the user to run `instar join` again for an existing peer. When root does that, the default data
-      // directory may be that of the installed peer.
+      // Several error messages tell the user to run `instar join` again for an existing peer. So if root runs the command without
+      // `--install`, look for an existing data directory, which may be that of the peer installed under systemd.
       const isForExisting = options.install !== true && process.geteuid?.() === 0
       const dataDirectory = (isForExisting ? resolveDataDirectory : resolveNewDataDirectory)(options, io)
       const installs = usesSystemd(command, dataDirectory, options)
@@ -122,8 +123,8 @@ export function addJoinCommand(program: CliCommand): void {
 }
 
 /**
- * Whether systemd must run the peer. That is also true for a peer that is already installed: a second process could not use its directory,
- * so the command restarts its unit.
+ * Whether the command must start the peer through systemd. That is the case with `--install`, and also if the peer is already installed. A
+ * second process could not use an installed peer's directory, so the command restarts the peer's unit instead.
  */
 function usesSystemd(command: CliCommand, directory: string, { install: isAsked }: Options): boolean {
   if (isAsked !== true && (!isInstalledPeerDirectory(directory) || isRunningInSystemdUnit())) {
@@ -156,12 +157,16 @@ async function startInForeground(peer: NodeOptions, options: Options & AdoptOpti
   await maybeAdoptFolders(options, data, io)
   if (peer.onlineKeys === undefined) return launchPeer(io, peer, [])
   const { isSelfUpdateEnabled } = await import('@instar/node')
-  // With `selfUpdate`, never prompt for the passphrase, because an update restarts the peer when no operator is present to type it.
+  // If the peer updates Instar by itself (`selfUpdate`), never prompt for the passphrase. An update restarts the peer when no operator is
+  // present to type the passphrase.
   const keys = resolveOnlineKeys(options, { ...io, canAsk: io.canAsk && !(await isSelfUpdateEnabled(peer)) })
   return launchPeer(io, { ...peer, ...keys }, formatOnlineKeyArguments(options, io))
 }
 
-/** Returns the command-line arguments for online keys. Their paths are absolute, because systemd starts the peer in another folder. */
+/**
+ * Returns the command-line arguments for the online keys (the snapshot key and the timestamp key). The paths in them are absolute, because
+ * systemd starts the peer in another folder.
+ */
 function formatOnlineKeyArguments({ onlineKeys = '', passphraseFile, signer }: Options, io: Io): string[] {
   return [
     ...['--online-keys', resolve(io.cwd, onlineKeys)],
@@ -284,8 +289,8 @@ function resolveOnlineKeys(options: Options, io: Io): Pick<NodeOptions, 'onlineK
 }
 
 /**
- * Parses a value such as `2/3`, which means that this peer is the second of three timestamp signers. Each signer uses only the document
- * numbers that leave the remainder `index` when divided by `signers`. So `3/3` becomes index 0.
+ * Parses a value such as `2/3`, which means that this peer is the second of three timestamp signers. The signers share out the document
+ * numbers: each uses only the numbers `n` for which `n % signers === index`. So `2/3` becomes index 2, and `3/3` becomes index 0.
  *
  * @throws InvalidArgumentError
  */

@@ -96,8 +96,8 @@ function addGc(peer: CliCommand): void {
     .examples('instar peer gc --dry-run --data ./one', 'instar peer gc --json | jq "[.removed[].bytes] | add"')
     .run(async (io, options: PeerCommandOptions & DryRunOptions) => {
       const dryRun = options.dryRun === true
-      // The command has no timeout, because deleting can take long on a slow disk. Ctrl-C ends the command, but the peer continues to
-      // delete.
+      // The command has no timeout, because deleting unused files can take long on a slow disk. Ctrl-C ends the command, but the peer
+      // continues to delete the files.
       const report = await withControlClient(options, io, client => client.collectGarbage({ dryRun }), 'endless')
       io.result(report, () => formatGarbageReport(report))
       const { length } = report.failed

@@ -136,7 +136,7 @@ function addProposalPublish(proposal: CliCommand): void {
         if (ready.length > 0) await publishProposals(ready, options, io)
         if (options.wait === 0 && options.dryRun !== true && ready.some(each => each.proposal.kind === 'upgrade'))
           io.line('Note: no other member may have the code yet. Keep this peer running.')
-        // Certificates come last, because a proposal may introduce the key that has signed them.
+        // Deliver the certificates after the proposals, because one of the proposals may add the key that has signed the certificates.
         for (const path of certificates) await deliverCertificates(path, options, io)
       }
       await (given.ticket === undefined ? publish(given) : runWithLocalOrVisitorPeer(given, io, publish))
@@ -177,8 +177,8 @@ async function showProposal(file: string, options: ShowOptions, io: Io): Promise
 }
 
 /**
- * Returns the plan of a proposed upgrade. For an outdated proposal, it only prints a warning, because signers must still be able to read
- * that proposal.
+ * Returns the plan of a proposed upgrade. If the proposal is outdated, prints a warning and returns undefined instead of throwing, because
+ * signers must still be able to read the proposal.
  */
 async function maybePlanUpgrade(
   change: UpgradeChange,

@@ -73,7 +73,7 @@ export function addRevertCommand(program: CliCommand): void {
 async function revert(options: Options, io: Io): Promise<void> {
   let view: AuthoringContext | undefined = await readAuthoringContext(options, io)
   const named = options.channel && resolveChannelNames(options.channel, view.log, view.status)
-  // Each channel returns to its own previous code, so each needs its own new version.
+  // Each release channel (such as `beta`) returns to the code that it ran before, so the command publishes a separate new version for each channel.
   for (const channel of listChannelsToRevert(view.log, named)) {
     await revertChannel(channel, view ?? (await readAuthoringContext(options, io)), options, io)
     view = undefined
@@ -99,7 +99,8 @@ async function revertChannel(channel: string, before: AuthoringContext, options:
   if (result.outcome === 'publish')
     return releaseUpgrade(await createProposalFromDraft(result.draft, view.trust), view, options, io)
   if (result.outcome === 'done') {
-    // If the version has only an ordinary halt, halt it again as a revert. Otherwise the next release would inherit the version's settings.
+    // If the version is already halted, but not by `instar revert`, publish another halt that marks it as reverted. Otherwise the next
+    // release would inherit the version's settings.
     if (describeVersionHalt(status, version) !== undefined && !isReverted(status, version))
       await haltForRevert(log, version, options, io)
     const message = `No known peer has committed version ${version}, so the halt is enough. The next release supersedes it.`
@@ -116,7 +117,8 @@ async function revertChannel(channel: string, before: AuthoringContext, options:
 
 async function haltForRevert(log: VersionLog, version: number, options: Options, io: Io): Promise<void> {
   const { classes } = versionEntryOf(log, version).descriptor
-  // Unloading is needed only if the release has a future simulation object, because no other code of a release runs before the upgrade.
+  // Make the halt also unload the release's code only if the release has a future simulation object. That is the only code of a release
+  // that a peer runs before it upgrades.
   const unload = classes.some(each => each.future !== undefined)
   const reason = options.reason === undefined ? revertHaltReasonPrefix : `${revertHaltReasonPrefix}: ${options.reason}`
   const make = createHaltProposalFactory({ version, order: 'halt', reason, unload }, options, io)

@@ -123,8 +123,8 @@ function formatQueuedCallTable(calls: readonly QueuedCallSummary[], output: Comm
 }
 
 /**
- * Resolves the value of `--to`. The service can queue calls to any string, such as a mistyped id. So an exact match among the queued
- * receivers takes priority over a peer's name.
+ * Resolves the value of `--to` to a receiver of queued calls. The service can queue calls to any string, such as a mistyped id. So if
+ * queued calls are addressed to exactly this text, it is returned unchanged. Otherwise it is looked up as a peer's name or id.
  */
 function resolveReceiver(text: string, options: PeerCommandOptions, io: Io): Promise<string> {
   return withControlClient(options, io, async client =>

@@ -75,7 +75,7 @@ export function addStatusCommand(program: CliCommand): void {
       }
       const status = await withControlClient(options, io, async client => client.status())
       const releases = options.history && (await withControlClient(options, io, client => client.overview())).releases
-      // A member without a service has no versions of its own to show.
+      // A member without a service has no versions of its own to show, so show a summary of the network's roll-out instead.
       const rollOut =
         status.joined && !hasService(status)
           ? await withControlClient(options, io, client => client.rollOut(undefined, 1))
@@ -95,8 +95,8 @@ export function addStatusCommand(program: CliCommand): void {
 }
 
 /**
- * If the local peer is a support member, returns the cause and the last output lines of one other member's failure. If that member shares
- * no output, the text says why.
+ * Returns lines that show why one other member has failed, and the last output of its service. If that member shares no output, the lines
+ * say why. Only a support member may read the errors of other peers, so the result is empty at any other peer.
  */
 async function fetchMemberFailureLines(
   { admission, peers }: PeerStatus,
@@ -221,8 +221,8 @@ async function watchStatus(client: ControlClient, io: Io): Promise<void> {
 }
 
 /**
- * Converts a status event to a phase event for the newest version. A script that starts watching late thus still sees the current phase,
- * instead of waiting for it forever.
+ * Converts a status event into an event that reports the current upgrade phase of the newest version. Without it, a script that starts
+ * watching after the peer has entered that phase would wait for the phase forever.
  */
 function toNewestPhase(event: ControlEvent): ControlEvent {
   const newest = event.type === 'status' ? event.status.versions.at(-1) : undefined

@@ -98,8 +98,8 @@ async function printInvitation(io: Io, options: InviteOptions): Promise<void> {
 }
 
 /**
- * Signs an invitation. The members whose addresses are in the ticket become its witnesses, which confirm that a new peer has joined in
- * time.
+ * Signs an invitation. The members whose addresses are in the ticket become its witnesses, which confirm that a new peer has used the
+ * invitation before it expired.
  * @throws InstarError BadInput, KeyNotAuthorized
  */
 async function signInvitation(client: ControlClient, ticket: string, options: InviteOptions, io: Io) {

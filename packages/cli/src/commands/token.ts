@@ -81,7 +81,8 @@ async function runTokenCreate(io: Io, name: string, options: CreateOptions): Pro
     return { tokens: [token] }
   }
   const stderrIo = io.isJson ? io : { ...io, out: io.err, ...createCommandOutput({ ...io, out: io.err }, {}) }
-  // Print the secret before the proposal is published. If that step fails, the user can repeat it with the saved file.
+  // Print the secret as soon as the proposal is saved, before it is published. If publishing fails, the user already has the secret, and
+  // can publish the saved file later.
   const onSaved = (): void => {
     stderrIo.line('Keep this secret. It works once the proposal is published, and cannot be shown again.')
     io.result({ ...token, secret, ticket }, () => (options.ticket === true ? ticket : secret))

@@ -98,7 +98,7 @@ async function runImport(io: Io, source: string, options: ImportOptions): Promis
 
 /**
  * Checks that an import has had an effect.
- * @throws CheckFailed if the source has new documents, but the peer has accepted no document and no bundle
+ * @throws CheckFailedError if the source has new documents, but the peer has accepted no document and no bundle
  */
 function assertSomethingImported({ documents, unused, bundles }: MirrorImportResult): void {
   if (unused > 0 && documents + bundles.length === 0)

@@ -73,7 +73,8 @@ export function addUpgradeCheckCommand(upgrade: CliCommand): void {
           signal: stopped.signal
         })
         page?.clear()
-        // A path repeats a single history. That does not test the whole upgrade, so do not record it as a check for signers.
+        // If the seed includes a `path`, the command has repeated only one generated test. That does not test the whole upgrade, so write
+        // no record of a check for the signers.
         if (options.seed?.path === undefined) {
           await writeCheckRecords(checked, resolve(io.cwd, options.out), io)
           io.line(
@@ -94,7 +95,7 @@ function parseSeed(text: string): Seed {
   return { seed: Number(seed), ...omitUndefined({ path }) }
 }
 
-/** The gaps in test coverage that cause a warning for signers. Each means that a whole method or upgrade was not tested. */
+/** The kinds of gap in test coverage for which signers see a warning. Each kind means that a whole method or upgrade was not tested. */
 const seriousGaps: ReadonlyArray<CheckGap['kind']> = [
   'neverUpgraded',
   'neverSucceeded',
@@ -157,8 +158,8 @@ async function checkModules(
     const built = []
     for (const [i, entry] of entries.entries()) {
       const bundle = await buildBundle({ entry, outDir: join(folder, String(i)) })
-      // The check record needs the id that the bundle will have when released, which depends on its assets. Ignore a failure to build them,
-      // because the check itself needs no assets.
+      // The record of the check must name the id that the bundle will have when it is released. That id depends on the bundle's assets, so
+      // build them too. If they fail to build, continue, because the check itself needs no assets.
       const released = mayHaveAssets(bundle)
         ? await inspectClassBundle(bundle, entry).catch(() => undefined)
         : undefined

@@ -93,7 +93,10 @@ function formatNextSteps(folder: string): readonly string[] {
   ]
 }
 
-/** Returns the settings files of a new project, by file name. The project installs `library` and `checker` from their packed files. */
+/**
+ * Returns the contents of a new project's configuration files, keyed by file name. The project installs the packages `library` and
+ * `checker` from local tarballs.
+ */
 export function buildProjectConfigFiles(
   name: string,
   library: InstalledPackage,

@@ -1,6 +1,7 @@
-// V8 doubles its young generation whenever enough objects have survived, however long that took. Even light, steady work thus grows it to
-// 128 MB, which is more than the rest of a peer uses. A fixed limit (`--max-semi-space-size`) would slow down a busy peer, and works only
-// on Node's command line. V8 reads the growth factor each time it wants to grow, so a running process can change that factor.
+// V8 doubles its young generation whenever enough objects have survived garbage collections, no matter over how long a time. So even light,
+// steady work grows the young generation to 128 MB, which is more than the rest of a peer uses. A fixed limit (`--max-semi-space-size`)
+// would slow down a busy peer, and works only on Node's command line. V8 reads the growth factor each time it wants to grow, so a running
+// process can change that factor.
 //
 // In a small young generation, most objects of a burst of requests survive a collection. V8 may conclude that such objects live long, and
 // allocate them in the old generation from then on (pretenuring). Each such object would keep its finished request in memory until a major
@@ -10,29 +11,31 @@ import { PerformanceObserver } from 'node:perf_hooks'
 import { getHeapSpaceStatistics, setFlagsFromString } from 'node:v8'
 import type { Peer } from '@instar/node'
 
-/** The process counts as busy if it has had this many garbage collections within this time. */
+/** The process counts as busy if at least `collections` garbage collections have run in the last `withinMs`. */
 const busyThreshold = { collections: 50, withinMs: 5000 }
 /**
- * While the peer installs a release or mostly handles gossip, only the collections within this shorter window count. Such background work
- * would otherwise count as busy, but gains little from more memory.
+ * While the peer installs a release or mostly handles gossip, only the garbage collections within this shorter window count towards
+ * `busyThreshold`. Otherwise such background work would make the process count as busy, although it gains little from more memory.
  */
 const backgroundWindowMs = 500
 /**
- * The heap limits under light load. By default, V8 may let the heap grow to four times its live size. Unreachable objects also hold native
- * memory, which `malloc` does not return to the system later.
+ * The heap limits under light load. Without them, V8 may let the heap grow to four times the size of its live objects. The uncollected
+ * garbage would also hold native memory, which `malloc` does not return to the system even after a collection.
  */
 const lightLoad = { youngBytesMax: 32 * 2 ** 20, heapGrowthPercent: 20 }
 /**
- * The heap settings while the peer mostly handles gossip. In a smaller young generation, each batch of gossip would survive two
- * collections, and fill the old generation.
+ * The heap settings while the peer mostly handles gossip. If the young generation were smaller than `youngBytes`, the objects of each batch
+ * of gossip would survive two garbage collections. V8 would then promote them, and they would fill the old generation.
  */
 const gossipLoad = { youngBytes: 12 * 2 ** 20, heapGrowthPercent: 30 }
 
 /**
- * Lets V8's young generation grow only while this process is busy. V8 itself shrinks it when the process is idle. Turns pretenuring off.
- * Limits the garbage in the old generation while the load is light.
+ * Reduces the memory that V8 uses in this process. It lets the young generation grow only while the process is busy; V8 itself shrinks that
+ * generation when the process is idle. It also turns off pretenuring (allocating directly in the old generation), and limits the garbage in
+ * the old generation while the load is light.
  *
- * Call it after the code is cached: V8 refuses cached code that was compiled with other flags.
+ * Call this function only after the compiled code is cached, because it changes V8's flags, and V8 refuses cached code that was compiled
+ * with other flags.
  */
 export function limitYoungGeneration(
   peer: Pick<Peer, 'isInstalling' | 'isMostlyGossiping'>,
@@ -49,7 +52,8 @@ export function limitYoungGeneration(
     if (isGossiping || peer.isInstalling())
       timesMs = timesMs.filter(each => performance.now() - each < backgroundWindowMs)
     const isBusy = performance.now() - (timesMs.at(-busyThreshold.collections) ?? -Infinity) < busyThreshold.withinMs
-    // Also check the size of the young generation. If it is large, collections are rare even under full load, so their rate does not show the load.
+    // Also check the size of the young generation. If it is large, garbage collections are rare even under full load, so a low rate of
+    // collections does not prove that the load is light.
     const youngBytes = getHeapSpaceStatistics().find(each => each.space_name === 'new_space')?.space_size ?? 0
     const usual = youngBytes > lightLoad.youngBytesMax ? 0 : lightLoad.heapGrowthPercent
     setHeapGrowth({ usual: isBusy ? 0 : isGossiping ? gossipLoad.heapGrowthPercent : usual })

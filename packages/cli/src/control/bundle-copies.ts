@@ -10,7 +10,10 @@ const downloadStartTimeoutMs = 2000
 /** If the output is not a terminal, the first line of download progress appears after this time. The intervals between lines then double. */
 const firstProgressLineMs = 3000
 
-/** Lets the local peer download a bundle that it lacks, if a connected member has it. Gives up after `idleTimeoutMs` without progress. */
+/**
+ * Makes the local peer download a bundle that it lacks, provided that a connected member has the bundle. Gives up after `idleTimeoutMs`
+ * without progress.
+ */
 export async function maybeFetchBundle(
   client: ControlClient,
   bundle: string,
@@ -23,9 +26,9 @@ export async function maybeFetchBundle(
 }
 
 /**
- * Waits until a connected member has a complete copy of a bundle. If no member downloads it, for example because all run on another
- * platform, requests each member in rotation to store it. Gives up after `idleTimeoutMs` without progress, or at once if no member
- * responds.
+ * Waits until a connected member has a complete copy of a bundle. It can happen that no member downloads the bundle by itself, for example
+ * because all members run on another platform. The function then requests the members, round-robin, to store a copy. Gives up after
+ * `idleTimeoutMs` without progress, or at once if no member responds.
  * @param assertWanted runs before each poll, and throws to end the wait
  * @returns the download states that the members reported last
  */
@@ -64,7 +67,8 @@ async function waitForCompleteCopy(
   let nextLineMs = firstProgressLineMs
   let last: readonly BundleCopy[] = []
   try {
-    // Only the sleeps between polls count towards the timeout, because a single poll can take long on a slow connection.
+    // Only the sleeps between polls count towards the timeout. The time of the polls themselves is excluded, because a single poll can take
+    // long on a slow connection.
     for (let idleMs = 0; idleMs <= idleTimeoutMs; idleMs += pollIntervalMs) {
       const copies = await poll()
       if (copies.length > 0) last = copies

@@ -24,8 +24,8 @@ export async function requestPeerConfig(
 }
 
 /**
- * Changes a peer's configuration, or only validates the change in a dry run. Asks for confirmation before it marks a volume as kept,
- * because backups omit such a volume.
+ * Changes a peer's configuration. A dry run only validates the change. Marking a volume as "kept" excludes the volume from rollbacks and
+ * backups, so the user must confirm such a change.
  */
 export async function changePeerConfig(
   io: Io,
@@ -44,8 +44,8 @@ export async function changePeerConfig(
 }
 
 /**
- * Throws if a folder or one of its direct subfolders contains a signing key, which the service could then read. The peer itself protects
- * only the keystores that it knows of.
+ * Throws if a folder or one of its direct subfolders contains a signing key, because the service could read the key once it has access to
+ * the folder. The peer itself protects only the keystores that it knows of.
  */
 async function assertNoSigningKeys(folder: string): Promise<void> {
   const keyFile = '@(root|targets|snapshot|timestamp|halt|admission)-????????.key.json'

@@ -151,8 +151,8 @@ export function createControlClient(access: ControlAccess, signal?: AbortSignal)
     call: (call: OperatorCallRequest): Promise<OperatorCallResponse> =>
       requestJson('POST', '/v1/calls', { ...call } as Json),
     /**
-     * Subscribes to a query, and returns its results until the peer stops. After the first result has arrived, only the signal `until`
-     * cancels the subscription.
+     * Subscribes to a query, and returns its results until the peer stops. The client's own signal can cancel the request only until the
+     * first result has arrived. After that, only the signal `until` cancels the subscription.
      */
     async watch(query: WatchQuery, until: AbortSignal): Promise<AsyncIterable<WatchedResult>> {
       const response = send({ ...access, method: 'POST', path: '/v1/watch', signal: until }, { ...query } as Json)
@@ -237,8 +237,8 @@ async function send({ signal, authorization, ...target }: RequestTarget, body?: 
     else outgoing.end(payload)
   })
   const status = response.statusCode ?? 0
-  // Builds of Instar from before its first release neither send nor check the release header. So a response without that header comes from
-  // such a build.
+  // A response without the release header comes from a development build that predates Instar's first release. Such a build does not check
+  // the CLI's release either, so check the compatibility here.
   const isUnreleased = response.headers[instarReleaseHeader] === undefined && (status < 300 || status === 404)
   const mismatch = isUnreleased ? validateCliRelease(target.path, instarVersion, '0.0.0') : undefined
   if (mismatch !== undefined) {
@@ -270,7 +270,8 @@ const eventDataPrefix = 'data: '
 
 /** Reads server-sent events. The peer writes each event on one line, so this simple parser is sufficient. */
 async function* readEvents<Event>(stream: Readable): AsyncGenerator<Event> {
-  // The stream fails when the peer stops. The loop below handles that error; this listener prevents a crash after the loop has ended.
+  // The stream emits an error when the peer stops. While the loop below runs, the loop handles that error. This listener prevents a crash
+  // if the error arrives after the loop has ended.
   stream.on('error', () => undefined)
   stream.setEncoding('utf8')
   let rest = ''

@@ -17,7 +17,7 @@ export function resolvePeerId(text: string, status: PeerStatus): string {
 /**
  * Like {@link resolvePeerId}, for peers that the user names in a signed document. Any peer can announce any name, including the name of a
  * member that the local peer does not know. So the user must confirm the id behind a bare name, even with `--yes`.
- * @throws Refused if the user declines, InstarError `BadInput` without a terminal
+ * @throws CommandRefusedError if the user declines, InstarError `BadInput` without a terminal
  */
 export async function resolvePeerIdsForSigning(
   texts: readonly string[],
@@ -78,6 +78,7 @@ function findMatchingPeer(
       'BadInput',
       `Only a peer that is not admitted calls itself ${text}: if you mean that peer, give its id, ${peer}.`
     )
-  // An attacker can generate keys until the peer id ends in a short word. So a suffix that looks like a name needs the same confirmation as a name.
+  // An attacker can generate keys until the peer id ends in a short word that looks like a peer's name. So if the user has typed such a
+  // short id suffix, require the same confirmation as for a name.
   return { peer, isByName: named.length > 0 || /^[a-z0-9]{1,7}$/.test(text) }
 }

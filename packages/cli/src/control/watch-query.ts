@@ -9,10 +9,10 @@ import { isPeerRestartError, withControlClient } from './connect.js'
 const retryDelayMs = 500
 
 /**
- * Watches a query through the local peer until the signal aborts. After the first result, it reconnects whenever that peer restarts, and
- * resumes with the same target peer and version.
+ * Watches a query through the local peer until the signal aborts. Once the first result has arrived, the function reconnects whenever the
+ * local peer restarts. It then continues to query the same peer and version that gave the last result.
  *
- * @throws CallError, InstarError as `withControlClient`, and any error after the abort
+ * @throws CallError, or an InstarError from `withControlClient`. After the signal has aborted, it may throw any error
  */
 export async function* watchQueryAcrossRestarts(
   query: WatchQuery,

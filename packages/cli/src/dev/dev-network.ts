@@ -1,7 +1,9 @@
-// The network of `instar dev`. All peers run the *base*: version 1, or its newest patch or extension. An upgrade is the version above the base. Each
-// peer introduces it, but installs it only when its policy allows that, and then stays on trial, so that it can roll back.
+// The network of `instar dev`. All peers run the *base* version: version 1, or its newest patch or extension (a release that keeps the
+// contract or only adds to it). The author's upgrade is published as the version after the base. Each peer serves the upgrade's calls at
+// once, but installs the upgrade only when its policy allows that. The peer then stays on trial, so that it can still roll back.
 //
-// After a save, the upgraded peers roll back, a new base supersedes the upgrade, the new upgrade follows, and the same peers upgrade again.
+// When the author saves a file, the upgraded peers roll back. Then a new base version supersedes the old upgrade, the rebuilt upgrade is
+// published after it, and the same peers upgrade again.
 import { once } from 'node:events'
 import { mkdir, rm, writeFile } from 'node:fs/promises'
 import { createServer } from 'node:net'
@@ -45,7 +47,10 @@ interface DevNetworkInit extends DevOptions {
 /** Real peers on this machine that run an author's code. Run only one operation at a time. */
 export class DevNetwork {
   readonly peers: DevPeer[] = []
-  /** The version that peers run before the upgrade: version 1, or its newest patch or extension. */
+  /**
+   * The base version, which peers run before they install the upgrade. It is version 1, or the newest patch or extension of version 1 (a
+   * release that keeps the contract or only adds to it).
+   */
   base = 1
   /** The version of the upgrade, if one is published. */
   upgrade: number | undefined
@@ -67,7 +72,10 @@ export class DevNetwork {
     return this.peers.filter(each => each.running)
   }
 
-  /** The URL of each version's page. Without an upgrade, the URL names no version, so it stays valid after a save. */
+  /**
+   * The URL of each version's web page. While no upgrade is published, the URL contains no version number, so it stays valid when saving a
+   * file releases a new version.
+   */
   get pages(): Array<{ readonly version: number; readonly url: string }> {
     const { classes, upgrade } = this.#code
     return [...classes, ...upgrade].flatMap(module => {
@@ -107,7 +115,10 @@ export class DevNetwork {
     })
   }
 
-  /** Describes why the given classes cannot be released as patches or extensions of the running classes. Returns undefined if they can. */
+  /**
+   * Describes why the given classes cannot be released as patches or extensions of the running classes, which must keep the contracts or
+   * only add to them. Returns undefined if they can be released that way.
+   */
   describeIncompatibility({ classes }: BuiltDevModules): string | undefined {
     if (classes.length !== this.#code.classes.length) return 'The list of classes has changed'
     for (const [i, { facts: old }] of this.#code.classes.entries()) {
@@ -292,11 +303,11 @@ async function isPortFree(port: number): Promise<boolean> {
 interface DevRelease {
   readonly title: string
   readonly modules: readonly BuiltClass[]
-  /** The version that the peers run. The release supersedes all later ones. */
+  /** The version that the peers currently run. The new release supersedes all versions that were published after this one. */
   readonly after: number
-  /** The classes of the version `after`, which the peers run. */
+  /** The classes of the version that the peers currently run (`after`). */
   readonly classes: readonly BuiltClass[]
-  /** Whether the trial gets the maximum duration that a descriptor allows, so that the author can still roll a peer back. */
+  /** If true, the trial lasts as long as a descriptor allows, so that the author can still roll a peer back. */
   readonly staysOnTrial: boolean
 }
 
@@ -304,8 +315,8 @@ const dayMs = 86_400_000
 const yearMs = 365 * dayMs
 
 /**
- * The settings of every release in `instar dev`. Errors cause no rollback, because the author wants to see the errors of new code. No
- * version retires, so clients keep working.
+ * The settings of every release in `instar dev`. Errors cause no rollback, because the author wants to see the errors of new code. Old
+ * versions are not retired, so their clients keep working.
  */
 const devReleaseSettings = {
   notes: '',
@@ -317,7 +328,10 @@ const devReleaseSettings = {
   retireAfter: yearMs
 } as const
 
-/** Signs and publishes the versions of `instar dev` with the functions of `instar release`, but without a plan and without deltas. */
+/**
+ * Signs and publishes the versions of `instar dev`. It uses the same functions as `instar release`, but does not predict the roll-out or
+ * compute deltas between bundles.
+ */
 class DevPublisher {
   /** The newest published version. */
   newest = 1
@@ -329,7 +343,10 @@ class DevPublisher {
     this.#io = { ...io, result: () => undefined }
   }
 
-  /** Publishes the next version through a peer that already has the newest version. Returns the new version's number. @throws InstarError BadInput */
+  /**
+   * Publishes the next version through a peer that has already received the newest published version. Returns the new version's number.
+   * @throws InstarError BadInput
+   */
   async publish(client: ControlClient, { title, modules, after, classes, staysOnTrial }: DevRelease): Promise<number> {
     const io = this.#io
     const trust = await fetchVerifiedTrust(client, io.now())
@@ -341,11 +358,12 @@ class DevPublisher {
       title,
       log,
       status,
-      // No peer runs a superseded version, so the modules need no other source version.
+      // The upgrade only needs to begin from the version `from`, because no peer runs one of the versions that this release supersedes.
       modules: modules.map(module => ({ ...module, from, isImplied: true })),
       published: { at: async name => findClass(classes, name) },
       place: computeReleasePosition(log, { [stableChannel]: from }),
-      // A release without a trial gets no rollback. To support one, the new host would also load the old code, whose output would then appear again.
+      // Disable the rollback for a release that has no trial. To support a rollback, the new host (the process that runs the author's code)
+      // would also load the old code, and the old code's output would be printed again.
       ...(staysOnTrial ? { stable: dayMs } : { stable: 0, back: 'none' }),
       nowMs: io.now()
     })

@@ -16,7 +16,10 @@ const waitTimeoutMs = 120_000
 /** How long a stopping peer has to finish its running calls before it is killed. A call that is paused at a breakpoint would never finish. */
 const stopTimeoutMs = 3000
 
-/** One peer of `instar dev`. It would install each release at once, so this class controls its upgrades through the policy rule `highestVersion`. */
+/**
+ * One peer of `instar dev`. Left alone, the peer would install each release at once. So this class controls when it upgrades, by setting
+ * the policy rule `highestVersion`.
+ */
 export class DevPeer extends LocalPeer {
   readonly place: DevPeerSetup
   /** The version that the peer ran when its status was last fetched. */
@@ -48,17 +51,18 @@ export class DevPeer extends LocalPeer {
   }
 
   /**
-   * Fetches the running version, and stores it in `version`. The stored value can be stale, because the author can also upgrade the peer
-   * with the dashboard or other commands.
+   * Fetches the version that the peer runs, and stores it in `version`. Without this call, `version` can be stale, because the author can
+   * also upgrade the peer with the dashboard or other commands.
    */
   async refreshVersion(): Promise<number> {
     this.version = (await this.status()).running.version
     return this.version
   }
 
-  /** Lets the peer install a version and no later one, and waits until it runs. @throws InstarError HostFailed, Timeout */
+  /** Allows the peer to install `version`, but no later version, and waits until the peer runs `version`. @throws InstarError HostFailed, Timeout */
   async install(version: number): Promise<void> {
-    // Wait before raising the limit. A peer that has not received this version yet would install an older version that this one supersedes.
+    // Wait until the peer has received this version, and only then raise its `highestVersion`. Otherwise the peer could install an older
+    // version that this version supersedes.
     await this.pollStatusUntil(`learn of version ${version}`, ({ newest }) => newest >= version)
     await this.allowVersionsUpTo(version)
     await this.#waitForVersion(
@@ -73,14 +77,17 @@ export class DevPeer extends LocalPeer {
     return this.#waitForVersion(version, 'introduce', status => findVersionStatus(status, version)?.phase === 'waiting')
   }
 
-  /** Rolls the running version back. */
+  /** Rolls the peer back from its running version, and waits until it runs `version`. */
   async rollBackTo(version: number): Promise<void> {
     await this.allowVersionsUpTo(version)
     await this.control.rollBack(this.version)
     await this.pollStatusUntil('roll back', ({ running }) => running.version === version)
   }
 
-  /** Clears the recorded failure of a version, so that the peer serves it again, and other peers do not pause their upgrades. */
+  /**
+   * Clears the peer's record that a version has failed. The peer then serves the version again, and other peers do not pause their upgrades
+   * because of the failure.
+   */
   async clearFailure(version: number): Promise<void> {
     const phase = findVersionStatus(await this.status(), version)?.phase
     if (phase !== undefined && isFailurePhase(phase)) await this.control.resume(version)
@@ -107,15 +114,15 @@ export class DevPeer extends LocalPeer {
   }
 
   /**
-   * Stops the peer through its control API, and kills it if it is slow or still starting. This sends no SIGINT, because a second signal
-   * after the terminal's Ctrl-C would cut the graceful stop short.
+   * Stops the peer through its control API, and kills it if it stops too slowly or is still starting. The method sends no SIGINT: after the
+   * terminal's Ctrl-C, that would be a second signal, which aborts the graceful stop.
    */
   async shutDown(): Promise<void> {
     const timer = setTimeout(() => void this.kill(), stopTimeoutMs)
     try {
       await this.control.stop()
     } catch {
-      // The peer is starting, or is stopping already.
+      // Ignore the error: the peer is still starting, or is already stopping.
     }
     await this.ended()
     clearTimeout(timer)

@@ -22,7 +22,10 @@ export class DevSession {
   readonly #sources: SourceWatcher
   readonly #directory: string
   readonly #stopping = new AbortController()
-  /** Cancels the newest build at the next save. Otherwise a module with an endless loop would block the build of its fix. */
+  /**
+   * Cancels the current build when the author saves a file again. Otherwise a module with an endless loop would never finish building, and
+   * its corrected code could not be built.
+   */
   #buildAbort = new AbortController()
   readonly #serialize = pLimit(1)
   #network: DevNetwork | undefined
@@ -52,7 +55,7 @@ export class DevSession {
     })
   }
 
-  /** Runs until Ctrl-C. @throws InstarError if the first start fails */
+  /** Runs until Ctrl-C. @throws InstarError if the initial build or the initial start of the network fails */
   async run(): Promise<void> {
     const io = this.#io
     const { signal } = this.#stopping
@@ -222,7 +225,7 @@ function buildKeyActions(network: DevNetwork): Readonly<Record<string, PeerActio
       peers: running.filter(each => each.version === upgrade).toReversed(),
       run: peer => network.rollBack(peer)
     },
-    // The dashboard is connected to the first peer, so the other peers are killed first.
+    // List the first peer last, so that the other peers are killed before it. The dashboard is connected to the first peer.
     k: { type: 'killed', done: 'killed', peers: [...main.toReversed(), ...running], run: peer => peer.kill() },
     s: {
       type: 'started',
@@ -271,7 +274,7 @@ class DevScreen {
     ])
   }
 
-  /** Reports a finished operation, with the version of each peer unless all run the newest one. */
+  /** Reports a finished operation. If an upgrade is published or a peer is down, the report also shows the state of each peer. */
   done(type: string, text: string, { peers, base, upgrade, pages }: DevNetwork): void {
     const io = this.#io
     const isEven = upgrade === undefined && peers.every(each => each.running)

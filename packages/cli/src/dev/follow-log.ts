@@ -20,12 +20,15 @@ interface LogLine {
 
 const levels = { warning: 40, error: 50 }
 /**
- * Log messages that `instar dev` hides: Node's debugger banner at each switch, and the peer's warning about a rollback that `instar dev`
- * itself requested.
+ * Log messages that `instar dev` hides: the banner that Node's debugger prints at each upgrade, and the peer's warning about a rollback
+ * that `instar dev` itself requested.
  */
 const ignoredMessagePattern =
   /^(Debugger (listening|ending) on|For help, see: https:..nodejs)|an operator requested a rollback$/
-/** Matches the JSON that the host appends to its warnings about calls. It only repeats the message, so it is removed. */
+/**
+ * Matches the JSON that the host (the process that runs the author's code) appends to its warnings about calls. The JSON only repeats the
+ * message, so it is removed.
+ */
 const jsonSuffixPattern = / \{"class":.*"err":.*$/
 
 /** Tails a peer's log, also across restarts, and reports the service's output, warnings and errors. The returned function stops it. */

@@ -7,7 +7,7 @@ import { toBuiltClass } from '../authoring/build-class.js'
 
 /** The built modules of `instar dev`. */
 export interface BuiltDevModules {
-  /** For each class, the first module that defines it. These modules form the base version. */
+  /** For each class, the first module that defines it. These modules form the base version, which peers run before the upgrade. */
   readonly classes: readonly BuiltClass[]
   /** All modules that are not in `classes`. They are released together as one upgrade. */
   readonly upgrade: readonly BuiltClass[]
@@ -19,7 +19,7 @@ interface WatchedModule {
   readonly copy: string
   spare?: PreparedInspection | undefined
   last?: BuiltClass
-  /** The id of the last bundle without its assets. */
+  /** The bundle id of the module's code in the last build, before the assets were added. */
   lastCode?: string
 }
 
@@ -51,12 +51,15 @@ export class SourceWatcher {
     mkdirSync(init.directory)
   }
 
-  /** Starts the inspection processes for the next build in advance, to make that build faster. Call it when the session is idle. */
+  /** Starts the child processes that will inspect the modules of the next build, so that this build is faster. Call it when the session is idle. */
   prepare(): void {
     for (const module of this.#modules) module.spare ??= prepareInspection(module.copy)
   }
 
-  /** Builds all modules. An unchanged module is the same object as before. @throws InstarError BundleBuildFailed, BundleLoadFailed, BadInput */
+  /**
+   * Builds all modules. For a module that has not changed, it returns the same object as in the previous build.
+   * @throws InstarError BundleBuildFailed, BundleLoadFailed, BadInput
+   */
   async build(signal: AbortSignal): Promise<BuiltDevModules> {
     const builds = this.#modules.map(module => this.#buildOne(module, signal))
     this.#isBroken = (await Promise.allSettled(builds)).some(each => each.status === 'rejected')
@@ -75,7 +78,7 @@ export class SourceWatcher {
     const code = await buildBundle({ entry, forDebugger: this.#init.forDebugger, onSource })
     signal.throwIfAborted()
     const facts = last && code.bundle === module.lastCode ? Promise.resolve(last.facts) : inspect(module, code, signal)
-    // Assets are always built for debugging, because every browser has a debugger.
+    // Always build the assets (the files of web pages) in debug mode, because they run in a browser, which always has a debugger.
     const assets = { forDebugger: true, onSource, onFolder: (path: string) => this.#watchAssets(path) }
     const next = await toBuiltClass(code, entry, copy, facts, assets)
     const isSame = next.built.bundle === last?.built.bundle
@@ -122,7 +125,8 @@ export class SourceWatcher {
   }
 
   #onFileChange(folder: string, name: string): void {
-    // A watcher reports the folder's own name when the folder is removed, as in a `git checkout`. The next build watches the recreated folder.
+    // When a watched folder is removed, as in a `git checkout`, its watcher reports the folder's own name. Close that watcher. The next
+    // build then watches the recreated folder.
     const isRemoved = join(dirname(folder), name) === folder
     if (isRemoved) {
       this.#watchers.get(folder)?.close()
@@ -146,7 +150,7 @@ function inspect(module: WatchedModule, code: BuiltClass['built'], signal: Abort
   return run()
 }
 
-/** Returns the outermost missing folder of a path, or else the path. */
+/** Returns the topmost folder in `path` that does not exist. Returns `path` itself if its parent folder exists. */
 function findOutermostMissingPath(path: string): string {
   return existsSync(dirname(path)) ? path : findOutermostMissingPath(dirname(path))
 }

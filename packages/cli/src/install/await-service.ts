@@ -33,7 +33,8 @@ const requestTimeoutMs = 60_000
  * Waits until the service responds, and prints the result. The timeout restarts after each prompt that the operator answers, and while a
  * download makes progress.
  * @param allowPrograms restarts the peer with the permission to run programs
- * @throws InstarError Timeout, or BadInput if it must ask and has no terminal; Refused, CheckFailed
+ * @throws InstarError Timeout, or BadInput if a prompt is needed and there is no terminal. It can also throw CommandRefusedError or
+ *   CheckFailedError
  */
 export async function waitForInstalledService(
   options: PeerCommandOptions,
@@ -48,7 +49,7 @@ export async function waitForInstalledService(
   io.line('- wait for the service')
   while (io.now() - sinceMs < options.timeout) {
     await delay(pollMs)
-    // The peer may restart for an update of Instar.
+    // Ignore the errors that a restart causes, because the peer may restart for an update of Instar.
     const seen = await request(client => client.status()).catch(ignorePeerRestartError)
     if (seen === undefined) continue
     status = seen
@@ -61,7 +62,8 @@ export async function waitForInstalledService(
     const { isProgram, names, refused } = seen.joined
       ? await request(client => fetchServiceRequirements(client, seen, io))
       : noRequirements
-    // Missing `programLimits` mean that the peer may not run programs yet, because only a peer with that permission reports them.
+    // Only a peer that is allowed to run programs reports `programLimits`. So if the field is missing, the operator has not given that
+    // permission yet.
     if (isProgram && seen.programLimits === undefined) await askToAllowPrograms(seen, io).then(allowPrograms)
     else if (names.length + refused.length > 0)
       await askForConfigValues(names, refused, io, set => request(client => client.changeConfig({ set })))
@@ -93,7 +95,8 @@ async function fetchServiceRequirements(client: ControlClient, status: PeerStatu
   const { program, needs } = classesAtVersion(log, status.running.version).get(status.class) ?? {}
   const { names: stored, pending = '' } = await client.config()
   const required = new Set([...(needs?.config ?? []), ...listRequiredConfigNames(program)])
-  // While its class is not running, a peer stores values without validating them. The next start of the class reports the invalid ones in `pending`.
+  // While its service is not running, a peer stores configuration values without validating them. When the service next starts, the peer
+  // reports the invalid values in `pending`.
   const refused = stored.filter(name => ` ${pending}`.includes(` ${name} is not valid`))
   return { isProgram: program !== undefined, names: [...required].filter(name => !stored.includes(name)), refused }
 }
@@ -139,7 +142,10 @@ async function askForConfigValues(
   })
 }
 
-/** Returns a message that lists missing configuration values and grants, with the commands that give them to an installed peer. */
+/**
+ * Returns a message that lists the missing configuration values and grants (permissions for the service). The message also shows the
+ * commands that supply them to an installed peer.
+ */
 export function describeMissingConfig(names: readonly string[]): string {
   const values = names.filter(name => splitGrantName(name) === undefined)
   const commands = formatGrantCommands(names.flatMap(name => splitGrantName(name) ?? [])).map(

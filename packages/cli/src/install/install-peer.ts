@@ -1,7 +1,7 @@
 // Installs a peer as a systemd unit. Each step is idempotent, so the command can be repeated after any failure.
 //
-// The peer itself stores its options and uses its ticket, as at every start. So the installer passes the options through `startOptionsFile`, and
-// the service never runs outside its unit.
+// The installer does not store the peer's options or join the network itself. It passes the options and the ticket through
+// `startOptionsFile`, and the peer handles them as it does at any other start. So the service never runs outside its unit.
 
 import { existsSync, lstatSync, readdirSync, statSync } from 'node:fs'
 import { chown, copyFile, mkdir, rm, symlink, writeFile } from 'node:fs/promises'
@@ -49,12 +49,12 @@ import {
 
 interface InstallInit {
   readonly peer: UnitStartOptions
-  /** The command-line arguments for online keys. Default: the arguments in the existing unit. */
+  /** The command-line arguments for the online keys (the snapshot key and the timestamp key). Default: the arguments in the existing systemd unit. */
   readonly keyWords?: readonly string[] | undefined
   readonly options: InstallOptions & AdoptOptions
   /**
-   * Set if the command has just created the network, or would have without `--dry-run`. Creating the network already adopts the folders of
-   * `--adopt`.
+   * Set if the command has just created the network, or is a dry run of that creation. The installer then does not adopt the folders of
+   * `--adopt`, because creating the network already adopts them.
    */
   readonly isFirstPeer?: boolean
 }
@@ -118,7 +118,7 @@ export async function installPeer(init: InstallInit, io: Io): Promise<void> {
     await runSystemTool('systemctl', 'stop', systemdUnitName)
     await start({ dataDirectory: data, allowPrograms: true })
   })
-  // Check the values again: a joining peer has only now received its release, which decides which values are skipped.
+  // Check again which values of the .env file are skipped. That depends on the release, which a joining peer has only now received.
   if (imported?.skipped.length === 0)
     for (const line of describeSkippedEnvValues((await selectValues())?.skipped ?? [])) io.line(line)
 }
@@ -142,7 +142,8 @@ async function planInstallation(
   const node = await import('@instar/node')
   const asOwner = <T>(work: () => Promise<T>): Promise<T> => runAsDirectoryOwner(data, work)
   await asOwner(async () => {
-    // Skip the validation if the peer runs a release of Instar from an update. That release may have written settings that this one does not know.
+    // Skip the validation of the options if the peer runs a release of Instar that an update has delivered. That release may have written
+    // settings that the release running this command does not know.
     if (isFirstPeer !== true && !(await node.needsLauncher(peer))) await node.assertPeerOptions(peer)
     if (change !== undefined) await node.configureBeforeStart(data, { ...change, dryRun: true })
   })
@@ -150,7 +151,7 @@ async function planInstallation(
   const uid = statSync(data, { throwIfNoEntry: false })?.uid ?? 0
   const owner = uid === 0 ? undefined : await findSystemUser(uid)
   const user = owner ?? defaultPeerUser
-  // A peer that has run keeps its data when the command is repeated.
+  // Adopt folders only for a peer that has never run (it has no journal). Repeating the command thus leaves an existing peer's data unchanged.
   const isNew = !existsSync(dataPaths(data).journal)
   const adopted = isNew ? listFoldersAdoptedInPlace(options, io) : []
   await assertMayChownAdopted(adopted, user)
@@ -218,31 +219,33 @@ async function assertMayChownAdopted(adopted: readonly string[], user: string): 
       'BadInput',
       `--install would give all of ${shared} to the user ${user}: name only the service's own folder with --adopt.`
     )
-  // A joining peer does not know yet whether its service runs in containers. So a folder whose owner has no account is assumed to come from Docker.
+  // A joining peer does not know yet whether its service runs in containers. So guess from the folder's owner: if the owner's id belongs to
+  // no user account, assume that a Docker container has written the folder.
   for (const folder of adopted.filter(existsSync))
     if ((await findSystemUser(statSync(folder).uid)) === undefined)
       assertOwnerIdsShifted(adopted.filter(existsSync), true)
 }
 
 /**
- * Makes the peer's user the owner of the folders. In folders with files of containers, only root's files change owner, because the
- * containers depend on the other owners.
+ * Makes the peer's user the owner of the folders. If containers have written to a folder, only the files that root owns are changed there,
+ * because the containers depend on the owner ids of the other files.
  */
 async function chownFolders(folders: readonly string[], data: string, user: string): Promise<void> {
   for (const folder of folders) {
     const hasOwners = folder === data ? existsSync(dataPaths(data).images) : hasShiftedOwnerIds(folder)
-    // If the peer has run as root, its containers used the machine's own user ids. Shift these ids into the new user's subordinate range.
+    // If the peer has run as root so far, its containers' files have the machine's real user ids as owners. Shift these ids into the
+    // subordinate id range of the peer's new user.
     const ids = hasOwners && existsSync(dataPaths(folder).journal) && folder === data && (await findUserIdMaps(user))
     if (ids) await shiftOwnerIds([folder], 'in', ids)
     await runSystemTool('chown', '-R', ...(hasOwners ? ['--from=0'] : []), `${user}:`, folder)
-    // The snapshots folder belongs to root if root has adopted data on another disk, so it needs the new owner too.
+    // If root has adopted data on another disk, the snapshots folder for that data belongs to root. So change the owner of that folder too.
     const snapshots = folder + snapshotsFolderName
     if (existsSync(snapshots)) await runSystemTool('chown', '-R', '--from=0', `${user}:`, snapshots)
   }
 }
 
 async function createDirectory(data: string): Promise<void> {
-  // `install` ignores root's umask. A strict umask would keep the peer's user from entering newly created parent folders.
+  // Use the `install` tool, because it ignores root's umask. With a strict umask, the peer's user could not enter the newly created parent folders.
   await runSystemTool('install', '--directory', '--mode=700', data)
 }
 
@@ -262,7 +265,7 @@ async function writeUnit(lines: readonly string[]): Promise<void> {
   await runSystemTool('systemctl', 'enable', systemdUnitName)
 }
 
-/** Starts the stopped unit with these options. @throws CheckFailed with the peer's own message */
+/** Starts the stopped unit with these options. @throws CheckFailedError with the peer's own message */
 async function startUnit(peer: UnitStartOptions, again: string): Promise<void> {
   const { uid, gid } = statSync(peer.dataDirectory)
   const since = `--since=@${(Date.now() / 1000).toFixed(3)}`

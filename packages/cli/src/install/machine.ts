@@ -26,7 +26,7 @@ export function assertMayInstall(): void {
   if (process.geteuid?.() !== 0) throw createSudoRequiredError()
 }
 
-/** Runs a tool of the system, and returns its output. @throws CheckFailed with the tool's own message */
+/** Runs a tool of the system, and returns its output. @throws CheckFailedError with the tool's own message */
 export async function runSystemTool(tool: string, ...args: readonly string[]): Promise<string> {
   // Add the system folders, because `su` keeps the caller's PATH, which lacks administration tools such as `useradd`.
   const env = { ...process.env, PATH: `/usr/sbin:/usr/bin:/sbin:/bin:${process.env['PATH'] ?? ''}` }
@@ -49,7 +49,7 @@ export async function findSystemUser(key: string | number): Promise<string | und
 export interface InstarInstallation {
   /** The command line that runs `instar`, as an array of arguments. */
   readonly command: readonly string[]
-  /** An unpacked archive that must be copied to {@link instarInstallFolder}. */
+  /** The folder of an unpacked archive of Instar, if it must be copied to {@link instarInstallFolder}. */
   readonly copyFrom?: string
 }
 

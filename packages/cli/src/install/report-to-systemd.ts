@@ -31,7 +31,8 @@ const warningLevel = 40
 /** Prints a line of the log if it is a warning or output of the service. */
 export function copyLogLineToJournald(line: string, io: Pick<Io, 'out' | 'err'>): void {
   const { level, msg = '', err, stream, source = 'host', version } = JSON.parse(line) as LogLine
-  // systemd's journal reads a priority from the beginning of a line. The prefix keeps the service from setting that priority through its output.
+  // systemd's journal reads a line's priority from its first characters, such as `<4>`. Prefix each line with its source, so that the
+  // service's output cannot set the priority.
   if (stream !== undefined) io.out(`${source}${version === undefined ? '' : ` v${version}`}: ${msg}`)
   else if (level >= warningLevel) io.err(err?.message === undefined ? msg : `${msg}: ${err.message}`)
 }

@@ -10,9 +10,9 @@ interface UnitInit {
   readonly instar: readonly string[]
   readonly user: string
   readonly data: string
-  /** The arguments of `instar peer start` that the peer does not persist, so the unit must pass them at each start. */
+  /** The arguments of `instar peer start` that the peer does not persist, and that the systemd unit must therefore pass at each start. */
   readonly words: readonly string[]
-  /** The data directory, and the folders that the operator has named. */
+  /** The folders to which the peer may write: the data directory, and the folders that the operator has named. */
   readonly writable: readonly string[]
   /** The paths that the operator has granted to the service. */
   readonly granted: Readonly<Record<'read' | 'write' | 'devices', readonly string[]>>
@@ -23,8 +23,8 @@ interface UnitInit {
 /**
  * The hardening directives of systemd that are compatible with the sandbox. Others are left out on purpose. Bubblewrap could not mount
  * /proc with ProtectKernelTunables, ProtectKernelLogs, ProtectHostname or ProcSubset. RestrictSUIDSGID and UMask would change the modes of
- * the service's files. Any RestrictNamespaces forbids the form of `setns` with which crun starts a health check or `instar exec` in a
- * container.
+ * the service's files. RestrictNamespaces, whatever its value, blocks the `setns` call that crun needs to start a health check or `instar
+ * exec` in a container.
  */
 const hardeningDirectives = [
   'NoNewPrivileges=yes',
@@ -100,8 +100,9 @@ export function renderSystemdUnit({ instar, user, data, words, writable, granted
 }
 
 /**
- * Returns the `ExecStartPre` lines that create the user namespace for containers. They run as root, so they use only system tools, which
- * the peer's user cannot change. Each command of a unit has its own mount namespace, so the script mounts in that of process 1.
+ * Returns the `ExecStartPre` lines that create the user namespace for containers. These commands run as root, so they use only system
+ * tools, which the peer's user cannot change. systemd gives each command of a unit its own mount namespace. So the script bind-mounts the
+ * user namespace in the mount namespace of process 1, where the mount outlives the command.
  */
 function renderUserNamespaceSetup([users, groups]: readonly [IdMap, IdMap]): string[] {
   const create = `setpriv --reuid=${users.own} --regid=${groups.own} --clear-groups unshare --user sleep 30 & p=$!`

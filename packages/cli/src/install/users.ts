@@ -34,7 +34,8 @@ export async function allocateSubordinateIds(username: string): Promise<void> {
 }
 
 /**
- * Throws if a folder's files still have the owner ids of Docker's containers, which differ from those of the peer's containers.
+ * Throws if a folder's files still have the owner ids that Docker's containers used. The peer's containers use different user and group
+ * ids.
  * @throws InstarError BadInput with the command that converts the ids
  */
 export function assertOwnerIdsShifted(folders: readonly string[], installs: boolean): void {

@@ -12,7 +12,7 @@ import { createControlClient, type ControlClient } from '../control/control-clie
 export interface LocalPeerStartOptions {
   /** Faults to inject, in the format of `INSTAR_FAULTS`. */
   readonly faults?: string
-  /** The `instar` command of another installation. */
+  /** The `instar` executable of another installation, with which to run the peer instead of this installation. */
   readonly instar?: string
   readonly env?: Readonly<Record<string, string>>
   /** Overrides for the peer's timing settings. They are written to `config.json` before the first start and ignored on restarts. */
@@ -21,7 +21,10 @@ export interface LocalPeerStartOptions {
   readonly className?: string
   /** Further command-line arguments. The first start runs `instar join`, which does not accept `--online-keys`. */
   readonly words?: readonly string[]
-  /** A command prefix that runs the peer in a network namespace, such as `nsenter`. With it, the peer is not restricted to the loopback address. */
+  /**
+   * A command prefix, such as `nsenter`, that runs the peer in a network namespace. If it is set, the peer is not restricted to the
+   * loopback address.
+   */
   readonly enter?: readonly string[]
   /** Runs the peer in its own process group, so that Ctrl-C in the terminal does not reach it. The caller must stop the peer. */
   readonly ownGroup?: boolean
@@ -71,7 +74,10 @@ export class LocalPeer {
     return this.#statusAtStart?.addresses ?? []
   }
 
-  /** The URL of the HTTP listener, if the peer was started with `--http 0`. It changes at each start. @throws Error without a listener */
+  /**
+   * The URL of the HTTP listener, if the peer was started with `--http 0`. The port changes at each start.
+   * @throws Error if the peer has no HTTP listener
+   */
   get httpUrl(): string {
     const { http } = JSON.parse(this.output.findLast(line => line.includes('"ticket"')) ?? '{}') as { http?: string }
     if (http === undefined) throw new Error(`${this.name} has no HTTP listener: start it with --http`)

@@ -11,7 +11,7 @@ export interface ConfirmOptions extends DryRunOptions {
 /**
  * Asks the user a yes/no question, unless `--yes` or `--dry-run` is given. Returns true if the command may make its change, and false in a
  * dry run.
- * @throws Refused with the text `declinedMessage` if the user declines, InstarError BadInput without a terminal
+ * @throws CommandRefusedError with the text `declinedMessage` if the user declines, or InstarError BadInput if there is no terminal
  */
 export async function confirm(
   question: string,
@@ -29,7 +29,7 @@ export async function confirm(
 /**
  * Asks for confirmation if an upgrade cannot be rolled back. Returns whether the user was asked.
  *
- * @throws Refused if the user declines, InstarError BadInput without a terminal
+ * @throws CommandRefusedError if the user declines, or InstarError BadInput if there is no terminal
  */
 export async function confirmIfIrreversible(
   { version, classes }: Descriptor,

@@ -5,7 +5,7 @@ import { InstarError, messageOf } from '@instar/core'
 import { configCharactersMax, configNamePattern } from '@instar/node/control'
 import type { Io } from '../io.js'
 
-/** Matches an empty line, a comment or NAME=value. A quoted value can span several lines. A `#` inside a word starts no comment. */
+/** Matches an empty line, a comment or NAME=value. A quoted value can span several lines. A `#` inside a word does not start a comment. */
 const entryPattern =
   /[ \t]*(?:(?:export )?([\w.]+)[ \t]*=[ \t]*(?:(?:"[^"]*"|'[^']*'|`[^`]*`)[ \t]*|[^\s"'`#][^\n#]*)?)?(?:(?<!\S)#[^\n]*)?\n/gy
 

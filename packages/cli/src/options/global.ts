@@ -30,7 +30,10 @@ export function resolveDataDirectory(options: { readonly data?: string }, io: Io
   return given !== undefined || existsSync(local) ? local : (findInstalledPeer()?.data ?? local)
 }
 
-/** Returns the directory for a command that creates or installs a peer. Only `--install` takes the installed peer as its default. */
+/**
+ * Returns the data directory for a command that creates or installs a peer. With `--install`, the default is the directory of the installed
+ * peer, or else /var/lib/instar. Without it, the default is `.instar`.
+ */
 export function resolveNewDataDirectory(options: { readonly data?: string; readonly install?: true }, io: Io): string {
   const standard = options.install === true ? (findInstalledPeer()?.data ?? '/var/lib/instar') : '.instar'
   return resolve(io.cwd, options.data ?? io.env['INSTAR_DATA'] ?? standard)

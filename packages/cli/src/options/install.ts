@@ -10,7 +10,7 @@ export interface InstallOptions extends DryRunOptions {
 /** The options that have an effect only when a command installs a peer. */
 export const installOnlyFlags = ['--file', '--timeout']
 
-/** Adds `--install` and `--file`. The timeout of the command then limits the wait for the service. */
+/** Adds `--install` and `--file`. With `--install`, `--timeout` limits how long the command waits for the installed service to respond. */
 export function addInstallOptions(command: CliCommand): CliCommand {
   return command
     .timeout('5m')

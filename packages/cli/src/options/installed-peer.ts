@@ -12,20 +12,20 @@ export const systemdUnitFile = `/etc/systemd/system/${systemdUnitName}`
 export const systemdUnitHeader = '# Instar replaces this file. Make your changes with `systemctl edit instar`.'
 
 /**
- * The file through which `--install` passes options to one start of the unit. It is on a memory file system, because the options can
- * contain an invitation.
+ * The file through which `--install` passes options to the next start of the systemd unit. The file is on an in-memory file system, because
+ * the options can contain a secret invitation.
  */
 export const startOptionsFile = '/run/instar-start.json'
 
-/** The peer's start options that can be serialized as JSON, so that `--install` can pass them to the unit. */
+/** The peer's start options that can be serialized as JSON, so that `--install` can pass them to the systemd unit. */
 export type UnitStartOptions = Omit<PeerOptions, 'onlineKeys'>
 
 /** The facts about the installed peer that its systemd unit file contains. */
 interface InstalledPeer {
   readonly data: string
-  /** The arguments of `instar peer start` that the peer does not persist, so the unit passes them at each start. */
+  /** The arguments of `instar peer start` that the peer does not persist, and that the systemd unit therefore passes at each start. */
   readonly words: readonly string[]
-  /** Whether `--install` wrote the unit. False for a unit that the operator has written, or has printed with Instar 0.2.0. */
+  /** Whether `--install` wrote the unit file. False if the operator wrote the file, either by hand or from the text that Instar 0.2.0 printed. */
   readonly isOurs: boolean
 }
 
@@ -60,7 +60,7 @@ export function isRunningInSystemdUnit(): boolean {
   return readFileOrEmpty('/proc/self/cgroup').split(/[/\n]/).includes(systemdUnitName)
 }
 
-/** Returns the options that `--install` has left for this start of the unit. */
+/** Returns the options that `--install` has written to `startOptionsFile` for this start of the systemd unit. */
 export function loadUnitStartOptions(dataDirectory: string): Partial<UnitStartOptions> {
   const left = maybeParseJson(isRunningInSystemdUnit() ? readFileOrEmpty(startOptionsFile) : '') as
     | UnitStartOptions
@@ -83,14 +83,17 @@ export function runAsPeerUser<T>(directory: string, work: () => Promise<T>): Pro
 }
 
 /**
- * If this process is root, runs `work` as the owner of the directory. Otherwise the owner could not open the files that root creates, and
- * could redirect root's file access with symbolic links. The whole process changes its user, so nothing else may run meanwhile. `work` must
- * start no shell, which would become root again.
+ * If this process is root, runs `work` as the owner of the directory. This has two reasons: the owner could not open files that root
+ * creates, and the owner could use symbolic links to redirect root's file access (a symlink attack).
+ *
+ * The effective user of the whole process changes, so nothing else may run meanwhile. `work` must not start a shell, because the shell
+ * would become root again.
  */
 export async function runAsDirectoryOwner<T>(directory: string, work: () => Promise<T>): Promise<T> {
   const owner = process.geteuid?.() === 0 ? statSync(directory, { throwIfNoEntry: false }) : undefined
   if (owner === undefined || owner.uid === 0) return work()
-  // Load the native modules while still root. The directory's owner may be unable to read this installation, such as an archive in root's home.
+  // Load the native modules before giving up root's rights. The directory's owner may be unable to read this installation of Instar, for
+  // example if it was unpacked in root's home folder.
   const { preloadXattrAddon } = await import('@instar/node/backup')
   preloadXattrAddon()
   const [gid = 0, groups = []] = [process.getegid?.(), process.getgroups?.()]

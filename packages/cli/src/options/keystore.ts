@@ -14,7 +14,7 @@ export interface KeystoreCommandOptions extends PeerCommandOptions, PassphraseOp
   readonly keystore?: Keystore
 }
 
-/** The options that only signing needs, besides `--keys`. */
+/** The options that a command needs only when it signs. The list omits `--keys`. */
 export const keystoreFlags = ['--passphrase-file', '--trust-clock']
 
 export function addKeystoreOptions(command: CliCommand): CliCommand {

@@ -155,8 +155,8 @@ export function parseShellCommand(text: string): string[] {
   } catch {
     throw new InvalidArgumentError('The command has an unclosed quote, or ends with a backslash.')
   }
-  // Like a shell, shlex turns \d into d, and $'x' into x. Refuse such a command, because the author may have meant the program to receive
-  // the backslash or the $.
+  // Like a shell, shlex drops some characters: it turns `\d` into `d`, and `$'x'` into `x`. Refuse a command that would lose a backslash or
+  // a `$` in this way, because the author may have meant the program to receive that character.
   const marksIn = (part: string): string => part.replace(/[^\\$]/g, '')
   if (marksIn(words.join('')) === marksIn(text)) return words
   throw new InvalidArgumentError('The command would lose a backslash or a $: put that word between single quotes.')
@@ -164,7 +164,7 @@ export function parseShellCommand(text: string): string[] {
 
 interface AdoptedFolders {
   readonly data?: string
-  /** Further folders, by the names of their volumes. */
+  /** The folders to adopt besides the data folder, keyed by volume name. */
   readonly volumes: Readonly<Record<string, string>>
 }
 

@@ -118,7 +118,7 @@ function parseWindowStrategy(text: string): BuiltInStrategy | undefined {
   try {
     window = parseMaintenanceWindow(text)
   } catch {
-    // The caller reports the error and shows the correct syntax.
+    // The calling function reports the error and shows the correct syntax.
     return undefined
   }
   if (!isTimeZone(window.zone))

@@ -103,7 +103,7 @@ export function addUpgradeOptions(command: CliCommand): CliCommand {
   return addDryRunOption(command).rareOptions(rareOptionsByHeading)
 }
 
-/** The rarer options of a release, under their headings in `--help --all`. */
+/** The rarely used options of a release, keyed by the heading under which `--help --all` shows them. */
 const rareOptionsByHeading: Readonly<Record<string, readonly string[]>> = {
   'Roll-out:': ['deadline', 'deadline-spread', 'before-last', 'needs'],
   'Health and data:': ['health', 'drops', 'probation', 'durability', 'irreversible'],

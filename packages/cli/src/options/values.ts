@@ -22,7 +22,10 @@ export function toRepeatableParser<T>(
   return (text, before = []) => [...before, parse(text)]
 }
 
-/** Parses the value of an option that the peer persists across starts. The value `none` becomes false, which turns the option off. */
+/**
+ * Parses the value of an option that the peer persists across starts. Returns false for the value `none`, with which the user turns the
+ * option off.
+ */
 export function noneToFalse(text: string): string | false {
   return text !== 'none' && text
 }

@@ -1,5 +1,6 @@
-// Summarises what the peers have tested before their switch to a release (the coverage). The announcements show which peers report each
-// result. The details of a result come from one of those peers, so a large network needs no more queries or output lines than a small one.
+// Summarises the coverage of a release, which is what the peers have tested before they switched to it. Each peer's announcement gives its
+// result, such as "not tested". The details of each result are fetched from just one of the peers that report it, so a large network needs
+// no more queries or output lines than a small one.
 
 import {
   coverageStatements,

@@ -1,6 +1,9 @@
 import { createPeerIdReplacer } from '@instar/core'
 
-/** How long the names are cached, per known peer. A large network thus fetches them less often: every 50 s with 5,000 peers. */
+/**
+ * The cache keeps the names for this long, multiplied by the number of known peers. So the names of a large network are fetched less often:
+ * every 50 s with 5,000 peers.
+ */
 const cacheTtlMsPerPeer = 10
 
 /**

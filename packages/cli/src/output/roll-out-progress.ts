@@ -7,7 +7,10 @@ type UpgradeDurations = Pick<ClassUpgrade, 'probationMs' | 'stableMs'>
 type RollOutPeerState = RollOutPeer['state']
 type AnnouncedVersions = Pick<NeighbourStatus, 'peer' | 'versions'>
 
-/** A roll-out counts as stalled if no peer changes its phase for this long, plus the duration of a running probation or trial. */
+/**
+ * A roll-out counts as stalled if no peer changes its phase for this long. While a peer is on trial or in probation (watching a new
+ * simulation object), the planned duration of that phase is added.
+ */
 const stallTimeoutMs = 10_000
 const listedItemsMax = 3
 const begunStates: readonly RollOutPeerState[] = ['upgrading', 'trial', 'committed']
@@ -24,12 +27,12 @@ export class RollOutProgressPrinter {
   readonly #page: RedrawableArea<OutputLines> | undefined
   readonly #printedWaves = new Set<number>()
   readonly #printedReasons = new Set<string>()
-  /** The members in the last call of `show`. `waves` has the live ones. */
+  /** The members as of the last call of `show`: the reachable ones grouped by wave (`waves`), and the unreachable ones (`silent`). */
   #members = { waves: [] as RollOutPeer[][], silent: [] as RollOutPeer[] }
   #hasPrintedSkip = false
   #lastStep: { readonly phases: string; readonly atMs: number } | undefined
 
-  /** @param page the updating line, if the output is a terminal */
+  /** @param page the terminal area in which the progress line is redrawn. Undefined if the output is not a terminal */
   constructor(
     durations: readonly UpgradeDurations[],
     output: CommandOutput,
@@ -56,8 +59,8 @@ export class RollOutProgressPrinter {
   }
 
   /**
-   * Updates the progress from the counts of a roll-out report that does not list all members. It reuses the member list from the last call
-   * of {@link show}.
+   * Updates the progress from a roll-out report that has counts but does not list all members. The member list comes from the last call of
+   * {@link show}.
    */
   showCounts({ version, states, waves: counts = [], expectedEnd }: RollOut, nowMs: number): void {
     const { waves, silent } = this.#members
@@ -100,7 +103,8 @@ export class RollOutProgressPrinter {
     if (this.#lastStep?.phases !== phases) this.#lastStep = { phases, atMs: nowMs }
     const plannedMs = this.#durations.flatMap(({ probationMs, stableMs }) => [
       all.includes('probation') ? probationMs : 0,
-      // `preparing` counts as a possible trial, because a member of a larger network may announce the start of its trial late.
+      // In a larger network, a member may announce the start of its trial late. So a member that is still announced as `preparing` may
+      // already be on trial.
       all.includes('trial') || (all.includes('preparing') && announced.length > smallNetworkMax) ? stableMs : 0
     ])
     return nowMs - this.#lastStep.atMs > stallTimeoutMs + Math.max(0, ...plannedMs)
@@ -109,7 +113,8 @@ export class RollOutProgressPrinter {
   /** Prints why the peers of the earliest waves are waiting. Later waves only wait for the earlier ones, so their reasons are omitted. */
   #printReasons(version: number, live: readonly RollOutPeer[]): void {
     const pending = live.filter(each => each.state !== 'committed' && each.detail !== undefined)
-    // Group the reasons without their numbers. Otherwise each change of a countdown or a rate would print a new line.
+    // Remove the numbers from the reasons before grouping them. Otherwise each change of a countdown or a rate would count as a new reason,
+    // and print a new line.
     const byReason = Map.groupBy(pending, ({ detail = '' }) => detail.replace(/( ?\b\d[\d.]*( [a-zA-Z]+)?)+/g, ''))
     for (const [key, peers] of [...byReason].slice(0, listedItemsMax)) {
       if (this.#printedReasons.has(key)) continue

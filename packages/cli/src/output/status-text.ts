@@ -33,10 +33,10 @@ import { formatDataCountResult, formatReplayResult } from './rehearsal-text.js'
 /** Maximum number of rows in a table of peers, unless the user passes `--peers`. */
 export const peerRowsMax = 40
 
-/** To suppress duplicate event lines, the formatter caches the last line for up to this many subjects (peers or event types). */
+/** To suppress duplicate event lines, the formatter caches the last line about each peer or event type. This is the maximum size of that cache. */
 const dedupedSubjectsMax = 100
 
-/** The status lists only this many peers and this many entries of each history, so that it fits a screen. */
+/** The maximum numbers of peers, of entries in each history, and of lines of release notes that the status shows, so that it fits a screen. */
 const statusEntriesMax = { peers: 10, history: 3, notes: 12 }
 
 /**
@@ -102,7 +102,7 @@ function formatPeerSummary(status: PeerStatus, output: CommandOutput, historyMax
   const calls = Object.entries(status.callsPerVersion).map(
     ([version, count]) => `v${version} ${count.calls} (${count.disallowed} disallowed, ${count.errors} errors)`
   )
-  // The callers of a patched version need not change, so the status does not list them.
+  // Do not list the callers of an old version that has the same contract as the running version. These callers do not have to change.
   const kept = status.needed.filter(each => each.callers.length > 0 && each.hasRunningContract !== true)
   return [
     `peer     ${status.name === undefined ? '' : `${status.name}  `}${status.peer}  ${status.class}${groups}${labels.join('')}`,
@@ -203,14 +203,17 @@ export function formatPeerCounts(
   ].join(', ')
 }
 
-/** Formats the status line that shows when this peer will sign the next timestamp. Empty if the peer has no keys for that. */
+/**
+ * Formats the status line that shows when this peer will next renew the network's signed timestamp. Returns no line if the peer does not
+ * have the keys to sign it.
+ */
 function formatRenewalLine({ renewal }: PeerStatus['trust']): readonly string[] {
   if (renewal === undefined) return []
   const one = renewal.signers === 1 ? '' : ` as one of ${renewal.signers} signers`
   return [`signs    ${renewal.next === undefined ? 'nothing now' : `a new timestamp at ${renewal.next}`}${one}`]
 }
 
-/** Formats the status lines that show whether this peer is admitted, and which peers are excluded (R21). */
+/** Formats the status lines that show whether this peer is admitted to the network, and which peers are excluded from it (R21). */
 function formatAdmissionLines({ admission }: PeerStatus, output: CommandOutput): readonly string[] {
   const { admitted, reason, certificate, revoked, excluded, excludedCounts, groups } = admission
   const until = certificate?.expires === undefined ? '' : `, its certificate expires at ${certificate.expires}`
@@ -243,7 +246,10 @@ function formatExcludedPeers(
     : [`${title} ${shown.join(', ')}${count > shown.length ? ` and ${count - shown.length} more` : ''}`]
 }
 
-/** Formats the status line that counts the outbox's waiting, delivered and failed calls. Empty if none are waiting or have failed. */
+/**
+ * Formats the status line that counts the waiting, delivered and failed calls in the outbox (the queue of calls to other peers). Returns no
+ * line if no calls are waiting or have failed.
+ */
 function formatOutboxLine({ outbox }: PeerStatus['host'], output: CommandOutput): readonly string[] {
   if (outbox === undefined || outbox.waiting + outbox.refused + outbox.givenUp === 0) return []
   const { waiting, delivered, refused, givenUp } = outbox
@@ -258,11 +264,12 @@ function formatVersionTable(
   output: CommandOutput,
   nowMs: number
 ): readonly OutputLines[] {
-  // The status has no entry for a version that is retired, or that is older than this peer.
+  // Add rows for the releases that the status does not list: retired versions, and versions from before this peer joined.
   const past = releases
     .filter(({ version }) => status.versions.every(each => each.version !== version))
     .map(({ version, title, stop }) => [`v${version}`, title, '', '', '', '', stop ?? 'not served here'])
-  // An operator's hold has no effect on a committed or retired version, so the table hides it there.
+  // An operator's hold keeps this peer from upgrading to a version. It has no effect on a committed or retired version, so the table does
+  // not mark such a version as held.
   const held = output.style('yellow', ' (held)')
   const rows = status.versions.map(each => [
     `v${each.version}`,
@@ -325,7 +332,10 @@ export function formatPeerTable(
   )
 }
 
-/** Returns the reason shown beside another peer in the status table. "Not admitted" comes first, and then a failure. */
+/**
+ * Returns the text of the REASON column for another peer in the status table. If several reasons apply, "not admitted" has the highest
+ * priority, and a failed version the second highest.
+ */
 function formatPeerReason({ notAdmitted, versions }: NeighbourStatus, output: CommandOutput): string {
   if (notAdmitted !== undefined) return output.style('yellow', `not admitted: ${notAdmitted}`)
   const failed = versions.filter(each => toVersionState(each.phase) === 'failed' || each.hasFailed)
@@ -457,8 +467,9 @@ const failureLabels: Partial<Record<string, string>> = {
 }
 
 /**
- * Formats the details of a version that waits for the operator's approval. Empty for any other version. Each line of the authors' notes
- * begins with `|`, and is too short to wrap, so that the notes cannot imitate Instar's own output.
+ * Formats the details of a version that waits for the operator's approval. Returns no lines for any other version. The authors' release
+ * notes must not be able to imitate Instar's own output. So each line of the notes is prefixed with `|`, and is kept short enough that the
+ * terminal does not wrap it.
  */
 export function formatApprovalRequest(
   { version, title, approval }: PeerStatus['versions'][number],

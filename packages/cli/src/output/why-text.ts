@@ -10,7 +10,8 @@ export function formatWhyReport(why: WhyReport, output: CommandOutput, nowMs: nu
     why.lastHeardMs === undefined || why.lastHeardMs === 0 ? '' : ` (heard ${formatDuration(why.lastHeardMs)} ago)`
   const lines = [`${output.names.formatNameAndId(why.peer)}${heard}`, why.summary, ...formatFacades(why)]
   if (why.differences !== undefined) lines.push(`Its last release responds differently: ${why.differences}.`)
-  // Omit the middle of the finished versions. Versions retire in order, so the oldest one explains why the others are still served.
+  // Of the committed and superseded versions, show only the oldest one and the two newest ones. Versions retire in order, so the oldest one
+  // explains why the others are still served.
   const skipped = why.versions.filter(({ phase }) => phase === 'committed' || phase === 'superseded').slice(1, -2)
   for (const version of why.versions) {
     if (version === skipped[0]) lines.push('', `and ${skipped.length} more: instar status --history`)
@@ -31,7 +32,10 @@ export function formatWhyReport(why: WhyReport, output: CommandOutput, nowMs: nu
   return [...lines, ...formatExceptions(why, nowMs), ...formatFailedProcessOutput(why, nowMs)]
 }
 
-/** Formats the diagnostics of one version: the last exceptions of the peer's class, and the last output lines of its failed program. */
+/**
+ * Formats the diagnostics of one version: the last exceptions that the version's code threw, and the last output lines of the version's
+ * program if that has failed.
+ */
 export function formatVersionFailureOutput(
   why: WhyReport,
   version: number | undefined,
@@ -72,7 +76,7 @@ function formatFault(
   return `${name} v${version}${where}${what}: ${kind} ${often} ${age} ago${whose}: ${cause}`
 }
 
-/** Formats one line per version that shows whether the object itself or a simulation object handles that version's calls. */
+/** Formats one line per version. Each line shows what handles that version's calls: the running service itself, or a simulation object. */
 function formatFacades({ facades }: WhyReport): readonly string[] {
   if (facades.length < 2) return []
   return facades.map(({ version, role, model }) =>

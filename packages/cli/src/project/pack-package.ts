@@ -15,7 +15,10 @@ interface PackageManifest {
   readonly version: string
   readonly files: readonly string[]
   readonly dependencies?: Dependencies
-  /** The third-party dependencies of a bundled package. If they were listed in `dependencies`, npm would expect them to be bundled too. */
+  /**
+   * The third-party dependencies of a package that is bundled inside another package. If they were listed in `dependencies`, npm would
+   * expect them to be bundled too.
+   */
   readonly hoistedDependencies?: Dependencies
 }
 
@@ -85,7 +88,10 @@ async function collectInstarDependencies(main: InstalledPackage): Promise<readon
   return [...found.values()].slice(1)
 }
 
-/** Copies the published files of a package. The copied `package.json` gains `fields`, and loses its scripts and dependencies. */
+/**
+ * Copies the published files of a package. Removes the scripts and the dependencies from the copied `package.json`, and adds the properties
+ * in `fields`.
+ */
 async function copyPackage({ folder, manifest }: InstalledPackage, to: string, fields: object): Promise<void> {
   const excluded = manifest.files.filter(each => each.startsWith('!')).map(each => join(folder, each.slice(1)))
   // Skip source maps, because the package does not contain the sources that they refer to.

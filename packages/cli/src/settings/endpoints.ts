@@ -13,7 +13,7 @@ import { listNamesWithKeyPrefix, toSettingKey, type SettingValues } from './sett
 
 interface ListedEndpoint {
   readonly name: string
-  /** Undefined if no release has the endpoint. */
+  /** The kind of the endpoint, such as `http`. Undefined if no release declares the endpoint. */
   readonly kind: string | undefined
   readonly declaredBy: readonly number[]
   /** The address to which the operator has bound the endpoint. */

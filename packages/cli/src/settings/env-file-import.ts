@@ -10,8 +10,10 @@ export interface EnvFileImportPlan {
 }
 
 /**
- * Plans the import of a .env file. A release from a compose file gets only the values that it uses. Any other service gets all values.
- * @param releases undefined if the peer does not know its service yet. The peer then stores all values, and selects them at each start
+ * Plans the import of a .env file. For a release built from a compose file, only the values that the release uses are imported. For any
+ * other service, all values are imported.
+ * @param releases undefined if the peer does not know its service yet. The peer then stores all values, and selects the needed ones at each
+ *   start
  * @param envFile the absolute path of the file
  */
 export function planEnvFileImport(
@@ -26,7 +28,7 @@ export function planEnvFileImport(
     program.config.includes(name) ||
     (declaresEnvFiles(program) &&
       listProgramProcesses(program).some(each => receivesImportedEnvValue(program, each, name, envFile)))
-  // A name with a dot is a setting of Instar, such as `database.db`.
+  // Never skip a name with a dot, such as `database.db`, because it is a setting of Instar itself.
   const skipped = Object.keys(values).filter(name => !name.includes('.') && !programs.some(each => uses(each, name)))
   const set = Object.fromEntries(Object.entries(values).filter(([name]) => !skipped.includes(name)))
   return { change: { set, envFile }, skipped }

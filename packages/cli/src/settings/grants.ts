@@ -20,7 +20,7 @@ import type { SettingValues } from './setting-keys.js'
 
 interface ListedGrant extends ContainerGrant {
   readonly isGranted: boolean
-  /** The versions that do not start without the grant. */
+  /** The versions that request this permission, and do not start until the operator grants it. */
   readonly requestedBy: readonly number[]
   readonly effect: string | undefined
 }

@@ -1,5 +1,5 @@
-// A mount is stored as the value `mount.[<process>.]<label>=<source>:<target>[:rw]`. The commands identify a mount by its target and its
-// process, and choose the label themselves.
+// A mount is stored as the value `mount.[<process>.]<label>=<source>:<target>[:rw]`. The user identifies a mount by its target and its
+// process. The CLI generates the label.
 
 import { basename, isAbsolute, resolve } from 'node:path'
 import { InstarError, listProgramProcesses, sandboxReleasePath } from '@instar/core'
@@ -60,8 +60,9 @@ export function describeMountScope(process: string | undefined): string {
 }
 
 /**
- * Throws if a mount's target is exactly the path of the release or of a writable volume, which the mount would hide. A mount inside them,
- * or over a read-only volume, can be intentional. A mount on a parent folder hides neither.
+ * Throws if a mount's target is exactly the path of the release or of a writable volume, because the mount would hide those files. A mount
+ * below such a path, or over a read-only volume, is allowed because it can be intentional. A mount on a parent folder is allowed because it
+ * hides neither the release nor a volume.
  */
 function assertMountHidesNoData(releases: ReleasesForValidation, target: string, process: string | undefined): void {
   if (target === sandboxReleasePath)

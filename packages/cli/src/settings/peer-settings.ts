@@ -1,5 +1,6 @@
-// The commands for a program's settings store ordinary configuration values. So they need no routes of their own in the control API, and
-// also work with a peer of Instar 0.4.0. This file does their I/O, and the rest of the folder is pure.
+// The CLI commands for a program's settings store ordinary configuration values. So these commands need no routes of their own in the
+// control API, and also work with a peer of Instar 0.4.0. This file does the I/O for the commands. The other files in this folder have no
+// side effects.
 
 import { resolve } from 'node:path'
 import { ignoreErrorCode, InstarError, isLaterRelease, noServiceClassName } from '@instar/core'
@@ -27,9 +28,9 @@ export function addSettingOptions(command: CliCommand): CliCommand {
   return addDryRunOption(command.option('--in-advance', 'accept names that only a future release will have'))
 }
 
-/** Reads the settings from the peer's directory, because the control API never returns a value. */
+/** Reads the settings from the peer's directory, because the control API never reveals the values of settings. */
 export async function loadPeerProgramSettings(io: Io, options: PeerCommandOptions): Promise<StoredProgramSettings> {
-  // The result is unused. The request only gives a clear error to a user who may not control the peer.
+  // The result is unused. The only purpose of this request is to fail with a clear error if the user is not allowed to control the peer.
   await withControlClient(options, io, client => client.config()).catch(ignoreErrorCode('PeerNotRunning'))
   const { loadProgramSettings } = await import('@instar/node')
   const directory = resolveDataDirectory(options, io)
@@ -41,7 +42,10 @@ export async function loadProgramReleases(io: Io, options: PeerCommandOptions): 
   return (await loadServiceInfo(io, options)).releases ?? []
 }
 
-/** Plans the import of a .env file at a peer that runs, is stopped, or does not exist yet. Standard input counts as `.env`. */
+/**
+ * Plans the import of a .env file at a peer that runs, is stopped, or does not exist yet. If `file` is `-` (standard input), the values are
+ * treated as coming from `.env` in the working directory.
+ */
 export async function prepareEnvFileImport(
   io: Io,
   options: PeerCommandOptions,
@@ -49,12 +53,13 @@ export async function prepareEnvFileImport(
   file: string
 ): Promise<EnvFileImportPlan> {
   const { releases, instar = '' } = await loadServiceInfo(io, options).catch((thrown: unknown): PeerServiceInfo => {
-    // Continue without the releases, because the peer can select the values itself. If the peer is unreachable, applying the change reports that.
+    // Continue without the releases, because the peer can itself select the values that it needs. If the peer is unreachable, the later
+    // step that applies the change reports the error.
     if (thrown instanceof InstarError) return {}
     throw thrown
   })
   const { change, skipped } = planEnvFileImport(releases, values, resolve(io.cwd, file === '-' ? '.env' : file))
-  // An older peer would refuse the field `envFile`.
+  // A peer with an Instar older than 0.5.0 would refuse the field `envFile`, so omit that field.
   return { change: isLaterRelease('0.5.0', instar) ? { set: change.set } : change, skipped }
 }
 
@@ -63,7 +68,10 @@ export async function maybeLoadProgramReleases(io: Io, options: SettingCommandOp
   return options.inAdvance ? 'unchecked' : loadProgramReleases(io, options)
 }
 
-/** Applies a configuration change to the peer, and prints the result. @param effect continues the sentence "This peer …" */
+/**
+ * Applies a configuration change to the peer, and prints the result.
+ * @param effect describes the result. The text completes a sentence that begins "This peer …"
+ */
 export async function applySettingChange(
   io: Io,
   options: SettingCommandOptions,
@@ -77,7 +85,7 @@ export async function applySettingChange(
 }
 
 interface PeerServiceInfo {
-  /** Undefined if the peer has no version yet. */
+  /** The program releases that the settings apply to. Undefined if the peer has no version yet. */
   readonly releases?: ProgramRelease[] | undefined
   /** The version of Instar that the peer runs. Undefined if the peer is stopped. */
   readonly instar?: string | undefined

@@ -19,8 +19,8 @@ export interface ProgramRelease {
 }
 
 /**
- * The releases against which a setting's names, such as a volume's, are validated. It is `unchecked` with `--in-advance`, which skips the
- * validation.
+ * The releases that are used to validate the names in a setting, such as the name of a volume. The value is `unchecked` if the user has
+ * skipped this validation with `--in-advance`.
  */
 export type ReleasesForValidation = readonly ProgramRelease[] | 'unchecked'
 

@@ -124,7 +124,7 @@ export async function isCertificatePath(path: string, io: Io): Promise<boolean> 
     const [first = path] = await listCertificateFiles(path, io)
     return 'signed' in (JSON.parse(await readFile(resolve(io.cwd, first), 'utf8')) as object)
   } catch {
-    // An unreadable path counts as no certificate. The caller then reads it as a proposal, and reports the error.
+    // Treat an unreadable path as not being a certificate. The caller then tries to read it as a proposal, and reports the error.
     return false
   }
 }
@@ -140,7 +140,8 @@ export async function deliverCertificates(
   for (const file of await listCertificateFiles(path, io)) {
     const bytes = await readInputFile(resolve(io.cwd, file), certificateBytesMax)
     const count = countCertificateSignatures(trusted, bytes)
-    // Skip the check if no signature is from a known key, because the certificate may belong to a key rotation that is not published yet.
+    // If no signature is from a known key, a new key may have signed the certificate, in a key rotation that is not published yet. So count
+    // the signatures only if at least one key is known.
     if (count.signed > 0) assertEnoughSignatures(file, count)
     if (options.dryRun === true) {
       io.result({ dryRun: true, file }, () => `Would deliver ${file}.`)
@@ -159,7 +160,7 @@ interface CertificateFile {
   readonly file: string
   readonly bytes: Uint8Array
   readonly certificate: Certificate
-  /** A sentence that names the peer that the certificate admits, with its class, groups and expiry. */
+  /** A sentence that describes the certificate: the admitted peer, its class, its groups and the expiry. */
   readonly words: string
 }
 
@@ -231,7 +232,7 @@ const deliveryMessages: Readonly<Record<CertificateResponse['outcome'], string>>
   waits: 'The peer is not reachable now. The local peer will deliver the certificate as soon as it is connected to it.'
 }
 
-/** A peer that will get a certificate. The certificate names its class and groups. */
+/** A peer for which a certificate will be issued. The certificate names the peer's class and groups. */
 export interface Admittee {
   readonly peer: string
   readonly class: string
@@ -282,14 +283,13 @@ export function resolveAdmittees(
 
 /**
  * Returns the members whose certificate satisfies `matches`, including unreachable members and those with an expired certificate. Each
- * keeps its current groups and lifetime.
+ * returned entry has the groups and the lifetime of the member's current certificate.
  */
 export function selectMembersByCertificate(
   status: PeerStatus,
   matches: (certificate: CertificateStatus) => boolean
 ): readonly Admittee[] {
-  // The status shows the local peer's certificate even if it is revoked. So use `expiries` to tell, which lists only certificates that are
-  // not revoked.
+  // The status shows the local peer's certificate even if it is revoked. So look for the local peer in `expiries`, which omits revoked certificates.
   const isMember = status.admission.admitted || status.expiries.some(({ name }) => name === status.peer)
   const known = [...(isMember ? [localPeerAsMember(status)] : []), ...status.peers]
   return known.flatMap(({ peer, class: name, admitted, certificate }) => {
@@ -301,8 +301,8 @@ export function selectMembersByCertificate(
 }
 
 /**
- * Whether a document, token or certificate expires within 400 days, and so is included in a renewal. With this margin, the next expiry
- * warning is at least a year away.
+ * Whether a document, token or certificate expires within 400 days, and so is included in a renewal. With this margin, no expiry warning
+ * appears for at least a year after a renewal.
  */
 export function isDueForRenewal(expires: string | undefined, nowMs: number): boolean {
   return expires !== undefined && Date.parse(expires) - nowMs <= 400 * 86_400_000

@@ -8,16 +8,20 @@ import type { VisitorPeerOptions } from './visitor-peer.js'
 
 const listedMembersMax = 20
 
-/** The members that need an update of Instar, and a warning about the entries that they ignore until then. */
+/**
+ * The members that need an update of Instar, and a warning about the entries of the admission document that these members ignore until they
+ * are updated.
+ */
 interface OutdatedMembers {
   readonly needUpdate: readonly string[]
   readonly warning: string
 }
 
 /**
- * Finds the members whose release of Instar is too old to read the overflow pages of a proposed admission document (§5).
- * @throws InstarError OtherRelease if the local peer cannot store new pages, or if a member would lose a revocation; BadInput if only the
- *   temporary peer of `--ticket` would hold new pages
+ * Finds the members whose release of Instar is too old to read the overflow pages of a proposed admission document. These pages hold the
+ * entries that do not fit into the document itself (§5).
+ * @throws InstarError OtherRelease if the local peer cannot store new pages, or if a member would lose a revocation; BadInput if the new
+ *   pages would be stored only by the temporary peer of `--ticket`
  */
 export async function checkOutdatedMembers(
   proposal: Proposal,

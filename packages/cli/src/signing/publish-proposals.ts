@@ -36,7 +36,7 @@ import type { VisitorPeerOptions } from './visitor-peer.js'
 
 export interface PublishProposalOptions
   extends DryRunOptions, KeystoreCommandOptions, PropagationWaitOptions, IrreversibleOptions, VisitorPeerOptions {
-  /** Publishes an upgrade even if the start of its schedule has passed. */
+  /** Publishes an upgrade even if the start time in its schedule has already passed. */
   readonly late?: true
 }
 
@@ -61,8 +61,9 @@ export function publishProposals(
   io: Io
 ): Promise<PublicationResult> {
   return runPublication(ready, options, io).catch(async (thrown: unknown) => {
-    // If publishing an upgrade fails, report a fork instead of the original error, because a fork can cause any of these failures. Other
-    // kinds of proposals keep their error, because they may serve to resolve the fork.
+    // If publishing an upgrade fails, check for a fork (two upgrades with the same version number). A fork can cause any of these failures,
+    // so report the fork instead of the original error. Skip this check for other kinds of proposals, because their purpose may be to
+    // resolve the fork.
     if (ready.every(each => each.proposal.kind === 'upgrade'))
       await withControlClient(options, io, client => client.status()).then(assertNotForked, () => undefined)
     throw thrown
@@ -112,8 +113,8 @@ async function runPublication(
 const lateStartGraceMs = 10 * 60_000
 
 /**
- * Describes each fixed start time in a proposal's schedules that has passed since the proposal was built. Unlike a deadline, such a time is
- * absolute, so a late publication does not postpone it.
+ * Describes each fixed start time in a proposal's schedules that has passed since the proposal was built. A late publication postpones a
+ * schedule's deadline, but not such a start time.
  */
 export function describeMissedStartTimes(proposal: Proposal, nowMs: number): readonly string[] {
   if (proposal.kind !== 'upgrade') return []
@@ -126,7 +127,8 @@ export function describeMissedStartTimes(proposal: Proposal, nowMs: number): rea
 }
 
 /**
- * Waits until a member has the new documents. The temporary peer of `--ticket` loses its own copies when the command ends.
+ * Waits until a member has the new documents. This is needed with `--ticket`, whose temporary peer loses its own copies when the command
+ * ends.
  * @throws InstarError Unreachable
  */
 async function waitUntilMemberHasDocuments(state: TrustState, options: PeerCommandOptions, io: Io): Promise<void> {
@@ -173,7 +175,10 @@ async function finalizeProposals(
   return { ...joined, joined: joined.state.targets !== undefined }
 }
 
-/** Rethrows an error of `finishProposals`, as `SignaturesNeeded` if signatures are missing. Only that error has a `threshold` in its detail. */
+/**
+ * Rethrows an error of `finishProposals`. An error about missing signatures, which is recognised by the `threshold` in its detail, is
+ * converted to `SignaturesNeeded`.
+ */
 function rethrowAsSignaturesNeeded(thrown: unknown): never {
   const isUnsigned = thrown instanceof InstarError && thrown.code === 'NotTrusted' && 'threshold' in thrown.detail
   throw isUnsigned ? new SignaturesNeeded(thrown.message) : thrown
@@ -236,8 +241,9 @@ async function uploadProposalBundles(
 }
 
 /**
- * Waits until other members have the bundles of a published version, so that the code stays available without the local peer. If the local
- * peer keeps running, and no other member is connected or can read the version, only prints a note.
+ * Waits until other members have the bundles of a published version, so that the code stays available without the local peer. There is
+ * nothing to wait for if no other member is connected, or if none can read the version. In that case, and if the local peer is not
+ * temporary, the function only prints a note.
  * @throws InstarError BundleUnavailable if no member makes progress with a bundle for `idleTimeoutMs`, ProposalConflict for a fork
  */
 export function waitForBundleReplication(
@@ -250,12 +256,14 @@ export function waitForBundleReplication(
   const isStaying = options.isVisitor !== true
   const operation = async (client: ControlClient): Promise<void> => {
     const holders = new Set<string>()
-    // Do not wait for members whose Instar is too old. They read only the outline of the descriptor, which names no bundles (§16).
+    // Do not wait for members whose Instar is too old. Such members read only the descriptor's outline (its unchanging fields), which names
+    // no bundles, so they never fetch the code (§16).
     if (isStaying && (await areLiveMembersTooOld(client, descriptor.runtime))) {
       warnOfSingleCopy(version, 'the live ones need a newer Instar', io)
       return
     }
-    // Stop waiting if the version is forked, because members that have the other side of the fork never fetch this code.
+    // Stop waiting if the version is forked (two different upgrades have its number), because members that follow the other upgrade never
+    // fetch this code.
     const assertWanted = async (): Promise<void> => assertNotForked(await client.status())
     for (const bundle of new Set(listVersionBundles(descriptor))) {
       if (!(await client.bundle(bundle)).complete) continue
@@ -325,7 +333,7 @@ async function waitForPropagation(
 }
 
 /**
- * Waits until a timestamp covers the published documents, because no upgrade starts before that.
+ * Waits until a new signed timestamp confirms the published documents, because no upgrade starts without such a timestamp.
  *
  * @throws InstarError Timeout
  */
@@ -383,7 +391,7 @@ export function fetchNewestTrustState(
   })
 }
 
-/** Sends documents to a peer. @throws Refused if the peer does not accept a document */
+/** Sends documents to a peer. @throws CommandRefusedError if the peer does not accept a document */
 export async function submitDocuments(
   client: ControlClient,
   submission: TrustDocumentSubmission,
@@ -486,7 +494,7 @@ async function pollNeighbours(
 ): Promise<readonly NeighbourHeads[]> {
   let neighbours: readonly NeighbourHeads[] = []
   await withControlClient(options, io, async client => {
-    // Start with the connected peers, so that they count as unconfirmed if the first poll times out.
+    // Initialise the list with the connected peers. If the first poll times out, these peers are then reported as not having confirmed the documents.
     const { peers } = await client.status()
     neighbours = peers.filter(each => each.connected).map(({ peer }) => ({ peer }))
     for (;;) {
@@ -498,7 +506,7 @@ async function pollNeighbours(
   return neighbours
 }
 
-/** Whether a neighbour has the newest `root`, `targets`, `halt` and `admission` documents. */
+/** Whether a neighbour has the newest trust documents of the roles `root`, `targets`, `halt` and `admission`. */
 function isNeighbourUpToDate({ heads }: NeighbourHeads, state: TrustState): boolean {
   const newest = { root: state.roots.at(-1), targets: state.targets, halt: state.halt, admission: state.admission }
   return Object.entries(newest).every(

@@ -50,13 +50,13 @@ import {
 import { describeMissingSignatures, findAvailableSigners, signProposalWithKeystore } from './sign-proposal.js'
 import type { VisitorPeerOptions } from './visitor-peer.js'
 
-/** The options of a release, with its opened keystore. */
+/** The options of the release command, together with the opened keystore. */
 export type ReleaseWithKeystoreOptions = ReleaseOptions & VisitorPeerOptions & OpenedKeystore
 
 /**
  * Shows the plan of a built upgrade, signs and publishes it, and follows its roll-out.
  *
- * @throws SignaturesNeeded, or CheckFailed if the roll-out fails
+ * @throws SignaturesNeededError, or CheckFailedError if the roll-out fails
  */
 export async function releaseUpgrade(
   built: ProposedUpgrade,
@@ -75,8 +75,8 @@ export async function releaseUpgrade(
   }
   assertPublishable(log, view.status, options)
 
-  // The code must be stored durably before it is signed. Copying a program's files beside the proposal is slow, so they are uploaded
-  // directly to the local peer where possible.
+  // The code must be stored durably before it is signed. Copying a program's files into the proposal's folder is slow. So where possible,
+  // upload the files directly to the local peer instead.
   const { state } = view.trust.trusted
   const signers = await findAvailableSigners(built.proposal, state, options.keystore)
   const isDirect = options.isVisitor !== true && signers.length >= signatureThresholdOf(state, 'targets')
@@ -92,14 +92,14 @@ export async function releaseUpgrade(
       await withControlClient(options, io, client => uploadProgramFiles(client, files), 'endless')
     finished = await signAndPublishUpgrade(built, out, options, io)
   } catch (thrown) {
-    // Copy the program's files beside the proposal after all, so that the author can continue with `instar proposal`. If the copy fails
-    // too, report the original error.
+    // The direct upload skipped copying the program's files into the proposal's folder. Copy them now, so that the author can continue with
+    // `instar proposal`. If the copy fails too, report the original error.
     if (isDirect) await writeProgramBundles(out, built).catch(() => undefined)
     if (!isConfirmed) io.line(`Saved the unsigned proposal and its code in ${folder}. You may delete these files.`)
     throw thrown
   }
-  // Delete the files of programs, which would fill the folder with each release. Built modules stay for `instar peer add-bundle`, because
-  // only the same release of Instar can build them again.
+  // Delete the files of programs, because each release would add another copy to the folder. Keep the built modules, so that `instar peer
+  // add-bundle` can use them. Rebuilding identical modules would require the same release of Instar.
   for (const { bundle: id } of [instar, ...descriptor.classes.map(each => each.program)].flatMap(listProcessBundles))
     await rm(join(out, 'bundles', id), { recursive: true, force: true })
   const waitForTimestamp = () => waitForFreshTimestamp(finished, options, options.timeout, io)
@@ -125,7 +125,7 @@ async function signAndPublishUpgrade(
     await client.catchUp()
     const status = await client.wholeStatus()
     assertNotForked(status)
-    // An update of Instar skips these checks, because it does not wait for pending versions of the service.
+    // Skip these checks for an update of Instar itself, because such an update does not wait for pending versions of the service.
     if (instar === undefined) {
       assertReleaseNotBlocked(log, status)
       await assertEarlierCodeAvailable(log, status, client)
@@ -170,7 +170,8 @@ async function printReleasePlan(
   const plan = await planUpgrade({ descriptor, manifests: bundles.map(each => each.manifest) }, basis)
   const out = resolve(io.cwd, options.out)
   const failures = await describeFailedChecks(descriptor, out, io.cwd)
-  // A patch needs no `instar upgrade check`, and a program cannot have one. So the plan omits the hint about a missing check for both.
+  // A patch needs no `instar upgrade check`, and that command cannot test a program. So leave out both kinds, and the plan shows no hint
+  // about a missing check for them.
   const classes = descriptor.classes.filter(
     each => each.program === undefined && !(each.compatible && upgradeSharesState(each))
   )
@@ -195,7 +196,8 @@ async function printReleasePlan(
 }
 
 /**
- * Checks that the new version does not follow one whose code is lost, for example because its release from CI was cancelled.
+ * Checks that the new version does not depend on an earlier version whose code is lost. Code can be lost if the CI job that released it was
+ * cancelled.
  *
  * @param log all versions, with the new one as the last
  * @throws InstarError BadInput

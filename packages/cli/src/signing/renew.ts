@@ -28,9 +28,9 @@ export const renewableRoles = ['root', 'targets', 'halt', 'admission'] as const
 export type RenewableRole = (typeof renewableRoles)[number]
 
 /**
- * Renews the timestamp, and all documents, tokens and memberships that would otherwise need renewal within a year. It signs those that the
- * keystore has keys for, and lists the others.
- * @throws InstarError KeyNotAuthorized if the keystore can renew nothing, SignaturesNeeded if other keys must still sign a renewal
+ * Renews the timestamp, and all documents, tokens and memberships that would otherwise need renewal within a year. It signs each renewal
+ * for which the keystore has the keys, and prints the renewals that need other keys.
+ * @throws InstarError KeyNotAuthorized if the keystore can renew nothing, SignaturesNeededError if other keys must still sign a renewal
  */
 export async function renewAllExpiring(given: SignAndPublishOptions, io: Io): Promise<void> {
   const options = await withOpenedKeystore(given, io)
@@ -40,7 +40,7 @@ export async function renewAllExpiring(given: SignAndPublishOptions, io: Io): Pr
   const members = selectMembersByCertificate(status, each => isDueForRenewal(each.expires, io.now()))
   const roles = renewableRoles.filter(role => needsRenewal(role, trusted, io.now()))
   const hasOnlineKeys = (await findOnlineKeys(keystore, trusted)) !== undefined
-  // The timestamp comes first, because it needs no confirmation. A script without --yes still renews it.
+  // Renew the timestamp first, because that needs no confirmation. So even a script that runs without --yes renews the timestamp.
   if (roles.length + members.length === 0 || hasOnlineKeys) await renewTimestamp(trusted, options, io)
   const left: string[] = []
   if (members.length > 0 && !(await renewMembers(members, options, io))) left.push('the memberships')
@@ -57,8 +57,9 @@ export async function renewAllExpiring(given: SignAndPublishOptions, io: Io): Pr
       left.push(`the ${role} document`)
     })
   }
-  // A scheduled job with only the online keys can renew only the timestamp. It succeeds until the status reports another item as due.
-  // Otherwise it would fail for a whole year.
+  // A scheduled job that has only the online keys (snapshot and timestamp) can renew only the timestamp. Other items join the renewal about
+  // a year before they expire, so the job would fail for that whole year. So let it succeed until the peer's status reports another item as
+  // due.
   const isOnlineJob = keystore.keys.every(({ role }) => role === 'snapshot' || role === 'timestamp') && hasOnlineKeys
   if (isOnlineJob && !status.expiries.some(({ kind, isDue }) => isDue && kind !== 'timestamp')) return
   if (left.length > 0 && options.dryRun !== true)
@@ -67,7 +68,8 @@ export async function renewAllExpiring(given: SignAndPublishOptions, io: Io): Pr
 
 function needsRenewal(role: RenewableRole, trusted: TrustState, nowMs: number): boolean {
   const held = role === 'root' ? trusted.roots.at(-1) : trusted[role]
-  // A document that a key rotation has invalidated may contain a thief's changes. Only `--role` renews it.
+  // The document is absent if a key rotation has invalidated it. It may then contain changes that were signed with a stolen key, so it is
+  // renewed only on request, with `--role`.
   if (held === undefined) return false
   return (
     isDueForRenewal(toIsoTime(held.expiresMs), nowMs) ||
@@ -75,7 +77,10 @@ function needsRenewal(role: RenewableRole, trusted: TrustState, nowMs: number): 
   )
 }
 
-/** Returns the tokens that are due for renewal, with a later expiry. Omits short-lived and expired tokens, because their expiry may be intended. */
+/**
+ * Returns the tokens that are due for renewal, and extends the expiry of each. Omits short-lived and expired tokens, because they may be
+ * meant to expire.
+ */
 function listRenewedTokens({ admission }: TrustState, nowMs: number) {
   return [...(admission?.model.tokens.values() ?? [])]
     .filter(
@@ -84,7 +89,10 @@ function listRenewedTokens({ admission }: TrustState, nowMs: number) {
     .map(token => withTokenLifetime(token, nowMs))
 }
 
-/** Proposes the same document with a later expiry. @param upTo the last version that the targets document keeps */
+/**
+ * Creates a proposal that extends the expiry of a role's trust document.
+ * @param upTo only for the role `targets`: the last version that the document keeps. Later versions are left out
+ */
 export async function proposeRenewal(init: ProposalInit, role: RenewableRole, upTo?: number): Promise<Proposal> {
   const { createProposal } = await import('@instar/signer')
   if (upTo !== undefined && role !== 'targets')
@@ -101,7 +109,7 @@ export async function proposeRenewal(init: ProposalInit, role: RenewableRole, up
   }
 }
 
-/** Lists members, asks for confirmation, and sends them new certificates. Returns false if the open keystore lacks the keys. */
+/** Prints the members, asks for confirmation, and sends them new certificates. Returns false if no keystore with enough admission keys is open. */
 export async function renewMembers(
   admittees: readonly Admittee[],
   options: SignAndPublishOptions,

@@ -24,12 +24,13 @@ import { assertFullySigned, findAvailableSigners, signProposalWithKeystore } fro
 export interface SignAndPublishOptions extends ProposalOptions, SigningOptions, PropagationWaitOptions {
   /** Called after the proposal is saved to its file, and before it is published. */
   readonly onSaved?: () => void
-  /** How long to wait for the neighbours to receive the change, even with `wait: 0`. The command then does not wait for a new timestamp. */
+  /** How long to wait for the neighbours to receive the change. This wait also happens with `wait: 0`, which skips the wait for a new timestamp. */
   readonly reachMs?: number
 }
 
 /**
- * Creates a proposal. `number` overrides the document number, in case the keystore has already signed a document with the default number.
+ * Creates a proposal. `init.number` overrides the document's revision number, in case the keystore has already signed a document with the
+ * default number.
  */
 export type ProposalFactory = (init: ProposalInit) => Promise<Proposal>
 
@@ -40,7 +41,7 @@ export type ProposalFactory = (init: ProposalInit) => Promise<Proposal>
  * The signed proposal is always saved before publishing, because the keystore never signs the same document number twice. If publishing
  * fails, the user can retry with the saved file.
  *
- * @throws SignaturesNeeded
+ * @throws SignaturesNeededError
  */
 export async function signAndPublish(make: ProposalFactory, options: SignAndPublishOptions, io: Io): Promise<void> {
   const trusted = await fetchNewestTrustState(options, io)
@@ -80,8 +81,8 @@ export async function signAndPublish(make: ProposalFactory, options: SignAndPubl
 const numberAttemptsMax = 8
 
 /**
- * Signs a proposal, moving on to the next document number if the keystore has already signed this one. Otherwise an unpublished proposal
- * with the same number could block an urgent halt.
+ * Signs a proposal. If the keystore has already signed another document with the same number, tries the next number. Otherwise an
+ * unpublished proposal could block an urgent halt by occupying its number.
  */
 async function signWithNextFreeNumber(
   make: ProposalFactory,
@@ -106,7 +107,7 @@ async function signWithNextFreeNumber(
  * Creates a proposal based on the local peer's current trust documents. Shows what the proposal changes, and writes it to a file for the
  * signers.
  *
- * @throws SignaturesNeeded except in a dry run
+ * @throws SignaturesNeededError except in a dry run
  */
 export async function writeProposalForSigners(make: ProposalFactory, options: ProposalOptions, io: Io): Promise<void> {
   const { describeProposal } = await import('@instar/signer')
@@ -154,7 +155,7 @@ type HaltOrderRequest = Omit<HaltOrderInit, 'nowMs'>
 
 /**
  * Returns a factory for a proposal that halts or resumes a version, and prints which other versions are affected. A halt also stops pending
- * promotions of that version to other channels.
+ * promotions: later versions that bring the same code to other channels.
  */
 export function createHaltProposalFactory(
   given: HaltOrderRequest,

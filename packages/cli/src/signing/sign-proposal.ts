@@ -34,7 +34,7 @@ import { describeMissedStartTimes, fetchNewestTrustState } from './publish-propo
 export interface SignProposalOptions extends DryRunOptions, SigningOptions, IrreversibleOptions {
   readonly rebase?: true
   readonly after?: readonly string[]
-  /** The document number for the rebuilt proposal. Valid only together with `rebase`. */
+  /** The revision number of the trust document in the rebased proposal. Valid only together with `rebase`. */
   readonly number?: number
 }
 
@@ -89,7 +89,7 @@ export async function signProposalFile(file: string, options: SignProposalOption
   await assertFullySigned(signed, trusted)
 }
 
-/** Throws if a proposal does not have enough signatures to be published yet. @throws SignaturesNeeded */
+/** Throws if a proposal does not have enough signatures to be published yet. @throws SignaturesNeededError */
 export async function assertFullySigned(proposal: Proposal, trusted: TrustState): Promise<void> {
   if ((await import('@instar/signer')).hasEnoughSignatures(proposal, trusted)) return
   throw new SignaturesNeeded(
@@ -98,8 +98,8 @@ export async function assertFullySigned(proposal: Proposal, trusted: TrustState)
 }
 
 /**
- * Checks that the upgrade is not blocked, and verifies the bundles beside the proposal. A missing bundle folder is not an error, because a
- * signer may receive only the proposal file.
+ * Checks that no known problem, such as a halt, keeps peers from installing the upgrade. Also verifies the bundles in the proposal's
+ * folder. A missing bundle folder is not an error, because a signer may receive only the proposal file.
  */
 async function assertUpgradeInstallable(
   descriptor: Descriptor,
@@ -110,7 +110,7 @@ async function assertUpgradeInstallable(
   const [{ log }, status] = await withControlClient(options, io, client =>
     Promise.all([fetchTrustWithOptionalVersions(client, io.now()), client.wholeStatus()])
   )
-  // Only a descriptor that follows the newest version needs this check, because the signing step refuses any other descriptor.
+  // Check for blockers only if the descriptor directly follows the newest version. The signing step refuses any other descriptor anyway.
   if (descriptor.version === log.length + 1 && descriptor.previous === log.at(-1)?.chainId)
     assertReleaseNotBlocked(appendVersion(log, descriptor), status)
   const folder = join(dirname(path), 'bundles')

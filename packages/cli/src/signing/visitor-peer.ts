@@ -18,7 +18,10 @@ export interface TicketOptions {
   readonly ticket?: string
 }
 
-/** Only {@link runWithLocalOrVisitorPeer} sets `isVisitor`. Code cannot test `ticket` instead, because other commands give `--ticket` another meaning. */
+/**
+ * Tells a command whether it runs with a temporary peer. Only {@link runWithLocalOrVisitorPeer} sets `isVisitor`. The presence of `ticket`
+ * cannot replace this flag, because `--ticket` has another meaning in other commands.
+ */
 export interface VisitorPeerOptions {
   /** Set if the command runs with a temporary peer (a visitor), whose documents and bundles are deleted when the command ends. */
   readonly isVisitor?: true
@@ -34,8 +37,8 @@ export function addTicketOption(command: CliCommand): CliCommand {
 }
 
 /**
- * Opens the keystore, and runs an operation with the local peer. With a ticket, it uses a visitor: a temporary peer in this process that
- * runs no service and announces nothing, so it leaves no member behind.
+ * Opens the keystore, and runs an operation against the local peer. With `--ticket`, the operation runs against a visitor instead: a
+ * temporary peer inside this process. A visitor runs no service and announces nothing, so the network never records it as a member.
  *
  * @throws InstarError BadTicket, Unreachable, KeyNotAuthorized
  */
@@ -65,12 +68,12 @@ export async function runWithLocalOrVisitorPeer<Options extends KeystoreCommandO
     })
     try {
       await peer.start()
-      // A private network reveals its members only to a visitor with a pass, which an author's key signs. So for such a network, wait only
-      // for its trust documents.
+      // A private network reveals its members to a visitor (a temporary peer) only if the visitor has a pass signed by an author's key.
+      // This visitor has no pass yet. So in a private network, wait only for the trust documents, and not for a member.
       const trusted = await waitForMemberConnection(options, io, isPrivateNetwork)
       const opened = await withOpenedKeystore(options, io)
       pass = await createVisitorPass(peer.peerId, trusted, opened.keystore)
-      // Sync again, because members send the descriptors of a program only after the visitor has a pass.
+      // Sync again, because members send a program's descriptors to a visitor (this temporary peer) only once it has a signed pass.
       await withControlClient(options, io, client => client.catchUp())
       if (isPrivateNetwork(trusted)) await waitForMemberConnection(options, io)
       await operation(opened)

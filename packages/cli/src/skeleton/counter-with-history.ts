@@ -48,7 +48,10 @@ class CounterWithHistory {
   }
 }
 
-/** Serves version 2 on peers that still run version 1. Its `$` methods atomically repeat each version 1 command in the new state. */
+/**
+ * Serves version 2 on peers that still run version 1. Each `$` method repeats a command of version 1 in the state of version 2, atomically
+ * with that command.
+ */
 class FutureCounter extends CounterWithHistory {
   /** Repeats an `add` of version 1 in the new state, and returns the equivalent call of version 2. */
   async $add({ args: [amount] }: Shadowed<typeof counterV1, 'add'>) {
@@ -57,7 +60,10 @@ class FutureCounter extends CounterWithHistory {
   }
 }
 
-/** Serves version 1 on peers that already run version 2. Its `$` methods atomically repeat each version 2 command in the old state. */
+/**
+ * Serves version 1 on peers that already run version 2. Each `$` method repeats a command of version 2 in the state of version 1,
+ * atomically with that command.
+ */
 class PastCounter extends Counter {
   async $add({ args: [amount] }: Shadowed<typeof counterV2, 'add'>) {
     await this.add(amount)

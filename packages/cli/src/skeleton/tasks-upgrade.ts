@@ -16,6 +16,6 @@ export default defineUpgrade({
       down: ({ state }) => ({ done: state === 'done' })
     })
   ],
-  // The sublevel `tasks` holds values of this type. All other entries are copied unchanged.
+  // The sublevel (key prefix) `tasks` of the state holds values of this type. All other entries are copied unchanged.
   stored: { tasks: V1.Task }
 })

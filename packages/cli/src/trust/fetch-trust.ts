@@ -45,8 +45,8 @@ export async function fetchTrustState(client: ControlClient): Promise<TrustState
 }
 
 /**
- * Completes the list of excluded peers, which a status truncates if it is long. The complete list comes from the trust documents, so it may
- * include members that were declared gone and have since returned.
+ * Returns the status with the complete list of excluded peers, because a peer truncates a long list. The complete list comes from the trust
+ * documents. So it may include members that were declared gone (ignored until they restart) and have since returned.
  */
 export async function addOmittedExcludedPeers(status: PeerStatus, client: ControlClient): Promise<PeerStatus> {
   if (status.admission.excludedCounts === undefined) return status
@@ -54,7 +54,7 @@ export async function addOmittedExcludedPeers(status: PeerStatus, client: Contro
   return { ...status, admission: { ...status.admission, excluded: [...excluded.values()] } }
 }
 
-/** Fetches and verifies the trust documents and all versions of a peer. @throws InstarError NotTrusted if the peer knows no complete version */
+/** Fetches and verifies the trust documents and all versions of a peer. @throws InstarError NotTrusted if the peer has no trusted version yet */
 export async function fetchVerifiedTrust(client: ControlClient, nowMs: number): Promise<VerifiedTrust> {
   const trust = await fetchTrustWithOptionalVersions(client, nowMs)
   if (trust.upgrades.length > 0) return trust
@@ -83,7 +83,10 @@ export async function toVerifiedTrust(state: TrustState, nowMs: number): Promise
   return { network: state.network, log, trusted, upgrades, lines: explainTrust(state, nowMs) }
 }
 
-/** Checks that this command can build the next version. @throws InstarError ProposalConflict for a fork, OtherRelease */
+/**
+ * Checks that this CLI can build the next version.
+ * @throws InstarError ProposalConflict if the version history is forked, or OtherRelease if an existing version needs a newer Instar
+ */
 export function assertCanBuildNextVersion(log: VersionLog, status: PeerStatus): void {
   assertNotForked(status)
   const unread = log.find(each => each.descriptor.outlineOf !== undefined)?.descriptor

@@ -39,9 +39,9 @@ export function waitBeforeNextStatusPoll(status: PeerStatus): Promise<void> {
 }
 
 /**
- * Prints the roll-out progress of the newest version in `log`. Returns when each live peer has committed that version, or waits for its
- * operator's consent.
- * @throws CheckFailed with the peer, its error and the next command, if the roll-out cannot finish
+ * Prints the roll-out progress of the newest version in `log`. Returns once every live peer has either committed that version or is waiting
+ * for its operator's consent.
+ * @throws CheckFailed if the roll-out cannot finish. The error names the peer, its problem and the command to run next
  */
 export async function followRollOut(log: VersionLog, options: PeerCommandOptions, io: Io): Promise<void> {
   io.line('Following the roll-out. It continues if you press Ctrl-C.')
@@ -92,7 +92,7 @@ async function pollUntilRollOutEnds(
       ])
       throw new CheckFailed(`${error}. ${next}`)
     }
-    // A member always sees itself as live. So this happens only if the command uses a temporary peer that is not a member.
+    // A member always lists itself as reachable. So no member is reachable only if the command uses a temporary peer, which is not a member.
     if (!listAllMembers(status).some(each => each.reachable))
       throw new InstarError('Unreachable', `No member responds any more: see instar status ${version} at one of them.`)
     if (tally.end !== undefined && blocker === undefined) {
@@ -123,7 +123,7 @@ export interface RollOutTally {
   readonly shown: RollOut
   readonly committed: number
   readonly peers: number
-  /** Set if the version is stopped at all peers. */
+  /** Set if the roll-out is stopped for all peers. Describes the cause and the next step. */
   readonly stop?: RollOutBlocker
   /** The final summary. It is set once no participating peer is left to wait for. */
   readonly end?: {
@@ -205,7 +205,10 @@ function describeUntestedPeers(untested: number, peers: number): string {
   return ` ${where} call has tested it yet, or too few for a verdict, so ${who} keep monitoring its health.`
 }
 
-/** Summarises which tests ran at the peers that have committed new code with the newest version in `log`. */
+/**
+ * Summarises which tests the newest version in `log` went through. Includes only the peers whose class that version upgrades, and that have
+ * committed the version.
+ */
 function fetchCoverageSummary(log: VersionLog, peers: readonly PeerProgress[], options: PeerCommandOptions, io: Io) {
   const version = log.length
   const changed = versionEntryOf(log, version).descriptor.classes.flatMap(each =>
@@ -218,8 +221,8 @@ function fetchCoverageSummary(log: VersionLog, peers: readonly PeerProgress[], o
 const differingPeersMax = 5
 
 /**
- * Returns a sentence for each distinct difference that peers found when they replayed requests against the new version. The sentence names
- * the routes if that peer shares its output.
+ * Returns a sentence for each distinct difference that peers found when they replayed requests against the new version. If the reporting
+ * peer shares its error output with other peers, the sentence also names the affected routes.
  */
 async function describeReplayDifferences(
   peers: readonly PeerProgress[],
@@ -239,7 +242,10 @@ async function describeReplayDifferences(
   )
 }
 
-/** Fetches a peer's explanation (as for `instar why`), with the output that the peer shares. Returns undefined if the request fails. */
+/**
+ * Fetches a peer's explanation of its status, as `instar why` shows it. The result includes the peer's error output if the peer shares it.
+ * Returns undefined if the request fails.
+ */
 function fetchPeerExplanation(
   peer: string | undefined,
   options: PeerCommandOptions,
@@ -250,8 +256,8 @@ function fetchPeerExplanation(
 }
 
 /**
- * Adds a failed peer's full error to a blocker, because announcements carry only the kind of a failure. If the peer does not share its
- * output, adds a hint on where to read the error.
+ * Adds a failed peer's full error message to the description of what blocks the roll-out. Announcements carry only the kind of a failure.
+ * If the peer does not share its error output, adds a hint on where to read the error instead.
  */
 function addFullErrorToBlocker(blocker: RollOutBlocker, why: WhyReport | undefined): RollOutBlocker {
   const { trouble, peer = '', next } = blocker

@@ -19,7 +19,7 @@ import { createPassphraseSource, type KeystoreCommandOptions } from '../options/
 /**
  * Opens the keystore of `--keys` for signing. It asks for the passphrase only when a key signs.
  *
- * @throws Refused if the clock of this machine is wrong
+ * @throws CommandRefusedError if the clock of this machine is wrong
  */
 export async function openKeystore(options: KeystoreCommandOptions, io: Io): Promise<Keystore> {
   if (options.keystore !== undefined) return options.keystore
@@ -36,7 +36,10 @@ export async function openKeystore(options: KeystoreCommandOptions, io: Io): Pro
   return keystore
 }
 
-/** Like {@link openKeystore}, for a command that also works without keys. Only the default folder may be missing. */
+/**
+ * Like {@link openKeystore}, for a command that also works without keys. Returns undefined if `--keys` names the default folder and that
+ * folder does not exist. Any other missing folder is an error.
+ */
 export async function maybeOpenKeystore(options: KeystoreCommandOptions, io: Io): Promise<Keystore | undefined> {
   return options.keys === defaultKeystoreFolder && !isFolder(resolve(io.cwd, defaultKeystoreFolder))
     ? undefined
@@ -72,7 +75,7 @@ const clockSkewMsMax = 5 * 60_000
  * Refuses to sign if this machine's clock is wrong, because the signed document would expire too late or too early. It compares the clock
  * with those of the local peer and its neighbours.
  *
- * @throws Refused if the clock differs by more than 5 minutes, unless `trustClock` is set
+ * @throws CommandRefusedError if the clock differs by more than 5 minutes, unless `trustClock` is set
  */
 async function assertClockIsCorrect(options: KeystoreCommandOptions, io: Io): Promise<void> {
   if (options.trustClock === true) return
@@ -108,7 +111,10 @@ export async function requireOnlineKeys(keystore: Keystore, trusted: TrustState)
 
 /** A keystore's keys for signing peer certificates, and its ledger of issued certificates. */
 export interface AdmissionKeys {
-  /** The keystore's admission keys, at most `threshold` of them. With fewer than `threshold`, other keystores must add signatures. */
+  /**
+   * The keystore's admission keys, limited to the `threshold` number that a certificate needs. If the keystore has fewer, other keystores
+   * must add signatures.
+   */
   readonly signers: readonly Signer[]
   readonly threshold: number
   readonly ledger: AdmissionLedger

@@ -2,15 +2,15 @@ import type { PeerStatus, RollOut } from '@instar/node/control'
 import type { ControlClient } from '../control/control-client.js'
 
 /**
- * How long the member lists are cached, per member. With 10,000 members, that is a minute. Below 60 members, the cache expires before the
- * next poll.
+ * The cache lifetime of the member lists is this value times the number of members. With 10,000 members, that is a minute. With fewer than
+ * 60 members, the cache expires before the next poll.
  */
 const cacheMsPerPeer = 6
 
 /**
- * Returns a function that fetches a roll-out and the peer's status, both with lists of all members. In a large network, these lists have
- * megabytes. So the function caches the status for a while, and fetches only the roll-out's counts. A new failure or outcome invalidates
- * the cache.
+ * Returns a function that fetches the progress of a roll-out and the peer's status. Both contain lists of all members, which take megabytes
+ * in a large network. So the function caches the status for a while, and meanwhile fetches only the counts of the roll-out. A new failure
+ * or outcome invalidates the cache.
  */
 export function createRollOutPoller(version: number, now: () => number = () => performance.now()) {
   let last: { readonly status: PeerStatus; readonly news: string; readonly untilMs: number } | undefined
@@ -20,9 +20,9 @@ export function createRollOutPoller(version: number, now: () => number = () => p
       const rollOut = await client.rollOut(version, 1)
       if (toChangeKey(rollOut) === last.news) return { rollOut, status: last.status, hasLists: false }
     }
-    // Fetch the status after the roll-out, so that the status includes every failure that the roll-out has counted.
+    // Fetch the roll-out's progress first and the status second, so that the status includes every failure that the progress has counted.
     const [rollOut, status] = [await client.rollOut(version), await client.wholeStatus()]
-    // Do not cache for a peer of Instar 0.4.0, because it sends no counts of its waves.
+    // A peer of Instar 0.4.0 does not send the counts per wave (`waves`), so cache nothing for such a peer.
     last = rollOut.waves && {
       status,
       news: toChangeKey(rollOut),

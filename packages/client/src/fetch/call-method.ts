@@ -26,7 +26,7 @@ export async function callMethodOverHttp(transport: FetchTransport, call: Call, 
       return parseTaggedJson(await response.text())
     } catch (thrown) {
       const error = signal.aborted ? createTimeoutError(call, timeoutMs) : transport.toCallError(thrown)
-      // The peer stores a `Failed` result and returns it to every retry. So this error is the outcome of all attempts.
+      // The peer stores a `Failed` error and returns it to every retry. So this error is the final outcome, whatever happened to earlier attempts.
       if (error.code === 'Failed') throw error
       mayHaveRun ||= hasEffects && error.detail.executed === 'unknown'
       const retryDelayMs = computeFetchBackoffMs(failures, error)
@@ -53,10 +53,11 @@ function toRoute({ name, method: { http }, args }: Call): Pick<PeerRequest, 'ver
 }
 
 function canRetry({ code, detail }: CallError): boolean {
-  // In a burst of commands, the peer can evict a session before its command has begun.
+  // In a burst of commands, the peer can evict a session (its record for deduplicating retries) before the session's command has begun.
+  // That command has not run, so a retry is safe.
   if (code === 'SessionLost') return detail.executed === 'no'
-  // `Upgrading` has a `reason` if the code of a committed version has failed. Do not retry then, because each attempt would repeat the
-  // command's external side effects.
+  // An `Upgrading` error has a `reason` if the code of a committed version has failed. Do not retry such an error, because each attempt
+  // would repeat the command's external side effects.
   return isRetryable(code) && (code !== 'Upgrading' || detail.reason === undefined)
 }
 

@@ -6,10 +6,10 @@ import { FetchTransport } from './transport.js'
 import { watchQuery } from './watch-query.js'
 
 /**
- * Creates a typed client for a class at one peer. It retries calls after temporary errors, and a retried command runs once. Calls and
- * watches throw `CallError`. Create one client for a page, because all watches of a client share one connection.
+ * Creates a typed client for a class at one peer. The client retries calls after temporary errors, but a retried command runs only once.
+ * Calls and watches throw `CallError`. Create only one client per web page, because all watches of a client share one connection.
  *
- * @throws TypeError if the client needs `url` or `version`
+ * @throws TypeError if `url` or `version` is needed but missing
  */
 export function createClient<C extends Contract>(contract: C, options: FetchClientOptions = {}): ClientOf<C> {
   // A watched query sees the cookies from the time when its stream was opened. So reconnect when a response sets cookies, such as after a

@@ -8,7 +8,7 @@ export interface FetchClientOptions {
   readonly version?: number | undefined
   /** The secret of a token from `instar service token create`. */
   readonly token?: string | undefined
-  /** The deadline of a call, including its retries. Default: 60,000. */
+  /** The deadline of a call, including its retries. Default: 60,000 ms. */
   readonly timeoutMs?: number | undefined
   /**
    * Keeps watches open while the browser tab is hidden. Use it only with HTTP/2: with HTTP/1.1, six such tabs use up the browser's

@@ -8,13 +8,16 @@ import { createParser, type EventSourceMessage } from 'eventsource-parser'
 import type { FetchClientOptions } from './options.js'
 import { computeFetchBackoffMs, type FetchTransport, parseProblemJson, type PeerRequest } from './transport.js'
 
-/** The state of one watch. The stream writes it, and then calls `wake`. */
+/** The state of one watched query. The event stream updates this object, and then calls `wake`. */
 export interface QueryWatchState extends WatchedQuery {
   args: readonly unknown[]
   lastEventId: string | undefined
-  /** The newest result, as tagged JSON. */
+  /** The newest result, as tagged JSON (JSON with tags for values such as dates and bigints). */
   data?: string
-  /** Whether the state has gone back since the last result. The flag stays set until the iterator yields a result. */
+  /**
+   * Whether the object's state has returned to an earlier point since the last result, as in a rollback. The flag stays set until the
+   * iterator yields a result.
+   */
   isReset: boolean
   error?: CallError
   wake?: () => void
@@ -36,14 +39,17 @@ export class SharedEventStream {
   #nextAttempt: ReturnType<typeof setTimeout> | undefined
   #failures = 0
 
-  /** @param ownRequest the request for one query's URL path. If it is given, the stream serves only that watch. */
+  /**
+   * @param ownRequest an HTTP request to the URL path of a single query. If it is given, the stream sends this request, and serves only the
+   *   watch of that query.
+   */
   constructor(transport: FetchTransport, options: FetchClientOptions, ownRequest?: Omit<PeerRequest, 'signal'>) {
     this.#ownRequest = ownRequest
     this.#transport = transport
     this.#options = options
   }
 
-  /** Adds a watch, and reconnects to include it. @throws CallError Busy */
+  /** Adds a watch, and reconnects to include it. @throws CallError Busy if the client has too many watches */
   add(watch: QueryWatchState): void {
     if (this.#watches.size >= watchesPerStreamMax)
       throw new CallError('Busy', { message: `A client can have ${watchesPerStreamMax} watches: close some first.` })
@@ -52,8 +58,8 @@ export class SharedEventStream {
   }
 
   /**
-   * Tracks a running call, so that `Failed` errors of watches wait until it ends. If the call replaces a login session, a watch can fail
-   * with the old cookie before the new one arrives.
+   * Tracks a running call, so that a watch's `Failed` error is not handled until the call ends. The call may be replacing a login session,
+   * and a watch can then fail with the old cookie just before the new cookie arrives.
    */
   trackCall<T>(call: Promise<T>): Promise<T> {
     this.#calls.add(call)
@@ -140,8 +146,8 @@ export class SharedEventStream {
   }
 
   /**
-   * Schedules a reconnect after a temporary error, or else ends the failed watches. Until the reconnect, the stream keeps serving the other
-   * watches.
+   * Handles an error of the given watches. After a temporary error, schedules a reconnect, and the stream keeps serving the other watches
+   * until then. After any other error, ends the given watches.
    */
   #onError(watches: readonly QueryWatchState[], error: CallError): void {
     if (isRetryable(error.code) || error.detail.retryAfterMs !== undefined) {

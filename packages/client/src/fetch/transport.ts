@@ -3,7 +3,7 @@ import type { Contract } from '@instar/simulator-runtime'
 import { findMethodWithOpaqueSchema, fingerprintContract } from '@instar/simulator-runtime/web'
 import type { FetchClientOptions } from './options.js'
 
-/** One HTTP request. `path` is relative to the client's URL, and `body` is tagged JSON. */
+/** One HTTP request. `path` is relative to the client's URL, and `body` is tagged JSON (JSON with tags for values such as dates and bigints). */
 export interface PeerRequest {
   readonly verb: string
   readonly path: string
@@ -12,19 +12,22 @@ export interface PeerRequest {
   readonly signal: AbortSignal
 }
 
-/** Sends the HTTP requests of one client. Each request carries the fingerprint of the client's contract. */
+/** Sends the HTTP requests of one client. Each request carries the fingerprint of the client's contract: a hash of its methods and types. */
 export class FetchTransport {
   readonly #options: FetchClientOptions
   readonly #url: string
   readonly #fingerprint: string
   readonly #onCookies: () => void
   /**
-   * The id that the peer has reported for the contract. Sending it back keeps an open page on this contract, even if a later contract has
-   * the same fingerprint.
+   * The id that the peer has reported for the client's contract. The client sends the id with later requests. So an open web page keeps
+   * using the same contract, even if a later contract has the same fingerprint (the hash of its methods and types).
    */
   #contractId: string | undefined
 
-  /** @param onCookies runs after a response has set cookies @throws TypeError */
+  /**
+   * @param onCookies runs after a response has set cookies
+   * @throws TypeError if `url` is invalid, or if `url` or `version` is needed but missing
+   */
   constructor(contract: Contract, options: FetchClientOptions, onCookies: () => void) {
     const page = (globalThis as { location?: { href: string } }).location?.href
     if ((options.url ?? page) === undefined)
@@ -81,14 +84,17 @@ export class FetchTransport {
     const http = { status, headers: [...headers].flat(), body }
     const reason = `HTTP status ${status}`
     if (headers.has('instar-contract')) return new CallError('Failed', { message: reason, reason, http })
-    // A browser hides the status of a redirect.
+    // A browser hides the real status of a redirect, and reports 0 instead.
     const message = `${this.#url} has sent ${status === 0 ? 'a redirect' : reason} in place of a peer's response: check the url and the proxy.`
     const isTemporary = status >= 500 || status === 408 || status === 429
     return new CallError(isTemporary ? 'Unreachable' : 'OutOfContract', { message, executed: 'unknown', http })
   }
 }
 
-/** Converts a peer's problem JSON into an error with the codes that all clients share. Returns undefined for any other text. */
+/**
+ * Converts a peer's JSON error response (problem details) into a `CallError`. An unknown code becomes `NotAdmitted` or `InvalidInput`.
+ * Returns undefined for any other text.
+ */
 export function parseProblemJson(text: string): CallError | undefined {
   try {
     const { title: _, status, code, detail: message, ...rest } = JSON.parse(text) as Record<string, unknown>
@@ -96,17 +102,17 @@ export function parseProblemJson(text: string): CallError | undefined {
     const otherCode = status === 401 || status === 403 ? 'NotAdmitted' : 'InvalidInput'
     return new CallError(isCallErrorCode(code) ? code : otherCode, { ...rest, message })
   } catch {
-    // The text is not a problem object. The caller reports it as a response that did not come from a peer.
+    // The text is not a peer's JSON error response. The caller then reports that something other than a peer has responded.
     return undefined
   }
 }
 
-/** Returns the delay before the next attempt: exponential backoff of up to five seconds, with jitter. */
+/** Returns the delay before the next attempt: the error's `retryAfterMs`, plus an exponential backoff with jitter of up to five seconds. */
 export function computeFetchBackoffMs(failures: number, { detail: { retryAfterMs = 0 } }: CallError): number {
   return retryAfterMs + Math.min(250 * 2 ** failures, 5000) * (0.5 + Math.random() / 2)
 }
 
-/** Runs a function that encodes arguments. @throws CallError InvalidInput */
+/** Runs a function that encodes the arguments of a call. @throws CallError InvalidInput if that function throws */
 export function encodeArgumentsOrThrow<T>(method: string, encode: () => T): T {
   try {
     return encode()

@@ -4,9 +4,10 @@ import type { QueryWatchState, SharedEventStream } from './shared-event-stream.j
 import { encodeArgumentsOrThrow } from './transport.js'
 
 /**
- * Returns the iterator of one watch. It subscribes at the first `next`, and keeps only the newest result.
+ * Returns the iterator of one watch. The iterator subscribes at the first call of `next`, and buffers only the newest result.
  *
- * @param createOwnStream creates a stream for this watch alone, which is used if the peer refuses the shared stream with `UnknownMethod`
+ * @param createOwnStream creates a separate stream for this watch. That stream is the fallback if the peer refuses the shared stream with
+ *   `UnknownMethod`
  */
 export function watchQuery(
   shared: SharedEventStream,

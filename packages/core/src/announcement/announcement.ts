@@ -57,18 +57,24 @@ const waitSchema = z.object({
 const progressSchema = z.object({
   version: versionNumberSchema,
   phase: z.enum(versionPhases),
-  /** Set if the version has failed although its phase is not a failure phase, because the peer still runs it or keeps trying to start it. */
+  /**
+   * Set if the version has failed although `phase` does not show a failure. That happens while the peer still runs the version, or keeps
+   * trying to start it.
+   */
   hasFailed: z.literal(true).optional(),
   /**
-   * Set if the rehearsal found that the version responds much worse (replay) or loses data (count). Other peers treat that like an
-   * inconclusive trial.
+   * Set if the rehearsal (the test run before the upgrade) found a problem: the version responds much worse to replayed requests, or a
+   * count of the data shows a loss. Other peers treat this result like an inconclusive trial.
    */
   isCaught: z.literal(true).optional(),
-  /** For a failure or an inconclusive result: the id of the newest signed resume order that the peer had applied before the version failed (§1). */
+  /**
+   * Only for a failure or an inconclusive result: the id of the newest resume order (a signed order to continue the roll-out) that the peer
+   * had applied before this result. Other peers use it to decide whether a resume order covers the result (§1).
+   */
   afterResume: z.string().max(80).optional(),
   /**
-   * For a failure or an inconclusive result: set if the version had already failed at the peer before a signed resume order. Other peers
-   * then ignore the failure.
+   * Set if this failure or inconclusive result happened before a resume order (a signed order to continue the roll-out). Other peers then
+   * ignore the result.
    */
   isExcused: z.literal(true).optional()
 })
@@ -76,22 +82,28 @@ const progressSchema = z.object({
 const pendingSchema = progressSchema.extend({
   chainId: chainIdPrefixSchema,
   reason: z.string().max(300).optional(),
-  /** The `ReasonCode` of `reason`, if it has one. A later release may send codes that this one does not know. */
+  /** The `ReasonCode` of `reason`, if it has one. A later release of Instar may send codes that this release does not know. */
   code: z.string().max(40).optional().catch(undefined),
   /** Set if the host process keeps crashing on this version, and the version is not committed. See `announcesCrashLoop`. */
   keepsCrashing: z.literal(true).optional(),
-  /** Set if a committed version has failed because its calls failed the health evaluation, and not because of a crash loop. */
+  /**
+   * Set if a committed version has failed because its calls did not pass the health evaluation. The flag distinguishes this failure from a
+   * crash loop.
+   */
   failsCalls: z.literal(true).optional(),
-  /** Set if a local problem, such as an operator's hold or a full disk, blocks the upgrade. Other peers do not wait for this peer. */
+  /**
+   * Set if a local problem, such as a full disk or a hold (an operator's order not to upgrade), blocks the upgrade. Other peers do not wait
+   * for this peer.
+   */
   isBlocked: z.literal(true).optional(),
   /**
-   * Set if the rehearsal found that the version loses data. A resume order clears `isCaught`, but never accepts data loss, so this field
-   * stays set.
+   * Set if the rehearsal (the test run before the upgrade) found that the version loses data. A signed order to resume the roll-out clears
+   * `isCaught`. It does not clear this field, because such an order never accepts data loss.
    */
   losesData: z.literal(true).optional(),
   /** Set if the peer has skipped the rehearsal. It is only for display. */
   isUnrehearsed: z.literal(true).optional(),
-  /** The `ProblemCode` of the wait, if a person must act to end the wait. */
+  /** Set if the upgrade waits until a person acts. The value is the `ProblemCode` that identifies the problem. */
   needs: z.string().max(40).optional(),
   /** Why the rehearsal or the trial is inconclusive, if it is. */
   doubt: z.string().max(300).optional(),
@@ -105,9 +117,12 @@ export const announcedUpdatesMax = 4
 /** An announcement lists at most this many failures of superseded versions. */
 export const pastFailuresMax = 4
 
-/** A member grants at most this many slot requests at once. Further requests wait until earlier ones have ended. */
+/**
+ * A member grants at most this many requests for a slot (the group's permission to go down) at once. Further requests wait until earlier
+ * ones have ended.
+ */
 export const slotGrantsMax = 16
-/** A peer can be a member of at most this many signed groups. */
+/** A peer can be a member of at most this many of the groups that signed documents define. */
 export const groupsPerPeerMax = 16
 
 const shortHash = z.string().regex(/^[0-9a-f]{1,16}$/)
@@ -120,16 +135,16 @@ const slotSchema = z.object({
    * - `behind`: for a long time, its program has failed the `caughtUp` check, or its checks have been flapping.
    */
   standing: z.enum(['up', 'down', 'recovering', 'behind']),
-  /** For each group of the member, a hash of the group's member list and limit. */
+  /** One hash for each group that the member belongs to. The hash covers the group's member list and its limit on unavailable members. */
   lists: z.array(shortHash).max(groupsPerPeerMax),
   /** The id of the member's request for a slot, which is the group's permission to go down. */
   request: shortHash.optional(),
   /**
-   * A version to which the schedule lets this member upgrade. Another member is down and needs that version first, so it may upgrade in
-   * this member's place.
+   * The version for which this member lets another member upgrade first. The other member is down or behind, which keeps this member from
+   * upgrading, and waits for the same version. Without this field, each would wait for the other.
    */
   cedes: versionNumberSchema.optional(),
-  /** The ids of the other members' slot requests that this member has granted. */
+  /** The ids of the requests for a slot (the group's permission to go down) that this member has granted to other members. */
   grants: z.array(shortHash).max(slotGrantsMax)
 })
 
@@ -150,17 +165,17 @@ const announcementSchema = z.object({
   labels: labelsSchema.optional(),
   /** The approximate number of calls to the object per second. Absent if the rate is below one call per second. */
   load: z.int().min(1).max(announcedLoadMax).optional(),
-  /** How often the peer has started. Announcements are ordered by `epoch` first and by `seq` second; higher means newer (§13). */
+  /** The number of times that the peer has started. Announcements are ordered by `epoch` first and by `seq` second; higher means newer (§13). */
   epoch: z.int().min(1).max(epochMax),
   seq: z.int().min(1),
   /** Set in the last announcement before a clean stop. */
   hasStopped: z.literal(true).optional(),
-  /** Identifies the process that made the announcement. If two processes use the same key, they are copies of one peer. */
+  /** Identifies the process that made the announcement, so that peers can detect two running copies of one peer, which use the same key. */
   run: announcedRunSchema.optional(),
   running: versionRef,
   /**
-   * One digit for each optional migration step of the running version (its `accepted` list): `1` if the step has run on this peer's data.
-   * Required steps are not listed, because all of them have run.
+   * Which optional migration steps have run on this peer's data. The text has one digit for each step in the running version's `accepted`
+   * list, and `1` means that the step has run. Required steps are not listed, because all of them have run.
    */
   accepted: z
     .string()
@@ -171,38 +186,45 @@ const announcementSchema = z.object({
   /** The lowest and highest version that the peer serves now. Absent if it serves no version. */
   served: z.tuple([versionNumberSchema, versionNumberSchema]).optional(),
   /**
-   * All versions that this peer has neither committed nor retired, in ascending order. The list also has the floor, if a repair has
-   * superseded it. `reason` explains a delay or a failure (R18).
+   * The versions that this peer has neither committed nor retired, in ascending order. The list also contains the version `floor` if a
+   * later version has superseded it, and a committed version that is failing. In each entry, `reason` explains a delay or a failure (R18).
    */
   versions: z.array(pendingSchema).max(16),
   /**
-   * A committed version that has received too few calls for a health verdict. It is not listed in `versions`, because a committed version
-   * there signals a crash loop.
+   * A committed version that has received too few calls to evaluate its health. It has a field of its own, because other peers would take a
+   * committed version in `versions` as the sign of a crash loop.
    */
   untested: versionNumberSchema.optional(),
   /** The newest committed version that has passed the health evaluation with real calls at this peer. */
   tested: versionNumberSchema.optional(),
   /** How the old and the new release responded differently in the peer's last replay of recent requests. It is only for display. */
   differences: z.object({ version: versionNumberSchema, text: z.string().max(300) }).optional(),
-  /** What the peer has tested before its switch to the running version, only for display; see `coverageStatements`. */
+  /** Which tests the peer ran before it switched to the running version, encoded as letters; see `coverageStatements`. It is only for display. */
   coverage: z.string().max(40).optional(),
   /**
-   * Set if the peer's policy has `ask`, so that its operator must approve each version. A version that waits for this approval has the code
-   * `approval`.
+   * Set if the policy setting `ask` is on, so that the peer's operator must approve each version. While a version waits for this approval,
+   * the `code` of its entry is `approval`.
    */
   asks: z.literal(true).optional(),
-  /** Present if the peer accepts updates of Instar itself. It contains the committed release of Instar, and the progress with later releases. */
+  /**
+   * Present if the peer accepts updates of Instar itself. `committed` is the peer's committed release of Instar, and `versions` is its
+   * progress with later releases.
+   */
   updates: z
     .object({ committed: z.string().max(40), versions: z.array(pendingSchema).max(announcedUpdatesMax) })
     .optional(),
-  /** The newest superseded versions that had failed at this peer. A peer that does not know the repair yet still needs these reports. */
+  /**
+   * The newest versions that failed at this peer and have since been superseded (replaced by a repair). A peer that has not received the
+   * repair yet still needs these failure reports.
+   */
   pastFailures: z
     .array(progressSchema.refine(({ phase }) => isFailurePhase(phase), 'not a failure'))
     .max(pastFailuresMax)
     .optional(),
   /**
-   * The peer's timeline in its latest roll-out, only for display. The version comes first. Each step has the first letter of its kind, and
-   * the milliseconds since the step before, or since 1970: `3 d1798478567000 w340 u1200 t45 c60000`.
+   * The peer's timeline in its latest roll-out, such as `3 d1798478567000 w340 u1200 t45 c60000`. It is only for display. The version comes
+   * first. Each step then consists of the first letter of its kind and a time in milliseconds. The first time counts from 1970, and each
+   * later time counts from the previous step.
    */
   steps: z
     .string()
@@ -221,7 +243,10 @@ const announcementSchema = z.object({
 
 /** A peer's description of its own state. Each announcement is complete, so it replaces the peer's previous one. */
 export type Announcement = Readonly<z.infer<typeof announcementSchema>>
-/** The part of an announcement that the core provides. The caller of the core adds the other fields. */
+/**
+ * The part of an announcement that `@instar/core` builds. The code that sends the announcement adds the other fields, such as the peer id
+ * and the sequence number.
+ */
 export type AnnouncementContent = Omit<
   Announcement,
   'format' | 'network' | 'peer' | 'epoch' | 'seq' | 'hasStopped' | 'run' | 'certificate'
@@ -240,7 +265,10 @@ export function reportsFailure({ phase, hasFailed }: Pick<AnnouncedProgress, 'ph
   return isFailurePhase(phase) || phase === 'rollingBack' || hasFailed === true
 }
 
-/** Whether a peer reports a failure or an inconclusive result. Both can pause a roll-out, until a resume order makes peers ignore them. */
+/**
+ * Whether a peer reports a failure or an inconclusive result. Both can pause a roll-out, until a signed order to resume makes peers ignore
+ * the result.
+ */
 export function isFailedOrInconclusive(
   progress: Pick<AnnouncedProgress, 'phase' | 'hasFailed' | 'isCaught'> & { doubt?: unknown }
 ): boolean {
@@ -251,7 +279,10 @@ export function isFailedOrInconclusive(
   )
 }
 
-/** Returns the failures and inconclusive results in an announcement: of pending versions, superseded versions and updates of Instar. */
+/**
+ * Returns the entries of an announcement that report a failure or an inconclusive result. It searches the pending versions, the superseded
+ * versions and the updates of Instar.
+ */
 export function listFailedOrInconclusive({
   pastFailures = [],
   versions,
@@ -277,7 +308,7 @@ export function buildExplanationFields(
   return omitUndefined({ reason: text(reason), code: reasonCodeOf(reason), doubt: text(doubt) })
 }
 
-/** If failures have paused the upgrade at the announcing peer, returns the first of the failed peers. */
+/** If failures have paused the upgrade at the announcing peer, returns the first of the peers at which the version has failed. */
 export function findPeerCausingPause({ wait }: Announcement['versions'][number]): string | undefined {
   return wait?.kind === 'failures' ? wait.for?.[0] : undefined
 }
@@ -309,7 +340,7 @@ let compiledSchema: typeof announcementSchema | undefined
  * throws.
  */
 export function parseAnnouncement(payload: Uint8Array, extraFields: object = {}): Verdict<Announcement> {
-  // The limits leave room for the fields of later releases, because a peer bans a sender that exceeds them.
+  // The limits leave room for the fields that later releases of Instar may add, because a peer bans a sender that exceeds them.
   const json = parseBoundedJson(payload, { bytesMax: announcementBytesMax, depthMax: 8, itemsMax: 800 })
   if (json.verdict !== 'accept') return json
   compiledSchema ??= z.compile(announcementSchema)
@@ -320,8 +351,8 @@ export function parseAnnouncement(payload: Uint8Array, extraFields: object = {})
   const problem = z.prettifyError(parsed.error).replace(/\n/g, ' ').slice(0, 500)
   const instar = releaseSchema.safeParse(json.value).data?.instar
   if (instar === undefined) return reject('NotAnAnnouncement', problem)
-  // Ignore the announcement instead of rejecting it. A neighbour with another release of Instar may consider it valid, and must not be
-  // banned for relaying it.
+  // Ignore the announcement instead of rejecting it, because a rejection gets the sender banned. A neighbour with another release of Instar
+  // may consider the announcement valid, and must not be banned for relaying it.
   return ignore(isNewerInstar(instar) ? 'NeedsNewerInstar' : 'NotAnAnnouncement', problem)
 }
 

@@ -45,7 +45,7 @@ export interface LocalRunState {
   readonly chosen: number
   readonly standing: DuplicateStatus
   readonly other?: string
-  /** The highest `chosen` number in the announcements of all copies. */
+  /** The highest `chosen` counter that any copy of this peer has announced. */
   readonly chosenHeard: number
 }
 

@@ -3,27 +3,33 @@ import { parseBoundedJson } from '../codec/json.js'
 import { hexDigestSchema } from '../descriptor/fields.js'
 import { accept, reject, type Verdict } from '../verdict.js'
 
-/** The size limit for all assets of a class together. A peer verifies them whenever it starts a host. */
+/** The size limit for all assets (static web files) of a class together. A peer verifies the assets whenever it starts a host process. */
 export const assetBytesMax = 64 * 1024 * 1024
 /** The maximum number of assets of a class. */
 export const assetFilesMax = 5000
 /** The path of the {@link AssetIndex} in a bundle. */
 export const assetIndexPath = 'assets.json'
-/** The folder of a bundle that holds the assets. Each file is named by its hash, because a bundle of modules allows only portable names. */
+/**
+ * The folder of a bundle that holds the assets. Each file is named by its hash, because the file names in a bundle of modules must be valid
+ * on every file system.
+ */
 export const assetFolder = 'assets'
-/** The start of a pinned URL, `/_instar/<id>/<path>`, which names an asset of one release. */
+/** The prefix of a pinned URL, `/_instar/<id>/<path>`. Such a URL refers to an asset (a static file) of one specific release. */
 export const pinnedAssetUrlPrefix = '/_instar/'
 
 const assetIndexSchema = z.object({
-  /** Identifies these assets in pinned URLs. Releases with equal assets share the id, so browsers keep their cached copies. */
+  /**
+   * The `<id>` in the pinned URLs of these assets, `/_instar/<id>/<path>`. Releases with equal assets share the id, so browsers keep their
+   * cached copies.
+   */
   id: z.string().regex(/^[0-9a-f]{20}$/),
   /** The author's asset folder, relative to the module. A reviewer needs it to reproduce the build without running the code. */
   source: z.string(),
-  /** Each `path` is the decoded path of a URL. */
+  /** The assets. Each `path` is the URL path of an asset, without percent-encoding. */
   files: z.array(z.object({ path: z.string().regex(/^(\/[^/\\\p{Cc}\p{Cs}]+)+$/u), sha256: hexDigestSchema }))
 })
 
-/** The list of the files that the gateway serves for a class. */
+/** The list of a class's assets: the static files that the peer's HTTP gateway serves. */
 export type AssetIndex = Readonly<z.infer<typeof assetIndexSchema>>
 
 /** Reads the index of a bundle's assets. Never throws. */

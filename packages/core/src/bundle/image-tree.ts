@@ -19,7 +19,7 @@ const count = z.int().min(0)
 const owner = z.tuple([count.max(65_535), count.max(65_535)]).optional()
 
 const entrySchema = z.discriminatedUnion('kind', [
-  // On the host, the peer's user owns all entries, and must be able to delete them. No file gets the setuid or setgid bit.
+  // Outside the container, the peer's user owns all entries, and must be able to delete them. The allowed modes exclude the setuid and setgid bits.
   z.strictObject({ kind: z.literal('folder'), path, mode: count.max(0o1777), owner }),
   z.strictObject({
     kind: z.literal('file'),
@@ -28,7 +28,7 @@ const entrySchema = z.discriminatedUnion('kind', [
     owner,
     /** The modification time in seconds. Python uses it to detect stale compiled files, and web servers derive cache keys from it. */
     mtime: count.max(2 ** 32).optional(),
-    /** The file of the bundle that contains the content, with the offset and the length. Default: the whole file at `path`. */
+    /** Where the file's content is stored, as `[file in the bundle, offset, length]`. Default: the whole file at `path` in the bundle. */
     packed: z.tuple([path, count, count.max(bundleBytesMax)]).optional()
   }),
   z.strictObject({ kind: z.literal('symlink'), path, target: path, owner }),
@@ -73,8 +73,8 @@ export function* iterateImageEntries(bytes: Uint8Array): Generator<ImageEntry> {
 }
 
 /**
- * Parses a tree in chunks, each as a short JSON list. It splits at a line break between `},` and `{`, which a valid tree has only between
- * two entries.
+ * Parses the tree (the list of entries) of an image in chunks, and treats each chunk as a short JSON list. Chunks are split at a line break
+ * between `},` and `{`. In a valid tree, that sequence occurs only between two entries.
  */
 function* parseTreeInChunks(bytes: Uint8Array): Generator<Verdict<Json>> {
   const isBetweenEntries = (at: number): boolean => String.fromCharCode(...bytes.subarray(at - 2, at + 2)) === '},\n{'

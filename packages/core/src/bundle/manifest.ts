@@ -13,9 +13,9 @@ export const manifestBytesMax = 16 * 1024 * 1024
 export const bundleBytesMax = 2 * 1024 ** 3
 /** The maximum number of files in a bundle. */
 export const bundleFilesMax = 50_000
-/** The size limit for the bundle of an image, which replaces `bundleBytesMax`. */
+/** The size limit for the bundle of a container image. For such a bundle, this limit applies instead of `bundleBytesMax`. */
 export const imageBytesMax = 6 * 1024 ** 3
-/** The maximum number of chunks in any bundle. A message between peers cannot name a higher chunk. */
+/** The maximum number of chunks in any bundle. This is also the limit for a chunk index in messages between peers. */
 export const bundleChunksMax = bundleFilesMax + bundleBytesMax / bundleChunkBytes
 /** The path, in the bundle of an image, of the file that lists all entries of the image (the tree). */
 export const imageTreePath = '.instar-image/tree.json'
@@ -48,7 +48,7 @@ export const bundleManifestSchema = z.strictObject({
     .array(z.strictObject({ path: bundlePath, target: bundlePath }))
     .max(bundleFilesMax)
     .exactOptional(),
-  /** Empty folders. */
+  /** The empty folders of the bundle. */
   folders: z.array(bundlePath).max(bundleFilesMax).exactOptional()
 })
 
@@ -76,8 +76,9 @@ export function parseBundleManifest(bytes: Uint8Array, bundle?: string): Verdict
 }
 
 /**
- * A fast path that returns the files of a manifest if all of them clearly match the schema. The schema itself needs 0.1 s for 7,000 files,
- * in the CLI and in each peer. So the schema checks all files only if this function fails, and then explains the problem.
+ * A fast path that validates the files of a manifest without the schema. Returns the files if all are clearly valid, and otherwise
+ * undefined. The schema needs 0.1 s for 7,000 files, in the CLI and in each peer. So the schema checks the files only if this function
+ * fails, in order to explain the problem.
  */
 function fastValidateFiles(json: Json): ManifestFile[] | undefined {
   const files: unknown = (json as { readonly files?: Json } | null)?.files
@@ -102,7 +103,7 @@ const sortedKeys = ['bytes', 'chunks', 'executable', 'files', 'folders', 'format
 
 /** Encodes a manifest as canonical JSON. The hash of these bytes is the id of the bundle. */
 export function encodeBundleManifest(manifest: BundleManifest): Uint8Array {
-  // With a list of keys, `JSON.stringify` writes them in that order. It is several times as fast as `toCanonicalJson`.
+  // If `JSON.stringify` is given a list of keys, it writes the keys in that order. That is several times as fast as `toCanonicalJson`.
   return fromString(JSON.stringify(manifest, sortedKeys), 'utf8')
 }
 

@@ -9,13 +9,19 @@ export const callErrorCodes = [
   'Disallowed',
   /** The peer does not serve this version yet (R3). `served` is the range that it serves. @fix Wait, or call another peer. */
   'NotYet',
-  /** The peer is replacing or restarting its host, or a past simulation object has failed. @fix Wait. If it lasts, see `instar status`. */
+  /**
+   * The peer is replacing or restarting its host process, or the simulation object that serves an older version has failed. @fix Wait. If
+   * it lasts, see `instar status`.
+   */
   'Upgrading',
   /** The peer no longer serves the version (R3). @fix Use a newer version of the contract. */
   'Retired',
   /** A later version has replaced this one (§4). @fix Use the version that `by` names. */
   'Superseded',
-  /** The version does not exist in this network, or it is forked (R3, R20). @fix Compare `instar network show` at both ends. */
+  /**
+   * The version does not exist in this network, or it is forked: two different upgrades have this number (R3, R20). @fix Compare `instar
+   * network show` at both ends.
+   */
   'UnknownVersion',
   /** The peer runs another class. @fix Choose another peer or class. */
   'UnknownClass',
@@ -27,14 +33,18 @@ export const callErrorCodes = [
   'OutOfContract',
   /** The object refused the call with an error that is meant for the caller. @fix Look up `reason` in the contract. */
   'Failed',
-  /** A command waited for another peer, so its changes were discarded (§9). @fix Use `ctx.after`, or make the method a flow. */
+  /**
+   * A command awaited a call to another peer. That is not allowed, so the command's changes were discarded (§9). @fix Use `ctx.after`, or
+   * make the method a flow.
+   */
   'OutgoingCallInCommand',
   /** The caller has no valid certificate or token, or the call is outside the token's scope. @fix Ask for a token from `instar service token create`. */
   'NotAdmitted',
   /** The peer has evicted the session, and did not run this attempt (§12). @fix Use a query to see whether an earlier attempt has run. */
   'SessionLost',
   /**
-   * The request has run, but its result was too large to store, it was interrupted, or a rollback has undone it (§12).
+   * The request has run, but the peer cannot return its result. Either the result was too large to store, the request was interrupted, or a
+   * rollback has undone the request (§12).
    * @fix Use a query to find out the result.
    */
   'AnswerTooOld',
@@ -47,13 +57,14 @@ export const callErrorCodes = [
   /** The call passed through too many peers, probably in a loop. @fix Remove the cycle that the message shows. */
   'TooManyHops',
   /**
-   * After a fork, the peer follows another history than the caller, or a history that was rejected (§6).
+   * The version history has forked: two different upgrades have the same number. The peer follows another branch than the caller, or a
+   * branch that was rejected (§6).
    * @fix Call another peer. The operator runs `instar peer reset`.
    */
   'Diverged',
-  /** Two copies of this peer run, and this copy refuses commands. @fix Call another peer. The operator stops one copy. */
+  /** Two copies of this peer are running, and this copy refuses commands. @fix Call another peer. The operator stops one copy. */
   'Copied',
-  /** This caller's last call to the method crashed the host. @fix Wait for `retryAfterMs`. `instar why` at the peer has the cause. */
+  /** This caller's last call to the method crashed the host process. @fix Wait for `retryAfterMs`. `instar why` at the peer has the cause. */
   'MethodBanned'
 ] as const
 
@@ -89,7 +100,7 @@ export interface HttpErrorResponse {
   readonly status: number
   /** The headers as a flat list, in which each name is followed by its value. */
   readonly headers: readonly string[]
-  /** Absent if the body was too large. */
+  /** The body of the response. Absent if the body was too large. */
   readonly body?: string
 }
 
@@ -128,8 +139,10 @@ export function isImplementationError(code: CallErrorCode): boolean {
 }
 
 /**
- * Whether a peer may soon serve the calls of a contract revision with different code (§9).
- * @param running the revision of the peer's object. A future simulation object serves each higher one.
+ * Whether a peer may soon use different code to serve the calls of a revision. A revision is the version that last changed the contract
+ * (§9).
+ * @param running the revision of the peer's object. Each higher revision is served by a future simulation object, which the upgrade will
+ *   replace
  * @param isChanging whether the peer's object may itself be replaced, as during a trial
  */
 export function isProvisionalRevision(revision: number, running: number, isChanging: boolean): boolean {
@@ -137,8 +150,8 @@ export function isProvisionalRevision(revision: number, running: number, isChang
 }
 
 /**
- * Adds `retryAfterMs` to an error that this peer's upgrade or rollback may fix. The sender of a queued call then retries it instead of
- * giving up (§9).
+ * Adds `retryAfterMs` to an error that an upgrade or a rollback of this peer may fix. The sender of a queued call then retries the call
+ * instead of giving up (§9).
  */
 export function toProvisionalError(error: CallError): CallError {
   const { code, detail } = error
@@ -152,7 +165,10 @@ export function isCallErrorCode(text: string): text is CallErrorCode {
   return known.has(text)
 }
 
-/** Turns any other error into the CallError `Failed`, whose message begins with `prefix`. It is unknown whether such a call has run. */
+/**
+ * Returns a `CallError` unchanged. Converts any other error into the `CallError` `Failed`, whose message begins with `prefix`. The
+ * converted error states that the call may or may not have run.
+ */
 export function toCallError(thrown: unknown, prefix = ''): CallError {
   if (thrown instanceof CallError) return thrown
   return new CallError('Failed', { message: `${prefix}${messageOf(thrown)}`, executed: 'unknown' })

@@ -1,5 +1,6 @@
-// A timer's command runs under a caller name made of this prefix and the name of the caller that set the timer. If the timer crashes the
-// host process, only that caller's timers are banned. Remote callers cannot fake such a name, because real identities contain no spaces.
+// A timer's command runs under a caller name made of this prefix and the name of the caller that set the timer. So if the timer crashes the
+// host process, the resulting ban applies only to that caller's timers. Remote callers cannot fake such a name, because real identities
+// contain no spaces.
 const prefix = 'timer of '
 
 /** Returns the caller name under which this caller's timers run. A timer that is set by another timer keeps the same name. */

@@ -1,8 +1,8 @@
 const pattern = /^(?!ff)([\da-f]{2})(-(?!0{32})[\da-f]{32}-(?!0{16})[\da-f]{16}-)([\da-f]{2})(-|$)/
 
 /**
- * Normalises a W3C Trace Context `traceparent` header to version 00, or returns undefined if it is invalid. Of a later version's flags,
- * only `sampled` is kept.
+ * Normalises a W3C Trace Context `traceparent` header to version 00, or returns undefined if it is invalid. If the header has a version
+ * above 00, all flags except `sampled` are cleared.
  */
 export function parseTraceparent(value: unknown): string | undefined {
   const match = typeof value === 'string' ? pattern.exec(value) : null

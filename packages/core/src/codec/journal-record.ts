@@ -22,7 +22,7 @@ const sectorBytes = 512
 export interface JournalRecord {
   /** The sequence number of the record: one more than in the previous record. */
   readonly seq: number
-  /** The format of the body (§16). */
+  /** The format version of the body (§16). */
   readonly format: number
   readonly type: string
   readonly body: Json
@@ -81,7 +81,10 @@ export function decodeJournal(bytes: Uint8Array): JournalContents {
   return { outcome: 'whole', records, bytes: offset }
 }
 
-/** Reads the record at `offset`. Returns `short` if the file ends within it, or a description of the damage. */
+/**
+ * Reads the record at `offset`. Instead of a record, returns `short` if the file ends within the record, or a description if the record is
+ * damaged.
+ */
 function readRecord(
   bytes: Uint8Array,
   offset: number,

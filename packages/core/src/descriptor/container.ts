@@ -1,6 +1,6 @@
-// An image that Instar 0.4.0 or later has built runs as a container (decision 35). A container can request the machine's network, a device
-// or a Linux capability. The operator grants each request by setting a configuration value to `yes`, so a grant persists across upgrades
-// like any other value.
+// If Instar 0.4.0 or later has built the release of an image, the image runs as a container (decision 35). A container can request the
+// machine's network, a device or a Linux capability. The operator grants each request by setting a configuration value to `yes`, so a grant
+// persists across upgrades like any other value.
 
 import * as z from 'zod'
 import { absolutePathSchema, configValueNameSchema, processNameSchema } from './fields.js'
@@ -32,14 +32,14 @@ export const grantNamePattern = new RegExp(String.raw`^grant\.([\w.-]{1,64}?)\.(
 
 const capabilities = z.array(z.string().regex(new RegExp(`^${capability}$`))).max(64)
 
-/** The settings of a container. Their meanings are those of a compose file. */
+/** The settings of a container. They have the same meaning as in a compose file. */
 export const containerDeclarationSchema = z
   .strictObject({
     /** Whether the image or the compose file names a TCP port. */
     exposes: z.boolean(),
-    /** Whether the exit code 0 also counts as a failure, as with `restart: always`. */
+    /** Whether an exit with code 0 is also treated as a failure, as with `restart: always` in a compose file. */
     restarts: z.boolean(),
-    /** The minimum timeout of one health check. */
+    /** The time limit for one health check of the container. If the peer's own limit is longer, the peer uses that instead. */
     checkMs: z.int().min(1).max(3_600_000),
     /** The container's host name. Default: the machine's host name. */
     hostname: processNameSchema,
@@ -54,7 +54,7 @@ export const containerDeclarationSchema = z
     hosts: z.record(z.string().regex(/^[\w.-]{1,253}$/), z.string().regex(/^([\da-fA-F.:]{2,45}|host-gateway)$/)),
     /** Maps the path of each secret file to the name of the configuration value that the file contains. */
     secrets: z.record(absolutePathSchema, configValueNameSchema),
-    /** The mount paths at which an empty volume is initialised with the image's files. */
+    /** The mount points whose volume, if it is empty, is initialised with the files that the image has at that path. */
     fills: z.array(absolutePathSchema).max(64),
     /** The process whose network this container shares. */
     networkOf: processNameSchema,
@@ -87,7 +87,7 @@ interface WithContainer {
   readonly image?: { readonly container?: ContainerDeclaration | undefined } | undefined
 }
 
-/** The fields of a program or its plan that describe containers. */
+/** The fields that describe containers. Both `Program` and `ProgramPlan` have these fields. */
 export interface ProgramContainerFields extends WithContainer {
   readonly name?: string | undefined
   readonly processes?: Readonly<Record<string, WithContainer>> | undefined
@@ -99,8 +99,8 @@ export function hasContainers(program: ProgramContainerFields | undefined): bool
 }
 
 /**
- * Lists the names of the grants that a program needs. `outside` selects only the grants for the machine's network and devices, which a
- * rehearsal does not get.
+ * Lists the names of the grants (operator permissions) that a program needs. With `which: 'outside'`, lists only the grants for the
+ * machine's network and devices. A rehearsal runs without those grants.
  */
 export function listRequiredGrants(program: ProgramContainerFields = {}, which: 'all' | 'outside' = 'all'): string[] {
   return Object.entries({ [program.name ?? 'main']: program, ...program.processes }).flatMap(([name, { image }]) => {
@@ -131,7 +131,10 @@ export function formatGrantCommands(grants: readonly ContainerGrant[]): string[]
   })
 }
 
-/** Returns the `instar` command with which an operator gives the grant, or sets the configuration value, of this name. */
+/**
+ * Returns the `instar` command that sets the configuration value `name`. If `name` is the name of a grant (a container's permission),
+ * returns the command that gives this grant.
+ */
 export function formatConfigCommand(name: string): string {
   const grant = splitGrantName(name)
   return grant === undefined ? `instar service config --set ${name}` : formatGrantCommands([grant]).join()

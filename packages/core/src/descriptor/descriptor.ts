@@ -34,8 +34,8 @@ export const lossDescriptionLengthMax = 300
 export const additionsTextLengthMax = 400
 
 /**
- * The contracts that a class or a simulation object declares in `calls`, in the same order. Each contract is identified by its class, and a
- * version at which the class has that contract.
+ * The contracts that a class or a simulation object declares in `calls`, in the order of that declaration. Each contract is identified by a
+ * class name and by a version in which the class has that contract.
  */
 const callsSchema = z
   .array(z.strictObject({ className: classNameSchema, version: versionNumberSchema }))
@@ -55,7 +55,10 @@ const systemRequirementsSchema = z.strictObject({
     .min(0)
     .max(1024 * 1024)
     .optional(),
-  /** The longest pause of calls that the author allows. Set it only if the upgrade takes longer than a peer can hold calls. */
+  /**
+   * The longest time for which the author allows calls to wait during the upgrade. Set it only if the upgrade takes longer than a peer
+   * would otherwise keep calls waiting (`holdMs`).
+   */
   pauseMs: z.int().min(0).optional(),
   /** The supported platforms in Node's notation, for example `linux-x64`. If omitted, every platform is supported. */
   platforms: z
@@ -63,7 +66,10 @@ const systemRequirementsSchema = z.strictObject({
     .min(1)
     .max(32)
     .optional(),
-  /** The configuration values without which the class does not start. The build finds them, and the plan of a release shows them. */
+  /**
+   * The names of the configuration values that the class needs in order to start. The build detects these names, and the plan that is
+   * printed before a release shows them.
+   */
   config: z.array(z.string().min(1).max(200)).min(1).max(256).optional(),
   /** The releases of Node that can run the upgrade, for example `>=22.12`. */
   node: z.string().regex(nodePattern).optional()
@@ -91,17 +97,20 @@ const classUpgradeSchema = z.strictObject({
   bundle: hexDigestSchema,
   /** The path of the ES module in the bundle. Its default export is the class (version 1) or the definition of the upgrade. */
   entry: z.string().min(1).max(200),
-  /** A hash of the new contract's name, methods and JSON Schemas. Only the build reads it, to find the contracts that a later release calls. */
+  /**
+   * A hash of the new contract's name, methods and JSON Schemas. Only the build of a later release reads the hash, to identify the
+   * contracts that the later release calls.
+   */
   contract: hexDigestSchema.optional(),
   /** The capabilities of the runtime that the code needs, sorted by name. */
   uses: z.array(z.enum(hostCapabilities)).min(1).max(64).optional(),
   /** The contracts that the new class calls, besides its own. */
   calls: callsSchema.optional(),
-  /** The contracts that the simulation objects call, besides the old and the new one. */
+  /** The contracts that the simulation objects call, other than the old and the new contract of this class. */
   simulationCalls: callsSchema.optional(),
   /**
-   * Replacement code for the past simulation objects of earlier upgrades (§7). `version` names such an upgrade. `index` is the position of
-   * the new code in the class's `simulations`. It is absent if the module itself is the corrected upgrade.
+   * Replacement code for the past simulation objects of earlier upgrades (§7). In each entry, `version` identifies the earlier upgrade, and
+   * `index` is the position of the new code in the class's `simulations`. `index` is absent if the module itself is the corrected upgrade.
    */
   simulations: z
     .array(
@@ -116,8 +125,8 @@ const classUpgradeSchema = z.strictObject({
    */
   compatible: z.boolean(),
   /**
-   * Present if the upgrade is an extension, whose contract only adds to the old one. The text lists the additions. The module is a plain
-   * class that keeps the state, and the host derives both simulation objects (§7).
+   * Present if the upgrade is an extension, whose contract only adds to the old contract. The text lists the additions. The module then
+   * exports an ordinary class without upgrade code. The state stays unchanged, and the host derives both simulation objects (§7).
    */
   adds: z.string().min(1).max(additionsTextLengthMax).optional(),
   /**
@@ -129,11 +138,14 @@ const classUpgradeSchema = z.strictObject({
   /** How the new state is created; see `transformKinds`. */
   transform: z.enum(transformKinds),
   /**
-   * Only Instar 0.3.0 writes this: the versions of other channels whose migrations run, in order. The list ends with this version if it has
-   * a migration of its own. `transform` is then `whole`.
+   * The versions whose migrations this upgrade runs, in order. These are versions from other channels, followed by this version if it has a
+   * migration of its own. If the field is present, `transform` is `whole`. Only Instar 0.3.0 writes this field.
    */
   migrations: z.array(versionNumberSchema).min(1).max(64).optional(),
-  /** See {@link stateKinds}. In Instar 0.2.0, a class could also have a directory; see `findRemovedFeature`. */
+  /**
+   * How the state is stored; see {@link stateKinds}. Only programs use `directory` now, but in Instar 0.2.0 a class could use it too; see
+   * `findRemovedFeature`.
+   */
   state: z.enum(stateKinds),
   /**
    * Present if the new class is an external program that the peer starts. The module in `bundle` then contains only the contract and the
@@ -154,7 +166,10 @@ const classUpgradeSchema = z.strictObject({
   back: z.enum(['exact', 'transform', 'copy', 'none']),
   /** What the reverse transform loses, described by the author (R22). Only with `back: 'transform'`. */
   loses: z.string().min(1).max(lossDescriptionLengthMax).optional(),
-  /** The data that the upgrade removes on purpose, by name. Any other loss stops the release before its switch (R28). */
+  /**
+   * The data that the upgrade removes on purpose, by name. If a peer's test run loses any other data, the peer does not switch to the
+   * release (R28).
+   */
   drops: dropsSchema.optional(),
   schedule: scheduleSchema,
   /** How long the new version's code must stay loaded without a failure before the peer accepts calls to that version (§2). */
@@ -167,29 +182,33 @@ const classUpgradeSchema = z.strictObject({
   health: healthPolicySchema.optional(),
   /** When peers stop serving the previous version (§14). */
   retirement: z.strictObject({
-    /** The version can be retired after this time without a call. */
+    /** The previous version can be retired once it has received no call for this long. */
     quietMs: durationUpToDaysSchema(366),
-    /** After this date, a peer retires the previous version even if callers still use it. Only a possible rollback delays this. */
+    /**
+     * After this date, a peer retires the previous version even if callers still use it. The peer delays the retirement only while it may
+     * still roll back to that version.
+     */
     notAfter: isoTimeSchema.optional()
   })
 })
 
 const updateSchema = z.strictObject({
   release: releaseNumberSchema,
-  /** The id of the bundle with the unpacked archive, for each platform such as `linux-x64`. */
+  /** Maps each platform, such as `linux-x64`, to the id of the bundle that contains Instar's unpacked archive. */
   files: z.record(z.string().regex(/^[a-z0-9]{1,20}-[a-z0-9]{1,20}$/), hexDigestSchema),
   schedule: scheduleSchema,
   /** How long the release must run on trial before a peer commits it. */
   stableMs: durationUpToDaysSchema(1)
 })
 
-/** The schema of a descriptor. Add an entry to `features` for each new field or value. */
+/** The schema of a descriptor. Add an entry to `descriptorFeatures` for each new field or value. */
 export const descriptorSchema = z.strictObject({
   format: z.literal(1),
   network: hexDigestSchema,
   version: versionNumberSchema,
   /**
-   * The complete hash of the version history up to the previous version (its chain id). In the first descriptor, this is the network id.
+   * The chain id of the previous version: the full-length hash of the version history up to that version. In the first descriptor, this
+   * field is the network id.
    */
   previous: hexDigestSchema,
   title: z.string().min(1).max(200),
@@ -198,19 +217,23 @@ export const descriptorSchema = z.strictObject({
   /** The releases of Instar that can run this version, for example `>=0.1.0` (§16). */
   runtime: z.string().regex(runtimeRequirementPattern),
   /**
-   * The channels that get this version, each with the preceding version in that channel (§4). Absent in a network without channels, and in
-   * an update of Instar.
+   * Maps each channel that receives this version to the preceding version in that channel (§4). Absent in a network without channels, and
+   * in an update of Instar.
    */
   channels: z.record(channelNameSchema, versionNumberSchema).optional(),
-  /** The versions of other channels whose changes this version contains. */
+  /** The versions from other release channels whose changes are included in this version. */
   includes: z.array(versionNumberSchema).min(1).max(64).optional(),
-  /** The bad versions that this version replaces, in descending order (§4). Without `channels`, they lie immediately before it. */
+  /** The bad versions that this version replaces, in descending order (§4). Without `channels`, the bad versions immediately precede this version. */
   supersedes: z.array(versionNumberSchema).max(64),
-  /** The superseded versions from which some class has no upgrade. A peer that has committed such a version stays there (§4). */
+  /**
+   * The superseded versions from which this descriptor provides no upgrade, for at least one class. A peer that has committed such a
+   * version stays on it (§4).
+   */
   withoutUpgradeFrom: z.array(versionNumberSchema).min(1).max(64).optional(),
   /**
-   * Set by `instar revert`. A peer that has no upgrade to this version then rolls back even a committed version, using that version's
-   * reverse transform or twin. With `snapshot`, a program is restored from its snapshot instead, once its operator has approved.
+   * Set by `instar revert`, which takes back a bad version. If this descriptor has no upgrade from the bad version, a peer rolls the bad
+   * version back, even after its commit. The rollback uses the bad version's reverse transform or twin. With the value `snapshot`, a
+   * program is restored from its snapshot instead, once the operator has approved.
    */
   reverts: z.literal([true, 'snapshot']).optional(),
   /** Present if the version is an update of Instar. Such a version changes no class. */
@@ -243,8 +266,8 @@ export type ClassUpgrade = Readonly<z.infer<typeof classUpgradeSchema>>
 export type Descriptor = Readonly<Omit<z.infer<typeof descriptorSchema>, 'classes'>> & {
   readonly classes: readonly ClassUpgrade[]
   /**
-   * Present if the peer has only the outline of this descriptor. The value is the hash of the complete descriptor. A peer never runs such a
-   * version, and never moves past it.
+   * Present if the peer has only the outline of this descriptor (the few fields that every release of Instar can read). The value is the
+   * hash of the complete descriptor. A peer never runs such a version, and never upgrades past it.
    */
   readonly outlineOf?: string
 }
@@ -266,8 +289,9 @@ export function parseDescriptor(bytes: Uint8Array): Verdict<Descriptor> {
 }
 
 /**
- * Like {@link parseDescriptor}, but falls back to the outline (the stable fields) if this release of Instar cannot read the descriptor. The
- * outline fills the version's position in the history, so that the peer can still see later updates of Instar (§16).
+ * Like {@link parseDescriptor}, but falls back to the outline (the fields that never change) if this release of Instar cannot read the
+ * descriptor. The outline is a placeholder for the version in the history, so that the peer can still see updates of Instar after that
+ * version (§16).
  */
 export function parseDescriptorOrOutline(bytes: Uint8Array): Verdict<Descriptor> {
   const whole = parseDescriptor(bytes)
@@ -310,7 +334,7 @@ export function listVersionBundles({ classes, instar }: Descriptor): readonly st
   return [...classes.flatMap(listUpgradeBundles), ...Object.values(instar?.files ?? {})]
 }
 
-/** Returns the contracts that a class upgrade declares it calls, both from the class and from its simulation objects. */
+/** Returns the contracts that a class upgrade declares as called, either by the class or by its simulation objects. */
 export function listCalledContracts({
   calls = [],
   simulationCalls = [],
@@ -396,7 +420,7 @@ function validateStepsFolder({ newClass, program }: ClassUpgrade, { steps }: Des
     : undefined
 }
 
-/** Whether a class upgrade to `version` converts the state with its own code, and not only with that of earlier versions. */
+/** Whether a class upgrade to `version` has a state migration of its own, as opposed to only running the migrations of earlier versions. */
 export function hasOwnMigration({ migrations, transform }: ClassUpgrade, version: number): boolean {
   return migrations?.includes(version) ?? transform !== 'none'
 }
@@ -472,7 +496,7 @@ function validateExactRollback({ oldClass, newClass, back, ...upgrade }: ClassUp
   return `the upgrade to ${newClass} is neither a twin nor a compatible one without a transform, so it cannot roll back exactly`
 }
 
-/** Whether an upgrade is a plain class whose contract only adds to the old one. */
+/** Whether an upgrade is an extension: a new class without upgrade code, whose contract only adds to the old contract. */
 export function isExtension({ adds }: Pick<ClassUpgrade, 'adds'>): boolean {
   return adds !== undefined
 }
@@ -490,7 +514,10 @@ export function isSkippableInCatchUp(upgrade: ClassUpgrade): boolean {
   return isSkippableWhenBad(upgrade) && !serviceTraitsOf(upgrade).convertsState
 }
 
-/** Whether a peer may skip an upgrade that is bad at this peer (R4). Unlike `isSkippableInCatchUp`, this can also be true for a program. */
+/**
+ * Whether a peer may skip this upgrade if it is bad at this peer (R4). This function can return true for the upgrade of a program, whereas
+ * `isSkippableInCatchUp` cannot.
+ */
 export function isSkippableWhenBad(upgrade: ClassUpgrade): boolean {
   const { oldClass, newClass, simulations, compatible } = upgrade
   const isPatch = compatible && upgradeSharesState(upgrade) && oldClass === newClass
@@ -498,8 +525,8 @@ export function isSkippableWhenBad(upgrade: ClassUpgrade): boolean {
 }
 
 /**
- * Whether an upgrade can be applied to the state from before skipped versions. A program's transform cannot, because it expects the files
- * of the immediately preceding release.
+ * Whether a peer that has skipped some versions can apply this upgrade directly to its older state. That is not possible with a program's
+ * transform, which expects the files of the immediately preceding release.
  */
 export function canFollowSkippedVersions(upgrade: ClassUpgrade): boolean {
   const { convertsState, takesSnapshot } = serviceTraitsOf(upgrade)

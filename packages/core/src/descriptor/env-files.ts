@@ -1,19 +1,22 @@
-// Under Docker, a .env file supplies the variables that the compose file refers to. Its other values reach only the services that list the
-// file as their `env_file`. To do the same, a release of a compose file lists these files, and a peer records the source file of each
-// imported value.
+// Under Docker, a .env file supplies the variables that the compose file refers to. The other values in the .env file reach only the
+// services that list it as their `env_file`. Instar imitates this behaviour: a release built from a compose file lists the `env_file`
+// paths, and a peer records the source file of each imported value.
 //
-// Both are stored in fields that Instar 0.4.0 already reads (§16). A new descriptor field would make every release of a compose file
-// require Instar 0.5.0.
+// The paths and the source files are stored in fields that Instar 0.4.0 already reads (§16). A new descriptor field would make every
+// release of a compose file require Instar 0.5.0.
 
 import { hasContainers } from './container.js'
 import type { Program } from './program.js'
 
-/** The variable that lists a service's `env_file`, with colons between the paths. The main service always has it, even if it is empty. */
+/**
+ * The name of the environment variable that lists the `env_file` paths of a compose service, separated by colons. The variable is always
+ * set for the main service, even if the list is empty.
+ */
 export const envFilesVariable = 'INSTAR_ENV_FILES'
 
 /**
- * The variable that lists the names in the `environment` section of a service with an `env_file`, separated by colons. The service's other
- * variables come from its image.
+ * The name of the environment variable that lists which variables the compose file sets in a service's `environment` section. The names are
+ * separated by colons. The list is present only for a service with an `env_file`. The service's other variables come from its image.
  */
 export const envLiteralsVariable = 'INSTAR_ENV_LITERALS'
 
@@ -25,7 +28,7 @@ export const envImportSourcePrefix = 'env._file.'
 
 type WithEnv = Pick<Program, 'env'>
 
-/** The fields of a program or its plan that decide which processes get an imported value. */
+/** The fields that decide which processes receive a value imported from a .env file. Both `Program` and `ProgramPlan` have these fields. */
 export interface ProgramEnvFields extends Pick<Program, 'env' | 'name' | 'image'> {
   readonly processes?: Readonly<Record<string, WithEnv>> | undefined
 }
@@ -41,9 +44,10 @@ export function declaresEnvFiles(program: ProgramEnvFields): boolean {
 }
 
 /**
- * Whether a service receives a value that was imported from a .env file, and that its release does not declare. Such a value overrides the
- * image, but not the compose file.
- * @param path the absolute path of the operator's file. It matches the longest `env_file` that is a suffix of this path
+ * Whether a compose service receives a value that was imported from a .env file, although the release does not declare that value. Such a
+ * value overrides a variable of the image, but not a variable that the compose file sets.
+ * @param path the absolute path of the operator's .env file. The file is matched to the longest `env_file` entry that is a suffix of this
+ *   path
  */
 export function receivesImportedEnvValue(
   program: ProgramEnvFields,

@@ -1,11 +1,17 @@
 import type { Descriptor } from './descriptor.js'
 import { satisfiesRuntime } from './runtime.js'
 
-/** A field of descriptors or of `config.json`, or some of its values, that older releases of Instar cannot read. */
+/**
+ * A part of the format of descriptors or of `config.json` that older releases of Instar cannot read. It is either a whole field, or some
+ * values of a field.
+ */
 export interface FormatFeature {
   /** The path of the field, such as `classes.program.endpoints.*.kind`. List indices are left out of the path, and `*` matches any key. */
   readonly field: string
-  /** Matches the new values, if older releases know the field. An object is matched as JSON. */
+  /**
+   * Set if older releases know the field, but not all of its values. The pattern matches the new values. A value that is an object is
+   * matched as JSON text.
+   */
   readonly value?: RegExp
   /** The first release of Instar that can read this field or value. */
   readonly since: string
@@ -32,7 +38,10 @@ export const descriptorFeatures: readonly FormatFeature[] = [
   ])
 ]
 
-/** Raises the `runtime` of a descriptor to the first release that reads all its fields. Call it when the descriptor is complete. */
+/**
+ * Returns the descriptor with `runtime` raised to the first release of Instar that can read all its fields. Call this function after all
+ * other fields are set.
+ */
 export function withRequiredRuntime(
   descriptor: Descriptor,
   known: readonly FormatFeature[] = descriptorFeatures

@@ -50,7 +50,10 @@ export const stateKinds = ['managed', 'directory'] as const
  */
 export const transformKinds = ['none', 'whole', 'entries', 'mapping'] as const
 
-/** A reference to a module in a bundle. The process that starts the host converts the reference to a file path. */
+/**
+ * A reference to a module in a bundle. The process that starts the host (the child process that runs the author's code) converts the
+ * reference to a file path.
+ */
 export interface CodeRef {
   readonly bundle: string
   readonly entry: string

@@ -1,6 +1,6 @@
 /** The local time in a zone. */
 export interface LocalTime {
-  /** `YYYY-MM-DD`. */
+  /** The local date, as `YYYY-MM-DD`. */
   readonly date: string
   /** 1 for Monday to 7 for Sunday. */
   readonly weekday: number

@@ -23,7 +23,7 @@ export interface MaintenanceWindow {
 const dayMinutes = 24 * 60
 const minuteMs = 60_000
 
-/** Whether one of the windows is open now. */
+/** Whether one of the windows is open at the time `wallMs`. */
 export function isInMaintenanceWindow(windows: readonly MaintenanceWindow[], wallMs: number): boolean {
   return windows.some(window => isWindowOpenAt(window, toLocalTime(window.zone, wallMs)))
 }

@@ -7,7 +7,7 @@
 
 import type { Program } from './program.js'
 
-/** Matches a `{members…}` placeholder. It does not have the flag `g`. */
+/** Matches a `{members…}` placeholder. The pattern is not global (no `g` flag). */
 const membersPattern = /(?<!\$)\{members(?:(\.self)?\.([a-z][a-z0-9_]*)(?::([^{}]+))?)?\}/
 
 /** One parsed `{members…}` placeholder. Without an endpoint, it expands to the path of the file that lists the members. */

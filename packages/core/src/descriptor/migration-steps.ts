@@ -10,10 +10,10 @@ const stepFilePattern = /^[A-Za-z0-9][\w.+-]{0,119}$/
 const fileName = z.string().regex(stepFilePattern)
 const stepName = z.union([fileName, z.string().regex(/^version [1-9]\d{0,6}$/)])
 
-/** The migration steps that a release declares for one program. They apply to all class upgrades to that program. */
+/** The migration steps that a release declares for one program. The same steps apply whichever version the program upgrades from. */
 export const migrationStepsSchema = z.strictObject({
   className: classNameSchema,
-  /** The required steps in the folder `migrations`, each with a prefix of its file's hash. */
+  /** The required steps in the folder `migrations`. Maps the name of each step's file to a prefix of the file's hash. */
   files: z.record(fileName, z.string().regex(/^[0-9a-f]{8}$/)),
   /** The steps that the release still requires, although their files were deleted. */
   gone: z.array(stepName).max(migrationStepsMax),
@@ -23,23 +23,23 @@ export const migrationStepsSchema = z.strictObject({
   had: z.record(fileName, stepName)
 })
 
-/** The migration steps that a release requires, and those that it only accepts in existing data. */
+/** The migration steps of a release: those that it requires, and the optional ones that it merely tolerates in existing data. */
 export type MigrationSteps = Readonly<Omit<z.infer<typeof migrationStepsSchema>, 'className'>>
 
 /**
- * Returns the step name for a migration that was published with Instar 0.3.0, such as `version 3`. The step of version 1 counts as applied
- * to all data.
+ * Returns the name, such as `version 3`, under which a migration published with Instar 0.3.0 is treated as a migration step. The step
+ * `version 1` is treated as already applied to all data.
  */
 export function legacyStepName(version: number): string {
   return `version ${version}`
 }
 
-/** Whether a step is a file, and not the result of {@link legacyStepName}. */
+/** Whether a migration step's name is a file name, as opposed to a name from {@link legacyStepName}. */
 export function isStepFile(name: string): boolean {
   return stepFilePattern.test(name)
 }
 
-/** Returns the name under which the data records a step as applied. For a renamed step, that is its earlier name. */
+/** Returns the name under which a migration step is recorded as applied in the program's data. For a renamed step, that is its earlier name. */
 export function recordedStepName({ had }: Pick<MigrationSteps, 'had'>, name: string): string {
   return (Object.hasOwn(had, name) ? had[name] : undefined) ?? name
 }
@@ -50,8 +50,8 @@ export function listRequiredSteps({ files, gone }: MigrationSteps): string[] {
 }
 
 /**
- * Returns the steps that are recorded as applied when a release creates new data. Each peer that runs the release has applied at least
- * these steps.
+ * Returns the migration steps that are recorded as applied when a release starts with new, empty data. Each peer that runs the release has
+ * applied at least these steps.
  */
 export function minimumAppliedSteps(steps: MigrationSteps): string[] {
   return sortSteps(listRequiredSteps(steps).map(each => recordedStepName(steps, each))).filter(
@@ -59,7 +59,7 @@ export function minimumAppliedSteps(steps: MigrationSteps): string[] {
   )
 }
 
-/** Returns all steps that may have been applied to data on which this release starts: the required steps and the accepted ones. */
+/** Returns the migration steps that this release tolerates in existing data: the required steps and the optional ones (`accepted`). */
 export function listCompatibleSteps(steps: MigrationSteps): string[] {
   return [...minimumAppliedSteps(steps), ...steps.accepted]
 }

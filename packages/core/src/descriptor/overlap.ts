@@ -1,5 +1,5 @@
-// With `overlap`, the authors allow a release to run at the same time as the previous release. This file checks the conditions that follow
-// from the descriptor. The program driver checks those that depend on the peer.
+// With `overlap`, the authors allow a release to run at the same time as the previous release. This file checks the preconditions that can
+// be decided from the descriptor alone. The program driver (the code that runs programs) checks the preconditions that depend on the peer.
 
 import { listRequiredGrants } from './container.js'
 import { findMembersPlaceholders } from './member-placeholders.js'
@@ -10,13 +10,17 @@ type DeclaredProgram = Omit<Program, 'files' | 'processes'> & {
   readonly processes?: Readonly<Record<string, Pick<Program, 'image' | 'run' | 'env'>>> | undefined
 }
 
-/** Returns why a program cannot run at the same time as another release, or undefined if it can. The text continues the sentence "version 2 …". */
+/**
+ * Returns why a program cannot run at the same time as another release, or undefined if it can. The text, such as "is replicated",
+ * completes a sentence that begins "version 2 …".
+ */
 export function findOverlapBlocker(program: DeclaredProgram): string | undefined {
   const endpoints = endpointsOf(program)
   const [folder] = listFolderVolumes(program)
   const direct = endpoints.find(isDirectEndpoint)
   const isPrivate = program.privateNetwork === true || imagesOf(program).length > 0
-  // The peer can change a fixed port only if a process reads it from its command or environment. A placeholder in a check does not count.
+  // The peer can move a fixed port to another number only if the port's placeholder appears in the command or the environment of a process.
+  // A placeholder in a health check is not enough.
   const inputs = processesIn(program).map(({ run, env }) => [run, env])
   const fixed = endpoints.find(
     ({ name, port }) => port !== undefined && !isPrivate && !containsPlaceholder(inputs, name)
@@ -28,7 +32,8 @@ export function findOverlapBlocker(program: DeclaredProgram): string | undefined
   if (direct !== undefined) return `has the ${direct.kind} endpoint ${direct.name}`
   if (listRequiredGrants(program, 'outside').length > 0) return "uses the machine's network or devices"
   if (fixed !== undefined) return `has the fixed port ${fixed.port ?? ''}, and its command lacks {${fixed.name}}`
-  // If both releases called other members, the peer could not tell which release has made a call, and so which contract the call uses.
+  // If both releases called other members at the same time, the peer could not tell which release has made a call. So it would not know
+  // which contract the call uses.
   return findMembersPlaceholders(program).length > 0 ? 'calls other members' : undefined
 }
 

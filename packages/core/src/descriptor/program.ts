@@ -28,7 +28,10 @@ const port = z.int().min(1).max(65535)
 const ready = z.union([z.string().regex(/^(port|\/[!-~]{0,500})$/, readyForms), z.literal('grpc'), command], readyForms)
 const check = z.union([z.string().regex(/^\/[!-~]{0,500}$/, checkForms), command], checkForms)
 
-/** Builds the schema for volumes or endpoints by name. Each name is also a placeholder in commands. */
+/**
+ * Builds the schema for a record that maps names to volumes or to endpoints. The program's commands can use each name as a placeholder,
+ * such as `{media}`.
+ */
 function namedEntriesSchema<T extends z.ZodType>(entry: T) {
   const names = 'must be a name in lower case such as media, and not data, node or previous'
   return z
@@ -40,7 +43,7 @@ const variableName = z.string().regex(/^[^=\0]{1,200}$/, 'must be the name of an
 
 const imageMount = z.strictObject({
   volume: z.string().optional(),
-  /** The folder inside the volume that a container gets. Default: the whole volume. */
+  /** The subfolder of the volume that is mounted in the container. Default: the whole volume. */
   subpath: z
     .string()
     .regex(/^(?!([^\0]*\/)?\.{0,2}(\/|$))[^\0\n]{1,500}$/, 'must be a folder inside the volume')
@@ -63,11 +66,11 @@ const image = z.strictObject({
     .regex(/^SIG[A-Z0-9]{2,10}$/)
     .optional(),
   /**
-   * The volume that is mounted at each path of the image. `data` is the data folder. An entry without a volume keeps the image's own file
-   * at that path, read-only.
+   * Maps each mount point in the image to the volume that is mounted there. The volume `data` is the data folder. If an entry names no
+   * volume, the image's own file stays at that path, and is read-only.
    */
   mounts: z.record(absolutePathSchema, imageMount).optional(),
-  /** Absent if Instar 0.3.0 has built the release. Such an image runs with a single user. */
+  /** The container settings. Absent if Instar 0.3.0 has built the release, in which case the image runs with only one user id. */
   container: containerDeclarationSchema.optional()
 })
 
@@ -81,17 +84,17 @@ const endpoint = z.strictObject({
   kind: z.enum(['http', 'grpc', 'tcp', 'direct', 'udp']),
   port: port.optional(),
   ready: ready.optional(),
-  /** The classes whose programs may call this endpoint from other members; see `listEndpointsOpenToClass`. */
+  /** The classes whose programs, running at other members, may call this endpoint; see `listEndpointsOpenToClass`. */
   openTo: z.array(classNameSchema).max(64).optional(),
   /** The process that listens at this endpoint. Default: the main process. */
   process: processNameSchema.optional(),
-  /** If set, the program counts as ready while this port is closed, unless the port was open under the previous version. */
+  /** If set, the program can be ready even while this port is closed. But if the port was open under the previous version, it must open again. */
   optional: z.literal(true).optional()
 })
 
-/** The fields of each process. A program has the same fields, which describe its main process. */
+/** The fields that describe one process. A program has these fields at its top level too, where they describe its main process. */
 const processFields = z.strictObject({
-  /** The id of the bundle with the program's files, for each platform such as `linux-x64`. The key `any` covers all other platforms. */
+  /** Maps each platform, such as `linux-x64`, to the id of the bundle that contains the program's files. The key `any` covers all other platforms. */
   files: z
     .record(
       z.string().regex(/^(any|[a-z0-9]{1,20}-[a-z0-9]{1,20})$/),
@@ -102,8 +105,8 @@ const processFields = z.strictObject({
   /** The command that starts the program. */
   run: command,
   /**
-   * A health check in addition to the endpoints' checks: an HTTP path or `grpc` at the main endpoint, or a command. The value `port` adds
-   * no check.
+   * A health check that runs in addition to the checks of the endpoints. It is either a command, or an HTTP path or `grpc`, which are
+   * requested at the main endpoint. The value `port` adds no check.
    */
   ready: ready.optional(),
   /** How long the program may take to stop before it is killed. */
@@ -112,7 +115,7 @@ const processFields = z.strictObject({
   readyMs: timeLimitMs.optional(),
   /** Environment variables. Their values can have the placeholders of a command. */
   env: z.record(variableName, z.string().regex(/^[^\0]{0,10000}$/)).optional(),
-  /** Present if `files` are a container image. They are then the root of the sandbox. */
+  /** Present if `files` refers to a container image. The image is then the root file system of the sandbox. */
   image: image.optional(),
   /** Additional host names of the process in a private network. */
   aliases: z.array(processNameSchema).max(16).optional(),
@@ -128,7 +131,10 @@ const furtherProcess = processFields.partial({ files: true }).extend({
 const config = z.array(configValueNameSchema).max(100)
 
 const programFields = processFields.extend({
-  /** The name of the main process, which `run` starts. Migrations and all other commands of the program see its files. Default: `main`. */
+  /**
+   * The name of the main process, which `run` starts. Migrations and all other commands of the program run with the files of this process.
+   * Default: `main`.
+   */
   name: processNameSchema.optional(),
   /** The processes other than the main one. A process without `files` inherits the files, the image and the environment of the main process. */
   processes: z
@@ -141,7 +147,10 @@ const programFields = processFields.extend({
   config,
   /** Those names in `config` that an operator need not set. Their placeholders can have a default, as in `{NAME:-text}`. */
   optionalConfig: config.optional(),
-  /** The settings with which the author has overridden those of an image. Only the next release reads them, to inherit the overrides. */
+  /**
+   * The settings of an image that the author has overridden, with the author's values. Only the build of the next release reads this field,
+   * so that the next release inherits the overrides.
+   */
   chosen: z
     .strictObject({
       run: command,
@@ -156,24 +165,27 @@ const programFields = processFields.extend({
   /** The ports on which the program listens. Default: one endpoint with the name `port`. */
   endpoints: namedEntriesSchema(endpoint).optional(),
   /**
-   * Whether the dry run before an upgrade (the rehearsal) starts the program. A command instead of `true` is used to start the program in
-   * the rehearsal. Default: true.
+   * Whether the dry run before an upgrade (the rehearsal) starts the program. If the value is a command, the rehearsal starts the program
+   * with that command instead of `run`. Default: true.
    */
   rehearse: z.union([z.boolean(), command]).optional(),
   /**
-   * Whether the program is a member of a cluster. Such a program never runs on a copy of its directory, because it could lose votes that it
-   * has already cast.
+   * Whether the program is a member of a replicated cluster. Such a program never runs on a copy of its data folder, because it could
+   * forget votes that it has already cast in the cluster's consensus protocol.
    */
   replicated: z.boolean().optional(),
   /** A second check of a replicated program, which passes only when the member has the current data of its cluster. */
   caughtUp: check.optional(),
-  /** How long `ready` and `caughtUp` must pass before the next member of the group may go down. */
+  /** How long the checks `ready` and `caughtUp` must keep passing before the next member of the group may go down. */
   caughtUpMs: timeLimitMs.optional(),
-  /** A check that fails while the program has work in progress. It delays the upgrade away from this version. */
+  /**
+   * A check that fails while the program has work in progress, such as a backup. While the check fails, the peer does not upgrade to the
+   * next version.
+   */
   settled: check.optional(),
   /** Whether this release may run at the same time as the one before it, so that callers need not wait for its start. */
   overlap: z.boolean().optional(),
-  /** The folders and databases in which the program keeps data, besides `{data}`. */
+  /** The folders and databases in which the program keeps data, other than the data folder `{data}`. */
   volumes: namedEntriesSchema(volume).optional(),
   /** The command that runs after the data was restored, before the program starts. */
   afterRestore: command.optional(),
@@ -184,7 +196,7 @@ const programFields = processFields.extend({
     .optional(),
   /** The command that runs at each upgrade after the migration steps. It also runs before the program first starts on new data. */
   onUpgrade: command.optional(),
-  /** The transform: a command that converts the previous version's directory. */
+  /** The program's state transform: a command that converts the data folder of the previous version to the new format. */
   migrate: command.optional(),
   /** The command that converts this version's directory back to the previous version's format. */
   reverse: command.optional()
@@ -205,7 +217,7 @@ export type ProgramPlan = Omit<Program, 'files' | 'processes'> & {
   readonly processes?: Readonly<Record<string, FurtherProcess & { readonly bundle?: string }>> | undefined
   /** The bundle of the previous release. Present if there are migration steps, or if a command of the upgrade uses `{previous}`. */
   readonly previous?: string
-  /** The time limit for one check, if the operator has raised it. */
+  /** The time limit for one health check. Present only if the operator has changed the time limits (`limitFactor`). */
   readonly checkMs?: number
   /** Set in an upgrade from a release without containers to one with containers. The peer then sets the owners of the files in the volumes. */
   readonly setsOwners?: true
@@ -216,7 +228,7 @@ type FurtherProcess = Readonly<Omit<z.infer<typeof furtherProcess>, 'files'>>
 /** One process of a program. It can be the main process. */
 type Process = FurtherProcess & { readonly name: string; readonly isMain: boolean; readonly after: string[] }
 
-/** A process as one peer runs it. */
+/** One process of a program, with the bundle that contains its files for this peer's platform. */
 export type ProcessPlan = Process & Pick<ProgramPlan, 'bundle'>
 
 /** Returns all processes of a program in start order: each process comes after those that it lists in `after`. */
@@ -274,7 +286,7 @@ export function listProgramBundles(program: ProgramPlan): string[] {
 
 /** The bundle with the files of one process for one platform. */
 export interface ProcessBundle {
-  /** Absent if the program has only one process. */
+  /** The name of the process. Absent if the program has only one process. */
   readonly process?: string
   readonly platform: string
   readonly bundle: string
@@ -358,7 +370,10 @@ function validateProcesses(program: Program): string | undefined {
 /** A port on which a program listens. */
 export type Endpoint = Readonly<z.infer<typeof endpoint> & { name: string }>
 
-/** The name of the main endpoint. It receives the routes of the contract, and the callers of `--http` and `--tcp`. */
+/**
+ * The name of the main endpoint. The peer forwards the HTTP routes of the contract to this endpoint, and also the callers that connect to
+ * the listeners of `--http` and `--tcp`.
+ */
 export const mainEndpointName = 'port'
 
 /** Returns the endpoints of a program. A worker has none. */
@@ -368,7 +383,10 @@ export function endpointsOf({
   return Object.entries(endpoints).map(([name, each]) => ({ ...each, name }))
 }
 
-/** Whether a program may be a worker whose author forgot `--endpoint none`: it has the default endpoint, but no command or check uses its port. */
+/**
+ * Whether a program may be a worker (a program without a port) whose author forgot `--endpoint none`. That is suspected if the program has
+ * the default endpoint, but no command or check uses the port.
+ */
 export function mayBeUndeclaredWorker({
   endpoints,
   run,
@@ -410,7 +428,7 @@ export function bundleForPlatform({ files }: Pick<Program, 'files'>, platform: s
   return files[platform] ?? files['any']
 }
 
-/** Returns how long the checks of the service must keep passing before its group counts the member as available. */
+/** Returns how long the service's health checks must keep passing before a member counts as available in its group. */
 export function requiredCaughtUpMs(
   upgrade: { readonly program?: Omit<Program, 'files'> | undefined } | undefined
 ): number {
@@ -426,8 +444,8 @@ export function validateProgram(program: unknown): string | undefined {
 }
 
 /**
- * Returns the command that starts a program in the dry run before an upgrade, or undefined if the program must not be started.
- * Replicated programs never start.
+ * Returns the command that starts a program in the rehearsal (the dry run before an upgrade), or undefined if the rehearsal must not start
+ * the program. A rehearsal never starts a replicated program.
  */
 export function rehearsalCommandOf({
   rehearse,
@@ -440,8 +458,8 @@ export function rehearsalCommandOf({
 }
 
 /**
- * Checks that an upgrade never runs a replicated program on a copy of its directory. Returns a description of the problem, or undefined if
- * there is none.
+ * Checks that an upgrade never runs a replicated program (a member of a cluster) on a copy of its data folder. Returns a description of the
+ * problem, or undefined if there is none.
  */
 export function validateReplicatedUpgrade(upgrade: {
   readonly program?: Program | undefined
@@ -461,7 +479,10 @@ export const defaultReadyTimeoutMs = 60_000
 /** How long a program may take to stop, unless its author has set `stopMs`. */
 export const defaultStopTimeoutMs = 10_000
 
-/** The id of the bundle with the default module, which a program gets if its author has written no module. That module has no routes. */
+/**
+ * The id of the bundle with the default module. A program uses this module if its author has written none. The default module declares no
+ * HTTP routes.
+ */
 export const routelessBundleId = '3325395479c84b28b8730d02cb103e0acadb9722e23f1d24175824b5cb359375'
 
 /** The path at which every sandbox mounts the release. It is fixed, so that software which hard-codes its installation path can be built for it. */

@@ -10,24 +10,26 @@ export function toReleaseSeries(release: string): string {
 }
 
 /**
- * The oldest Instar that a newly built descriptor requires, unless it uses one of the `features`. Peers with an older Instar must keep
- * getting the service's releases. So raise this only if bundles need a newer host, and never above the previous series.
+ * The minimum release of Instar that a newly built descriptor requires by default. Using one of the `descriptorFeatures` raises the
+ * requirement. Peers with an older Instar must still be able to install the service's releases. So raise this default only if bundles need
+ * a newer host, and never above the previous minor version of Instar.
  */
 export const defaultRuntimeRequirement = '>=0.3.0'
 
 /** The host features that a bundle can require, and that older releases of Instar lack. A class upgrade lists them in `uses` (§16). */
 export const hostCapabilities = [
-  // The gateway serves the assets in the bundle.
+  // The peer's HTTP gateway serves the assets (static files) in the bundle.
   'assets',
-  // The host supports the options of derived code: `inputs`, `startsEmpty` and `setsAside`.
+  // The host supports the options that the code of a derived upgrade uses: `inputs`, `startsEmpty` and `setsAside`.
   'derivation',
-  // The host has `ctx.header`, `ctx.setHeader` and `ctx.redirect`, and refuses requests from web pages of other origins.
+  // The host has `ctx.header`, `ctx.setHeader` and `ctx.redirect`, and refuses requests from web pages of other origins (CSRF protection).
   'headers',
-  // The host has `ctx.isShadow`.
+  // The host provides `ctx.isShadow`, which is true while code repeats a command of another version.
   'isShadow',
   // The host has `ctx.randomBytes` and `ctx.randomUUID`.
   'randomBytes',
-  // When a twin repeats a command of the other version, the host does not repeat its queued calls and timers.
+  // In a twin upgrade, each version repeats the commands of the other version. The host does not queue the calls or change the timers of
+  // such a command a second time.
   'repeatedEffects'
 ] as const
 
@@ -40,8 +42,8 @@ export function isLaterRelease(release: string, other: string): boolean {
 }
 
 /**
- * Whether a release is more than one series (minor version) ahead of another. It then need not be compatible with the other release's data
- * or protocol.
+ * Whether `release` is more than one series (minor version) ahead of `other`. Such a release need not be compatible with the data or the
+ * protocol of `other`.
  */
 export function skipsReleaseSeries(release: string, other: string): boolean {
   const [major = 0, minor = 0] = other.split('.').map(Number)
@@ -64,7 +66,10 @@ export function satisfiesRuntime(runtime: string, instar: string): boolean {
   return isReleaseAtLeast(instar, runtimeRequirementPattern.exec(runtime)?.slice(1).map(Number))
 }
 
-/** Compares a release such as `22.12.0` with the numbers of the lowest allowed release. False if either is unknown. */
+/**
+ * Whether a release such as `22.12.0` is at least `needed`, the lowest allowed release as a list of numbers. False if `release` cannot be
+ * parsed, or if `needed` is undefined.
+ */
 export function isReleaseAtLeast(release: string, needed: readonly number[] | undefined): boolean {
   const here = /^(\d+)\.(\d+)\.(\d+)/.exec(release)?.slice(1).map(Number)
   if (needed === undefined || here === undefined) return false

@@ -13,7 +13,10 @@ import {
 const timeOfDay = z.string().regex(/^([01]\d|2[0-3]):[0-5]\d$/)
 
 const stageSchema = z.union([
-  /** The given percentage of peers, taken from the front of the roll-out order. The first peer is always included. */
+  /**
+   * The given percentage of peers, taken from the front of the roll-out order (the order in which peers upgrade). The first peer is always
+   * included.
+   */
   z.strictObject({ percent: z.int().min(1).max(99) }),
   /** All peers that have these labels. */
   z.strictObject({
@@ -23,11 +26,14 @@ const stageSchema = z.union([
 ])
 
 const simpleStrategySchema = z.discriminatedUnion('type', [
-  /** Upgrade as soon as the trust, health and limit checks allow it. */
+  /** Upgrade as soon as the checks that always apply allow it: trust in the signatures, health, and the group's limit on unavailable members. */
   z.strictObject({ type: z.literal('eager') }),
-  /** Upgrade in waves of 1, 2, 4, … peers, up to a quarter of the class. A wave starts when 80 % of the peers before it have committed. */
+  /**
+   * Upgrade in waves of 1, 2, 4, … peers, up to a quarter of the peers that run the class. A wave starts when 80 % of the peers in earlier
+   * waves have committed.
+   */
   z.strictObject({ type: z.literal('waves') }),
-  /** Peers upgrade at most `maxUnavailable` at a time. The limit applies to `group`, or by default to the whole class. */
+  /** At most `maxUnavailable` peers upgrade at a time. The limit applies to the members of `group`, or by default to all peers that run the class. */
   z.strictObject({
     type: z.literal('rolling'),
     maxUnavailable: z.int().min(1).max(10_000),
@@ -57,7 +63,7 @@ const simpleStrategySchema = z.discriminatedUnion('type', [
   }),
   /** All peers upgrade together, once this time has come and every peer is ready. */
   z.strictObject({ type: z.literal('bigFlip'), time: isoTimeSchema }),
-  /** Upgrade when nearly all peers of another class have committed the version. `class` is that class's name in the new version. */
+  /** Upgrade when nearly all peers of another class have committed the version. `class` is the name that the other class has in the new version. */
   z.strictObject({ type: z.literal('afterClass'), class: classNameSchema }),
   /** Upgrade only while the peer receives at most this many calls per second. */
   z.strictObject({ type: z.literal('whenIdle'), callsPerSecond: z.int().min(0).max(1_000_000) }),
@@ -82,7 +88,10 @@ const strategySchema = z.discriminatedUnion('type', [
   })
 ])
 
-/** Defines when peers upgrade: as the strategy allows, or after the deadline unless failures have paused the roll-out (R16). */
+/**
+ * Defines when peers upgrade. A peer upgrades when the strategy allows it, or else after the deadline. The deadline does not apply while
+ * failures have paused the roll-out (R16).
+ */
 export const scheduleSchema = z.strictObject({
   strategy: strategySchema,
   /**
@@ -105,7 +114,7 @@ export type Strategy = Readonly<z.infer<typeof strategySchema>>
 export type SimpleStrategy = Readonly<z.infer<typeof simpleStrategySchema>>
 /** A scheduling function that an author has written. */
 export type FunctionStrategy = Extract<SimpleStrategy, { type: 'function' }>
-/** The peers of one stage of a roll-out. */
+/** Selects the peers of one stage of a roll-out: by percentage, by labels or by id. */
 export type RollOutStage = Readonly<z.infer<typeof stageSchema>>
 /** A strategy with its deadline. */
 export type Schedule = Readonly<z.infer<typeof scheduleSchema>>

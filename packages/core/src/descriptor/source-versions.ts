@@ -1,6 +1,6 @@
 import { stableChannel } from './channel-name.js'
 
-/** The part of a descriptor that defines from which versions its class upgrades start. */
+/** The part of a descriptor that defines the source versions, from which its class upgrades start. */
 interface WithSourceVersions {
   readonly version: number
   readonly channels?: Readonly<Record<string, number>> | undefined
@@ -15,19 +15,19 @@ interface WithSourceVersions {
   }>
 }
 
-/** Returns the version from which a class upgrade to `version` starts. */
+/** Returns the source version of a class upgrade to `version`: the version from which that upgrade starts. */
 export function sourceVersionOf({ from }: { readonly from?: number | undefined }, version: number): number {
   return from ?? version - 1
 }
 
-/** Returns the channels that get a version of the service. */
+/** Returns the channels to which a version of the service is released. */
 export function channelsOf({ channels }: Pick<WithSourceVersions, 'channels'>): readonly string[] {
   return channels === undefined ? [stableChannel] : Object.keys(channels).sort()
 }
 
 /**
- * Returns the version that precedes this one in a channel. If the channel does not get this version, it returns the predecessor in the
- * stable channel, or else the oldest predecessor.
+ * Returns the version that precedes this version in a channel. If this version is not released to that channel, the result is its
+ * predecessor in the stable channel. If it is not released there either, the result is its oldest predecessor.
  */
 export function baseVersionInChannel(
   { version, channels, supersedes }: Omit<WithSourceVersions, 'classes'>,

@@ -147,7 +147,10 @@ const queuedCallText = '; a queued call that its receiver cannot run becomes a d
 const replicatedText =
   '; the old program must accept the current files, and peers do NOT test this for a replicated program'
 
-/** Describes an exact rollback. A twin keeps its old state, which is up to date, and sets the new state aside. An extension has only one state. */
+/**
+ * Describes a lossless (`exact`) rollback. After a twin upgrade, the peer returns to the old class's state, which is up to date, and saves
+ * the new state for the operator. After an extension, both versions share one state.
+ */
 function describeExactRollback(adds: string | undefined, names: VersionNames): string {
   if (adds !== undefined)
     return `exact: all stored data is kept, but the service LOSES ${adds}; ${names.old} may refuse or overwrite stored values that it does not know`
@@ -162,7 +165,7 @@ const rollbackTexts: Readonly<Record<ClassUpgrade['back'], string>> = {
   none: 'NONE: a peer that has upgraded stays on the new version'
 }
 
-/** Describes the trial and the rollback of an update of Instar, like {@link describeClassUpgrade}. */
+/** Describes the trial and the rollback of an update of Instar. {@link describeClassUpgrade} does the same for a class upgrade. */
 export function describeInstarUpdate({ stableMs }: InstarUpdate): Pick<UpgradeDescription, 'health' | 'back'> {
   return {
     health: `the new release must run the service for ${formatDuration(stableMs, 'exact')}, and must sync and fetch from another member`,

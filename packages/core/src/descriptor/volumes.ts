@@ -38,8 +38,8 @@ export function withKeptVolumes<P extends WithVolumes>(
 }
 
 /**
- * Returns the volumes that a new release no longer uses (`dropped`), and those that start empty (`empty`). An image's volume stays declared
- * while no service mounts it, so it does not count as empty when it is mounted again.
+ * Returns the volumes that a new release no longer uses (`dropped`), and those that start empty (`empty`). The volume of a container image
+ * stays declared even while no service mounts it. So such a volume does not count as empty when a later release mounts it again.
  */
 export function compareVolumes(before: Program | undefined, after: Program): { dropped: string[]; empty: string[] } {
   const usedBy = (program: Program): string[] => {
@@ -129,7 +129,7 @@ export function listRequiredConfigNames(
   ]
 }
 
-/** Splits `own:<URL>` or `shared:<URL>`. Returns undefined for any other text, and if it is unclear where a password ends. */
+/** Splits `own:<URL>` or `shared:<URL>`. Returns undefined for any other text, and for a URL in which the end of the password is ambiguous. */
 export function toDatabaseBinding(value = ''): DatabaseBinding | undefined {
   // This uses a regular expression, because the class `URL` rejects forms that PostgreSQL allows, such as a user without a host.
   const form = /^(own|shared):(([a-z][\w+.-]*:\/\/)(?:([^:@/?]*)(?::([^@/]*))?@)?([^@?]*)(?:\?([^@]*))?)$/

@@ -42,7 +42,8 @@ const untriedPhases: ReadonlySet<Phase> = new Set<Phase>([
  * - At least `abortPercent` of the peers that tried the version have failed.
  * - The failed peers are a large enough share of their class (see `findBlockingClasses`).
  *
- * Before the upgrade, the gate also counts peers that have left the version for an unknown later one, because it may have been halted.
+ * Before the upgrade, the gate also counts peers that have moved on to a later version that this peer does not know. They may have done so
+ * because this version was halted.
  *
  * Failures before a `resume` are ignored. Each version has its own gate, so a failed version does not block the version that fixes it.
  */
@@ -52,7 +53,8 @@ export function evaluateHealthGate(
   now: Now,
   own = state.versions.get(version)
 ): GateState {
-  // A failed update of Instar must not keep the service from moving past the update's version number.
+  // Updates of Instar and versions of the service share one sequence of numbers. A failed update must not keep the service from moving past
+  // the update's number.
   if (findInstarUpdate(state.log, version) !== undefined && !own?.isUpdate) return gateOpenState
   if (own !== undefined && isFailurePhase(own.phase)) {
     const cause = own.cause ?? 'no cause is known'
@@ -93,7 +95,7 @@ function findWidespreadFailure(state: PeerState, now: Now, objections: RosterQue
   return undefined
 }
 
-/** Returns a roster query for the peers that have tried the version, or that match `objections`. */
+/** Returns a roster query for the peers that have tried the version. It also matches every peer that the query `objections` matches. */
 function triedPeersQuery(log: VersionLog, objections: RosterQuery<string>): RosterQuery<string> {
   const { name, version, keyOf } = objections
   return {
@@ -110,14 +112,18 @@ function hasTried({ announcement, committed }: AdmittedPeerSnapshot, log: Versio
   return phase !== undefined && !untriedPhases.has(phase)
 }
 
-/** Returns a roster query for the peers that have failed, or have left the version for a later one that this peer does not know. */
+/**
+ * Returns a roster query for the peers at which the version has failed, and for those that have moved on to a later version that this peer
+ * does not know.
+ */
 function abandoningPeersQuery(state: PeerState, version: number): RosterQuery<string> {
   const { log } = state
   const newest = newestKnownVersion(state)
   const failed = failedPeersQuery(state, version)
   const hasMovedOn = ({ announcement, objectsAs }: AdmittedPeerSnapshot): boolean => {
     if (objectsAs === undefined || findClassUpgrade(log, objectsAs, version) === undefined) return false
-    // Ignore a diverged peer. The root keys have rejected the version that it runs, so this peer would wait for that version's documents forever.
+    // Ignore a diverged peer, which runs a version that the root key holders have rejected. Otherwise this peer would wait forever for the
+    // trust documents of that version.
     if (announcement.versions.some(each => each.phase === 'diverged')) return false
     return findAnnouncedPhase(announcement, version) === 'superseded' || announcement.running.version > newest
   }
@@ -157,8 +163,8 @@ export function mayBePausedBySchedule(state: PeerState, progress: VersionProgres
 }
 
 /**
- * Returns the other peers at which a version has failed, if the failures are serious enough to alert every operator. They are if they have
- * paused the roll-out at some peer, or affect a noticeable share of a class. Otherwise the list is empty.
+ * Returns the other peers at which a version has failed, if the failures are serious enough to alert every operator. Otherwise the list is
+ * empty. Failures are serious if they have paused the roll-out at some peer, or if they affect a noticeable share of a class.
  */
 export function listPeersWithAlarmingFailures(state: Readonly<PeerState>, version: number, now: Now): Sequence<string> {
   const query = failedPeersQuery(state, version)
@@ -169,7 +175,10 @@ export function listPeersWithAlarmingFailures(state: Readonly<PeerState>, versio
     : []
 }
 
-/** Returns the other peers whose trial of a version is inconclusive, if that has paused the roll-out at some peer. Otherwise the list is empty. */
+/**
+ * Returns the other peers whose trial of a version is inconclusive. The list is empty unless one of these trials has paused the roll-out,
+ * here or at another peer.
+ */
 export function listPausingInconclusivePeers(state: Readonly<PeerState>, version: number, now: Now): Sequence<string> {
   const inconclusive = [...findInconclusivePeers(state, version, now).values()]
   return inconclusive.length > 0 && isPausedByPeers(state, version, now, inconclusive)

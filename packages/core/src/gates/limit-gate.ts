@@ -19,16 +19,16 @@ import { scheduleOf } from './schedule-gate.js'
 import { embedReasonInSentence } from '../reason.js'
 
 /**
- * A peer ignores the grants for a slot request that is older than this, because the granting members may have failed since. The group's
- * limit itself does not depend on clocks.
+ * A peer ignores the grants for its slot request (for permission to go down) once the request is older than this. The members that granted
+ * it may have failed since. The group's limit itself does not depend on clocks.
  */
 export const slotRequestAgeMsMax = 15_000
 
 type SlotPurpose = NonNullable<PeerState['slots']['purpose']>
 
 /**
- * Returns a closed gate if something is known to keep this peer from getting a slot (R17). An open gate does not permit the peer to go
- * down. Only `requestSlot` does.
+ * Returns a closed gate if something is known to keep this peer from getting a slot, which is its group's permission to go down (R17). An
+ * open gate does not permit the peer to go down. Only `requestSlot` does.
  */
 export function evaluateLimitGate(state: Readonly<PeerState>, purpose: SlotPurpose, now: Now): GateState {
   if (waitsForUpdate(state, purpose)) return updateTrialGate
@@ -59,7 +59,7 @@ export function evaluateUpdateLimitGate(state: Readonly<PeerState>, now: Now): G
 
 /**
  * Requests a slot, the permission to go down, from this peer's groups. If the returned gate is open, the peer may go down in this step.
- * Otherwise call it again in each step.
+ * Otherwise call this function again in each step.
  */
 export function requestSlot({ state, now }: StepContext, purpose: SlotPurpose): GateState {
   if (waitsForUpdate(state, purpose)) return updateTrialGate
@@ -77,7 +77,7 @@ export function requestSlot({ state, now }: StepContext, purpose: SlotPurpose): 
   return createClosedGate('limit', 'R17', 'it asks the other members of its group whether it may go down')
 }
 
-/** Returns the group in which this peer waits for a slot, if there is one. */
+/** Returns the group in which this peer waits for a slot (permission to go down), if there is one. */
 export function findGroupWithoutFreeSlot(state: Readonly<PeerState>, now: Now): GroupWithoutSlot | undefined {
   const view = buildSlotView(state, now)
   return view && findFullGroup(view)
@@ -102,7 +102,10 @@ function waitsForUpdate(state: Readonly<PeerState>, purpose: SlotPurpose): boole
   return purpose !== 'restart' && isUpdatingInstar(state) && scheduleOf(state, purpose) !== undefined
 }
 
-/** Returns this peer's view of its groups' slots, or undefined if no limit applies. A version that does not change the class needs no slot. */
+/**
+ * Returns this peer's view of its groups' slots (permissions to go down), or undefined if no limit on downtime applies. A version that does
+ * not change the class needs no slot.
+ */
 function slotViewIfLimited(state: Readonly<PeerState>, purpose: SlotPurpose, now: Now): SlotView | undefined {
   if (purpose !== 'restart' && scheduleOf(state, purpose) === undefined) return undefined
   const view = buildSlotView(state, now)
@@ -110,8 +113,8 @@ function slotViewIfLimited(state: Readonly<PeerState>, purpose: SlotPurpose, now
 }
 
 /**
- * Whether the peer already counts as down, and so needs no further slot. For example, the repair of a version on trial uses the slot of
- * that trial.
+ * Whether the peer already counts as down, and so needs no further slot (its group's permission to go down). For example, if a version is
+ * on trial, the upgrade to its repair reuses the slot of that trial.
  */
 function needsNoSlot(state: Readonly<PeerState>, purpose: SlotPurpose, now: Now): boolean {
   return isOutOfService(state, now) || (purpose !== 'restart' && isChangingVersion(state))
@@ -130,7 +133,7 @@ const slotBlockerTexts: Readonly<Record<SlotBlocker, string>> = {
   silent: 'not answering'
 }
 
-/** Explains why a replica that no signed group contains has the limit 0, and how to fix that. */
+/** Explains why replicas that belong to no signed group may not go down (their limit is 0), and how to fix that. */
 export function describeUngroupedReplicas({ members }: LimitedGroup): string {
   return `no signed group contains ${formatShortPeerIds(members)}, unlike the other replicas: add each replica to the group of its cluster with \`instar member group\``
 }
@@ -186,8 +189,9 @@ function evaluateLastMemberGate(state: Readonly<PeerState>, view: SlotView, vers
 }
 
 /**
- * Whether another member will upgrade after this one, which is out of service. Such members request no slot, and so could all upgrade at
- * once. To prevent that, the one with the highest id counts as the last.
+ * Whether another member will upgrade after this peer, given that this peer is out of service. Members that are out of service request no
+ * slot (permission to go down), so they could all upgrade at once. To prevent that, the one with the highest peer id counts as the last to
+ * upgrade.
  */
 function upgradesAfterSelf({ self, others }: SlotView, peer: string): boolean {
   const standing = others.get(peer)?.slot.standing
@@ -195,8 +199,9 @@ function upgradesAfterSelf({ self, others }: SlotView, peer: string): boolean {
 }
 
 /**
- * Whether a member that has not upgraded yet has granted this peer's request in each group. With a limit above 1, the last two members
- * could otherwise upgrade together, and bypass the wait of the last member.
+ * Whether, in each group, this peer's slot request has been granted by a member that has not upgraded yet. The last member of a group must
+ * wait before it upgrades. If a group lets several members go down at once, its last two members could otherwise upgrade together, and both
+ * bypass that wait.
  */
 function hasGrantFromRemainingMember(state: Readonly<PeerState>, view: SlotView, version: SlotPurpose): boolean {
   if (version === 'restart' || lastMemberRequirement(state, version) === undefined) return true

@@ -42,7 +42,7 @@ export interface UpgradeDeadline {
   readonly version: number
   /** The deadline plus this peer's individual delay, as wall clock time. The delay keeps late peers from upgrading all at once. */
   readonly atMs: number
-  /** What happens at the deadline, worded as a part of a sentence. */
+  /** What happens at the deadline. The text is a clause that a message can embed. */
   readonly then: string
   /** Whether this peer needs an operator's approval even after the deadline (`manual`). */
   readonly needsApproval: boolean

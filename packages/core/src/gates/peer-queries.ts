@@ -40,7 +40,8 @@ function queryPeers<Item>(
 
 /**
  * Like `queryPeers`, for a query about the roll-out of a version. Each channel has its own roll-out, so the query sees only the peers of
- * this peer's channel. For an update of Instar, it sees all peers that accept updates as one class, each with its progress in that update.
+ * this peer's channel. If the version is an update of Instar, the query treats all peers that accept updates as one class, and sees each
+ * peer's progress with that update.
  */
 export function queryRollOutPeers<Item>(
   state: Readonly<PeerState>,
@@ -59,7 +60,8 @@ export function queryRollOutPeers<Item>(
     const { announcement } = peer
     const there = extractUpdateProgress(announcement, { ...update, version })
     if (announcement.updates === undefined || isStoppedPhase(there.phase)) return undefined
-    // The other peer may have skipped this release for a repair that this peer does not know yet. So its commit does not count.
+    // The other peer may have skipped this release of Instar in favour of a repair that this peer does not know yet. Its phase `committed`
+    // then proves nothing about this release.
     const isUnproven =
       there.phase === 'committed' && announcement.newest > log.length && announcement.instar !== update.release
     const versions = [isUnproven ? { ...there, phase: 'waiting' as const } : there]
@@ -79,7 +81,10 @@ export function queryRollOutPeers<Item>(
   })
 }
 
-/** Whether another peer takes part in the same roll-out of a service version as this peer: it follows the same channel, and gets the version. */
+/**
+ * Whether another peer takes part in the same roll-out of a service version as this peer. The other peer must follow the same channel, and
+ * the version must be offered to it.
+ */
 export function isInRollOut(
   { log, lineage, isWithoutService }: Readonly<PeerState>,
   { announcement }: AdmittedPeerSnapshot,
@@ -90,7 +95,7 @@ export function isInRollOut(
   return !hasChannels(log) || takesPartInRollOut(log, { channel, running: announcement.running.version }, version)
 }
 
-/** Returns the key under which this peer counts in the roll-out of a version; see `AdmittedPeerSnapshot.objectsIn`. */
+/** Returns the key of the class with which this peer is counted in the roll-out of a version; see `AdmittedPeerSnapshot.objectsIn`. */
 function ownClassKey({ log, lineage }: Readonly<PeerState>, version: number): string | undefined {
   return findInstarUpdate(log, version) === undefined ? lineage && classKey(lineage) : instarUpdateClassName
 }
@@ -141,7 +146,10 @@ export function findBlockingClasses(
     .sort(([a], [b]) => (a < b ? -1 : 1))
 }
 
-/** Counts the other admitted peers that run this peer's class in its channel, and share its history up to this version. */
+/**
+ * Counts the other admitted peers that run the same class and follow the same channel as this peer, and that share its version history up
+ * to `version`.
+ */
 export function countAdmittedInOwnClass(state: Readonly<PeerState>, version: number, now: Now): number {
   const isCounted = (peer: AdmittedPeerSnapshot) => peer.isOwnClass && isInRollOut(state, peer, version)
   return listMatchingPeers(state, now, 'admitted of own class', version, isCounted).length
@@ -169,14 +177,14 @@ export function isAdmittedPeer(state: Readonly<PeerState>, peer: string, now: No
 
 /**
  * Decides which reported failures and inconclusive results of one version still count after a resume. The health gate, the schedules and
- * the status all use it.
+ * the status report all use this classifier.
  */
 export interface FailureClassifier {
   /** Changes whenever the results of the functions below can change. Use it as the `parameter` of a roster query, to invalidate its cache. */
   readonly parameter: unknown
-  /** Whether the peer reports a failure that counts. */
+  /** Whether the peer reports a failure that no resume has cleared. */
   readonly hasFailed: (peer: AdmittedPeerSnapshot) => boolean
-  /** Whether the peer is live, and reports an inconclusive trial that counts. */
+  /** Whether the peer is live, and reports an inconclusive trial that no resume has cleared. */
   readonly isInconclusive: (peer: AdmittedPeerSnapshot) => boolean
   /** Whether the peer reports a failure or an inconclusive result that is ignored because of a later resume. */
   readonly isExcused: (peer: AdmittedPeerSnapshot) => boolean
@@ -190,16 +198,16 @@ export function createFailureClassifier({ log, resumedHere }: Readonly<PeerState
     if (progress === undefined || !isFailedOrInconclusive(progress)) return 'none'
     // Ignore reports from a class that the version does not change, because that class runs no new code that could fail.
     if (findClassRollOutSettings(log, objectsAs, version) === undefined) return 'none'
-    // A signed resume will also reach the peer whose rehearsal rejected the version. That peer stays in its wave until it upgrades or
-    // announces that it is blocked.
+    // The other peer reports that its rehearsal has rejected the version. After a signed resume, ignore the report, because the resume will
+    // reach the reporting peer too. That peer stays in its wave until it upgrades or announces that it is blocked.
     if (progress.isCaught === true) return resumed?.order === undefined ? 'inconclusive' : 'none'
     if (progress.isExcused === true) return 'excused'
     const report = reportsFailure(progress) ? 'failed' : 'inconclusive'
     // An operator's local resume does not clear another peer's inconclusive result. Only the authors can do that (promise E).
     if (report === 'inconclusive' && resumed?.isByOperator === true && progress.afterResume === resumed.order)
       return report
-    // A peer that was offline receives a resume late, possibly after failures that happened since that resume. So a failure that names the
-    // resume always counts.
+    // A peer that was offline receives a resume late, possibly after it has heard of newer failures. Arrival times would then wrongly
+    // excuse those failures. So a failure always counts if its `afterResume` field says that it happened after this resume.
     if (resumed === undefined || (order !== undefined && progress.afterResume === order)) return report
     return (entry.troubleMonoMs.get(version) ?? Infinity) > resumed.monoMs ? report : 'excused'
   }
@@ -217,12 +225,18 @@ export function failedPeersQuery(state: Readonly<PeerState>, version: number): R
   return { name: 'failed', version, parameter, ...byClass(hasFailed) }
 }
 
-/** Returns the part of a query that lists the ids of the matching peers, grouped by the class for which their reports count. */
+/**
+ * Returns the fields of a roster query that list the ids of the matching peers. The peers are grouped by the class towards which their
+ * reports count.
+ */
 function byClass(matches: (peer: AdmittedPeerSnapshot) => boolean): Pick<RosterQuery<string>, 'keyOf' | 'listing'> {
   return { keyOf: peer => (matches(peer) ? peer.objectsIn : undefined), listing: peerIdListFormat }
 }
 
-/** Returns the live peers whose trial of a version is inconclusive, by class. It omits a class in which a peer has passed with real calls. */
+/**
+ * Returns the live peers whose trial of a version is inconclusive, grouped by class. A class is omitted if one of its peers has passed its
+ * trial with real calls.
+ */
 export function findInconclusivePeers(
   state: Readonly<PeerState>,
   version: number,
@@ -232,7 +246,8 @@ export function findInconclusivePeers(
   const select = (name: string, matches: (peer: AdmittedPeerSnapshot) => boolean) =>
     queryRollOutPeers(state, now, { name, version, parameter, ...byClass(matches) })
   const inconclusive = new Map(select('inconclusive', isInconclusive))
-  // Skip the search for peers that passed with real calls, because peers do not announce that for an update of Instar.
+  // For an update of Instar, skip the search for peers that have passed their trial with real calls. Peers announce such a pass only for
+  // versions of the service.
   if (inconclusive.size === 0 || findInstarUpdate(state.log, version) !== undefined) return inconclusive
   const passed = select(
     'tested',
@@ -252,8 +267,8 @@ export function listInconclusiveInOwnClass(state: Readonly<PeerState>, version: 
 }
 
 /**
- * Returns the announcement fields `afterResume` and `isExcused`. Other peers use them to decide whether a resume order covers this peer's
- * failure or inconclusive trial (`doubt`).
+ * Returns the announcement fields `afterResume` and `isExcused`. Other peers use these fields to decide whether a signed resume has cleared
+ * this peer's failure or inconclusive trial. The parameter `doubt` is the inconclusive result, if there is one.
  */
 export function buildResumeFields(
   { resumedHere }: PeerState,

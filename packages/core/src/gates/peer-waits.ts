@@ -28,8 +28,8 @@ export function listPeerWaits(state: Readonly<PeerState>, now: Now): readonly Pe
 }
 
 /**
- * Selects the waits that an operator must resolve: the other peer is live, but is blocked, or is still not ready long after this peer was.
- * A peer that is ready and only waits for its wave is not stuck.
+ * Selects the waits that an operator must resolve. In such a wait, the other peer is live, but it is blocked, or it is still not ready long
+ * after this peer became ready. A peer that is ready and only waits for its wave is not stuck.
  */
 export function selectStuckPeerWaits(
   state: Readonly<PeerState>,
@@ -48,7 +48,8 @@ export function selectStuckPeerWaits(
     const isLate = now.wallMs - readyMs > upgrade.probationMs + introduceGraceMs
     const isBlocked = announcesBlockedUpgrade(entry.announcement, version)
     const isReady = comparePhases(findAnnouncedPhase(entry.announcement, version) ?? 'known', 'introduced') >= 0
-    // If a ready peer is blocked, its operator has chosen that, for example with a hold. So it counts as stuck only once it is also late.
+    // If a ready peer is blocked, its operator has blocked it on purpose, for example by putting the version on hold. So the peer counts as
+    // stuck only once it is also late.
     return isReady ? isBlocked && isLate : isBlocked || isLate
   })
 }
@@ -66,7 +67,7 @@ function findAwaitedPeers(state: Readonly<PeerState>, progress: VersionProgress,
   if (upgrade !== undefined && loading?.wait?.kind === 'peers') {
     const untilMs = ({ announcement: { peer } }: RosterEntry): number => {
       const monoMs = (loading.waited.sinceMonoMs.get(peer) ?? now.monoMs) + introduceGraceMs + upgrade.probationMs
-      // A wait outlasts this timeout only if all peers of a stage are gone. It then lasts until the deadline.
+      // This peer still waits after the timeout only if all peers of a roll-out stage are gone. The wait then lasts until the deadline.
       return loading.decidedMonoMs > monoMs ? effectiveDeadlineMs(state, upgrade.schedule, version) : wallMsOf(monoMs)
     }
     return { ahead: loading.wait.waitsFor, untilMs }
@@ -82,8 +83,8 @@ function findAwaitedPeers(state: Readonly<PeerState>, progress: VersionProgress,
     ahead: gate.waitsFor,
     untilMs(entry) {
       const there = findAnnouncedPhase(entry.announcement, version)
-      // The wait for a silent peer normally times out. If the peer went silent during its own upgrade, wait until the deadline instead
-      // (R18). The same holds if the schedule still waits after the timeout, for example for its only canary.
+      // The wait for a silent peer normally times out. In two cases, it lasts until the deadline instead. The peer went silent during its
+      // own upgrade (R18). Or the timeout has passed and the schedule still waits for the peer, for example because it is the only canary.
       const keepsPlace =
         (there !== undefined && isSwitchingOrOnTrial(there)) || !isReachable(entry, now.monoMs, timeoutMs)
       return keepsPlace ? deadlineMs : Math.min(deadlineMs, wallMsOf((entry.silentMonoMs ?? now.monoMs) + timeoutMs))

@@ -52,7 +52,7 @@ export function evaluateScheduleGate(state: PeerState, progress: VersionProgress
   const others = isPastDeadline(state, schedule, progress.version, now)
     ? gateOpenState
     : evaluateOthersServingGate(state, progress, now)
-  // If this peer is cut off from the network, report that. The other peers only appear silent.
+  // If this peer is cut off from the network, report the lost connection instead. The other peers only appear silent because of it.
   if (!others.open) return contact.open ? others : contact
   const strategy = evaluateStrategyGate(state, progress, now)
   if (strategy.open) return contact
@@ -130,7 +130,7 @@ export function evaluatePolicyGate(
 
 /**
  * Blocks an upgrade whose rehearsal predicts a longer pause than callers can wait. The author or the operator can allow that pause. A peer
- * with maintenance windows needs neither, because it upgrades only in a window.
+ * with maintenance windows needs no such permission, because it upgrades only in a window.
  */
 export function evaluateDowntimeGate(state: PeerState, progress: VersionProgress): GateState {
   const { version, rehearsal } = progress
@@ -148,8 +148,8 @@ export function evaluateDowntimeGate(state: PeerState, progress: VersionProgress
 }
 
 /**
- * Blocks a rehearsal or a restart while the running program fails its `settled` check, which means that it has work in progress. An open
- * gate does not permit the step: the caller must still call `ensureProgramSettled`.
+ * Blocks a rehearsal or a restart while the running program fails its `settled` check. A failed check means that the program has work in
+ * progress. An open gate alone does not permit the step: the caller must still call `ensureProgramSettled`.
  */
 export function evaluateSettledGate(state: Readonly<PeerState>, progress: VersionProgress, now: Now): GateState {
   const cause = state.settled.last?.cause
@@ -200,8 +200,8 @@ export function repairsLocalVersion(state: Readonly<PeerState>, { version }: Ver
 
 /**
  * Blocks the upgrade of a peer that is connected to no other member, even after the deadline. Such a peer would miss a halt, and would
- * consider all other peers silent. A member with an expired certificate waits too, because the other peers no longer include it in the
- * roll-out order. The only member of a network does not wait, and the operator can approve the upgrade.
+ * consider all other peers silent. A member with an expired certificate is blocked too, because the other peers no longer include it in the
+ * roll-out order. The gate stays open for the only member of a network. An approval by the operator also opens it.
  */
 export function evaluateConnectivityGate(state: PeerState, progress: VersionProgress, now: Now): GateState {
   const { version } = progress
@@ -224,7 +224,7 @@ export function evaluateConnectivityGate(state: PeerState, progress: VersionProg
   return createClosedGate('schedule', '§1', reason, [], { kind: 'approval' })
 }
 
-/** Returns the wall clock time at which the next maintenance window opens. The gate must then be checked again. */
+/** Returns the wall clock time at which the next maintenance window opens. The peer must evaluate the schedule gate again at that time. */
 export function nextMaintenanceWindowMs(state: PeerState, now: Now): number {
   const { windows } = effectivePolicy(state)
   return windows === undefined ? Number.POSITIVE_INFINITY : (nextWindowOpeningMs(windows, now.wallMs) ?? Infinity)
@@ -241,7 +241,8 @@ export function scheduleOf(state: PeerState, version: number): Schedule | undefi
  */
 export function effectiveDeadlineMs(state: PeerState, schedule: Schedule, version: number): number {
   const place = computeRollOutPosition(state.config.peer, versionEntryOf(state.log, version).chainId)
-  // If the roll-out was paused until after the deadline, the peers' delays start at the signed resume instead.
+  // Each peer's delay normally counts from the deadline. If a signed resume has ended a pause after the deadline, the delay counts from the
+  // resume instead.
   const resumed = state.resumedHere.get(version)
   const deadlineMs = extendTimeLimitMs(state, version, schedule.deadline)
   const fromMs = Math.max(deadlineMs, resumed?.isByOperator === false ? resumed.wallMs : 0)
@@ -294,8 +295,8 @@ export function evaluateOthersServingGate(
 }
 
 /**
- * Whether no contract has changed between the code that runs here and this version. Other peers can then handle its calls with the version
- * that they already serve.
+ * Whether no contract has changed between the code that runs here and `version`. If so, other peers can handle the calls of `version` with
+ * the version that they already serve.
  */
 function keepsContracts(state: PeerState, version: number): boolean {
   const { log, lineage, running } = state
@@ -325,7 +326,8 @@ export function evaluateStrategyGate(state: PeerState, { schedule }: VersionProg
   if (schedule === undefined) return createClosedGate('schedule', 'R15', evaluatingReason)
   if (schedule.decision === 'wait') {
     const { reason, waitsFor, blockedBy = [], cause } = schedule
-    // A wait without a timeout has only `blockedBy`. The status must still report these peers if they are silent.
+    // If a wait has no timeout, the schedule names its peers in `blockedBy` instead of `waitsFor`. The status must still report those peers
+    // if they are silent.
     return createClosedGate('schedule', 'R15', reason, waitsFor.length > 0 ? waitsFor : blockedBy, cause)
   }
   if (schedule.rosterRevision !== state.rosterRevision && now.monoMs >= schedule.keptUntilMonoMs) {

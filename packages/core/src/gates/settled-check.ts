@@ -35,7 +35,7 @@ export function ensureProgramSettled(turn: StepContext, progress: VersionProgres
   return false
 }
 
-/** Repeats a failed check while a version waits. Clears the results when the program restarts, or when no version waits. */
+/** Repeats a failed `settled` check while a version waits for its upgrade. Clears the results when the program restarts, or when no version waits. */
 export function repeatSettledCheck(turn: StepContext): void {
   const { state, now } = turn
   const { last, effect } = state.settled

@@ -21,8 +21,8 @@ export type WaveOrder = ReadonlyArray<
  * - `late`: the other peers no longer wait for the peer, so it moves to the end of its stage.
  * - `gone`: the peer is in no wave, for example because it is silent.
  * - `stuck`: the peer has been trying the version for too long.
- * - `inconclusive`: the peer is live, its trial is inconclusive or its rehearsal has caught the version, and no peer has passed with real
- *   calls.
+ * - `inconclusive`: the peer is live, and its trial is inconclusive or its rehearsal has rejected the version. No other peer has passed a
+ *   trial with real calls yet.
  * - `failing`: the version has failed, but the peer has not rolled it back.
  * - `unfit`: the version has failed before the peer could start, for example in a rehearsal. That can happen long before its wave.
  */
@@ -45,7 +45,7 @@ export interface WavePeer {
   readonly labels: Labels
   readonly groups: readonly string[]
   readonly status: WaveStatus
-  /** If this peer announces that the roll-out is paused: the id of the peer whose failure caused the pause. */
+  /** The id of the peer whose failure has paused the roll-out. Set only if this peer announces such a pause. */
   readonly pausedBy?: string | undefined
 }
 
@@ -58,9 +58,12 @@ export const unreadyPeerGraceMs = 30_000
 /** The time that a wave takes in addition to its probation or trial, for the switch and the announcements. Only estimates use this. */
 export const waveOverheadMs = 3000
 
-/** A wave starts when this share of the peers before it has passed. */
+/** A wave starts when this share of the peers in the earlier waves has passed its probation or trial. */
 export const wavePassedShare = 0.8
-/** Stuck peers do not count as busy, so that other peers can go ahead, unless they make up at least this share of all peers. */
+/**
+ * Stuck peers (which have been trying a version for too long) normally do not count as busy, so that other peers can go ahead. They do
+ * count as busy once they make up this share of all peers.
+ */
 const stuckShare = 0.05
 
 /** Waves of 1, 2, 4, … peers, up to a quarter of the class. */
@@ -104,7 +107,10 @@ export function buildIntroductionWaveOrder(strategy: Strategy): WaveOrder {
   return hasWaves(strategy) ? buildUpgradeWaveOrder(strategy) : defaultWaveOrder
 }
 
-/** Whether peers introduce a version wave by wave. Without a future simulation object or a probation, they have nothing to wait for. */
+/**
+ * Whether peers introduce a version wave by wave. Without a future simulation object or a probation, waves would be pointless, because
+ * earlier peers test nothing.
+ */
 export function isIntroducedInWaves({ future, probationMs }: Pick<ClassUpgrade, 'future' | 'probationMs'>): boolean {
   return future !== undefined && probationMs > 0
 }
@@ -121,7 +127,8 @@ export function estimateIntroductionMs(
 
 /** Sorts the peers of one class into waves. No wave is empty. */
 export function sortIntoWaves<Peer extends WavePeer>(order: WaveOrder, peers: readonly Peer[]): Peer[][] {
-  // Keep the gone peers of a stage that has no other peers. Otherwise switching off the only canary would start the next stage.
+  // Peers with the status `gone` are normally left out. Keep them if their stage has no other peers. Otherwise switching off the only
+  // canary would start the next stage.
   const deserted = listStages(order).filter(
     stage => !('percent' in stage) && !peers.some(each => each.status !== 'gone' && isInStage(stage, each))
   )
@@ -129,10 +136,16 @@ export function sortIntoWaves<Peer extends WavePeer>(order: WaveOrder, peers: re
   return splitIntoWaves(order, sortByRank(present))
 }
 
-/** A rank is below 4, so its integer part needs 2 bits. With 24 fraction bits and an index below `indexLimit`, a sort key is still a safe integer. */
+/**
+ * A rank is below 4, so its integer part needs 2 bits. A sort key adds 24 bits for the rank's fraction, and an array index below
+ * `indexLimit`. The key then still fits into a safe integer.
+ */
 const [rankSteps, indexLimit] = [2 ** 24, 2 ** 26]
 
-/** Sorts peers by `place`, with late peers last. A fast native sort of numeric keys comes first, so the exact sort needs only about one pass. */
+/**
+ * Sorts peers by their roll-out position (`place`), and puts late peers last. For speed, it first presorts approximate numeric keys
+ * natively, so that the exact sort needs only about one pass.
+ */
 function sortByRank<Peer extends WavePeer>(peers: readonly Peer[]): Peer[] {
   const keys = new Float64Array(peers.length)
   peers.forEach((peer, index) => (keys[index] = Math.floor(Math.min(toRank(peer), 3) * rankSteps) * indexLimit + index))
@@ -150,8 +163,8 @@ function toRank({ status, place }: WavePeer): number {
  * Returns why a peer must wait, or undefined if it may start. A wave starts when 80 % of the peers before it have passed, and a peer starts
  * only while the current wave is not full. The roll-out pauses if failures keep the next wave from ever starting, or if a peer of an
  * earlier wave is inconclusive.
- * @param self this peer. Its field `isPunctual` means that no later peer can have gone ahead of it, so it ignores the progress that later
- *   peers announce
+ * @param self this peer. If `isPunctual` is set, no later peer can have overtaken this peer, so the progress that later peers announce is
+ *   ignored
  */
 export function computeWaveWait(
   order: WaveOrder,
@@ -164,7 +177,8 @@ export function computeWaveWait(
   for (const wave of waves) for (const each of wave) line.push(each)
   const ahead = line.slice(0, line.indexOf(own))
   const inEarlierWaves = ahead.slice(0, ahead.length - (waves.find(wave => wave.includes(own))?.indexOf(own) ?? 0))
-  // The failure and the pause must be announced by different peers, so that one dishonest peer cannot fake both.
+  // Collect the peers whose failure has paused the roll-out at some other peer. The failure and the pause must be announced by different
+  // peers, so that one dishonest peer cannot fake both.
   const blamed = new Set<string>()
   for (const { peer, pausedBy } of others) if (pausedBy !== undefined && pausedBy !== peer) blamed.add(pausedBy)
   const isBlamed = (each: WavePeer): boolean => blamed.has(each.peer)
@@ -195,8 +209,8 @@ export function toWavePeer(
 type OrderedPeers = readonly WavePeer[]
 
 /**
- * Puts the peers that have already started at the front, regardless of their position in the order. The caller also checks the normal
- * order, so a false announcement can only add a reason to wait.
+ * Moves the peers that have already started to the front, regardless of their position in the roll-out order. The caller also checks the
+ * normal order. So a peer that falsely announces its start can only make this peer wait longer.
  */
 function orderByProgress(
   line: OrderedPeers,
@@ -256,8 +270,8 @@ function splitBySize<Peer>(line: Peer[], sizeAt: (start: number) => number): Pee
 }
 
 /**
- * Splits peers into one wave for each stage, and a last wave for those that match no stage. If no peer matches the first stage, the next
- * peer forms it alone.
+ * Splits peers into one wave for each stage, and a last wave for the peers that match no stage. If no peer matches the first stage, the
+ * first peer of a later wave forms the first wave alone.
  */
 function splitByStage<Peer extends WavePeer>(line: Peer[], stages: readonly RollOutStage[]): Peer[][] {
   const waves = Array.from({ length: stages.length + 1 }, (): Peer[] => [])
@@ -283,7 +297,10 @@ function computeWaitBehind(ahead: readonly WavePeer[], waves: readonly WavePeer[
   return createWaveWait('peers', `wave ${current.index + 1} waits for`, left)
 }
 
-/** Returns the pause that these peers cause, if there are any. A failure is named before an inconclusive result. */
+/**
+ * Returns the roll-out pause that these peers cause, or undefined if the list is empty. If some of them have failed, the reason names only
+ * those, and not the inconclusive ones.
+ */
 function createPauseWait(peers: readonly WavePeer[]): WaveWait | undefined {
   const failed = peers.filter(hasFailed)
   if (failed.length > 0)
@@ -295,7 +312,7 @@ function createPauseWait(peers: readonly WavePeer[]): WaveWait | undefined {
 
 type RollingStrategy = Extract<SimpleStrategy, { type: 'rolling' }>
 
-/** Returns the limits of `rolling` that apply to a peer. */
+/** Returns the `rolling` strategies whose limits on unavailable peers apply to a peer. */
 export function findRollingLimits(order: WaveOrder, self: WavePeer): readonly RollingStrategy[] {
   return order.flatMap(step => {
     if (step.type === 'firstThen')
@@ -304,14 +321,14 @@ export function findRollingLimits(order: WaveOrder, self: WavePeer): readonly Ro
   })
 }
 
-/** Whether a peer counts towards a limit of `rolling`. */
+/** Whether a peer counts towards a `rolling` strategy's limit on unavailable peers. */
 export function countsTowardsRollingLimit({ group }: RollingStrategy, { groups }: WavePeer): boolean {
   return group === undefined || groups.includes(group)
 }
 
 /**
- * Enforces the limit of `rolling`. Waves alone cannot, because a wave starts when only 80 % have passed. So this counts the busy peers, and
- * the waiting peers ahead of this one.
+ * Enforces the `maxUnavailable` limit of the `rolling` strategy. Waves alone cannot enforce it, because a wave starts as soon as 80 % of
+ * the earlier peers have passed. So this function counts the busy peers, and the waiting peers ahead of this one.
  */
 function computeRollingWait(
   limit: RollingStrategy,
@@ -341,8 +358,9 @@ function selectBusyPeers(peers: readonly WavePeer[]): readonly WavePeer[] {
 }
 
 /**
- * Removes from a wait the peers that the other wait still holds back. Otherwise the wait for them would time out, and this peer would go
- * ahead of them.
+ * Of two waits that apply to this peer, narrows `wait` to the peers that can act now: those that are busy, or that `other` also waits for.
+ * The remaining peers are themselves blocked by `other`. If this peer kept waiting for them, the wait would time out, and this peer would
+ * overtake them.
  */
 function narrowAwaitedPeers(wait: WaveWait, other: WaveWait, busy: readonly WavePeer[]): WaveWait {
   if (wait.waitsFor.every((peer, index) => peer === other.waitsFor[index])) return wait

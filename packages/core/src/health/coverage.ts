@@ -1,12 +1,13 @@
 // The *coverage* of a release lists what a peer has tested before the switch, and what it has not. The peer announces only one letter for
-// each statement. The details contain names and numbers that reveal what the peer stores, so it shares them only with `shareOutput`.
+// each statement. The details contain names and numbers that reveal what the peer stores, so the peer shares them only if its setting
+// `shareOutput` is on.
 
 import * as z from 'zod'
 import { formatCount } from '../format.js'
 import { describeCountedData, describeDataLoss, type DataCount } from './data-count.js'
 import { describeOmittedRoutes, type ReplayResult } from './replay.js'
 
-/** The reasons for skipping a replay that are safe to announce to all peers. */
+/** The reasons for skipping a replay. Only reasons that are safe to announce to all peers are listed. */
 export const noReplayReasons = {
   noSample: 'no recent read was sampled since the last start',
   noQuery: 'none was sampled for this upgrade',
@@ -19,8 +20,8 @@ export const noReplayReasons = {
 const noReplay = 'replayed nothing, because'
 
 /**
- * All statements that a peer can make about its tests, in display order. Each text follows the name of a peer in a sentence. The letters
- * are a wire format, so never reuse one.
+ * All statements that a peer can make about its tests, in display order. Each text completes a sentence that begins with the name of a
+ * peer. The letters are sent in announcements, so never reuse a letter.
  */
 export const coverageStatements = [
   { kind: 'reads', letter: 'r', result: 'tested', words: 'compared recent reads' },
@@ -55,13 +56,13 @@ export const rehearsalCoverageSchema = z.object({
   details: z.record(z.string().max(40), z.string().max(detailCharactersMax))
 })
 
-/** What a peer has tested before its switch to a version. A statement without further details has an empty text. */
+/** What a peer has tested before its switch to a version. In `details`, a statement maps to an empty text if there is nothing to add to it. */
 export type RehearsalCoverage = z.infer<typeof rehearsalCoverageSchema>
 
 type Details = Partial<Record<CoverageKind, string>>
 
 interface RehearsalResults {
-  /** Why the whole rehearsal was skipped. */
+  /** The reason why the whole rehearsal was skipped, if it was. */
   readonly skipped: string | undefined
   readonly replay: ReplayResult
   readonly count: DataCount | undefined

@@ -3,7 +3,10 @@ import { createFailureReason, fullTextOf, type Reason } from '../reason.js'
 /** A version is in a crash loop if it has crashed this many times within this period. */
 export const crashLoopThreshold = { times: 3, withinMs: 10 * 60_000 } as const
 
-/** After this many consecutive failed starts or exits outside a call, the host is considered unable to stay up. */
+/**
+ * The host is considered unable to stay up after this many consecutive failures. A failure is a failed start, or an exit while no call was
+ * running.
+ */
 export const restartLoopCrashesMin = 5
 
 /** Describes a running version that keeps crashing. */
@@ -16,9 +19,9 @@ export interface CrashLoop {
 export interface CrashCounts {
   /** The last few crashes of the running code, oldest first. */
   objectCrashes: ReadonlyArray<{ readonly monoMs: number; readonly cause: Reason }>
-  /** The number of failed starts and of exits outside any call, in a row; see `isInRestartLoop`. */
+  /** The number of consecutive failures of the host: failed starts, and exits while no call was running. See `isInRestartLoop`. */
   loopCrashes: number
-  /** The cause of the last of these crashes. */
+  /** The cause of the last crash that `loopCrashes` counts. */
   loopCause: Reason | undefined
 }
 

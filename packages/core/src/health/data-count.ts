@@ -5,7 +5,7 @@ import * as z from 'zod'
 import type { Reason } from '../reason.js'
 import { formatSize } from '../format.js'
 
-/** The ways in which a release can lose data, the worst first. Each has the text that other peers see. */
+/** The ways in which a release can lose data, the worst first. Each kind maps to the text that other peers see. */
 const lossTexts = {
   database: 'an image leaves a database behind',
   entries: 'entries are missing',

@@ -60,7 +60,10 @@ export interface TrialMonitor extends HealthSignals {
   /** How long the trial has been inconclusive in total, up to the monotonic time `countedMonoMs`. */
   doubtedMs: number
   countedMonoMs: number
-  /** Whether the trial has at some time met all conditions for its commit, except that it was inconclusive. It can then no longer time out. */
+  /**
+   * Whether the trial has at some time met all conditions for its commit, except that it was inconclusive. Once this is set, the trial can
+   * no longer time out.
+   */
   wasInTime: boolean
   /** Set while the peer checks whether a database outage explains a failure, and while it waits for that database. */
   outage?: DatabaseOutage | undefined
@@ -71,11 +74,11 @@ export interface TrialMonitor extends HealthSignals {
 /** A failure of a program's trial that an outage of its database may explain. */
 interface DatabaseOutage {
   readonly cause: Reason
-  /** Whether the failure is that the program does not start. */
+  /** Whether the trial has failed because the program does not start. */
   readonly isUnstarted: boolean
   readonly sinceMonoMs: number
   step: 'asking' | 'stopping' | 'waiting'
-  /** While waiting: the name of the database that does not respond. */
+  /** The name of the database that does not respond. Set while the peer waits for that database. */
   silent?: string
   effect: number | undefined
   nextMonoMs: number
@@ -135,8 +138,8 @@ export function hadCrashLoopBefore({ crashesBefore }: HealthSignals): boolean {
 
 function findCrashFailure(signals: HealthSignals): Reason | undefined {
   const { crashes, crashesBefore, lastCrash } = signals
-  // A crash during the first start counts at once, even if the previous version has crashed too. A second start could skip the rest of a
-  // failed migration.
+  // A single crash during the first start (while the service may be migrating its data) fails the version, even if the previous version has
+  // crashed too. A second start could skip the rest of a failed migration.
   const excused = lastCrash?.isFirstStart ? 0 : Math.max(trialCrashesMax - 1, crashesBefore)
   if (crashes <= excused || hadCrashLoopBefore(signals)) return undefined
   const words = lastCrash?.isFirstStart ? 'it ended during its first start' : `it crashed ${crashes} times`
@@ -267,11 +270,11 @@ export interface CallStats {
   readonly errors: number
 }
 
-/** The call in which code has failed. Messages name its caller, but no verdict depends on the caller. */
+/** The call during which the code has failed. Error messages name the caller, but the health verdict never depends on who the caller is. */
 export interface FailedCall {
   readonly caller: string
   readonly method: string
-  /** The contract revision at which the call was made. */
+  /** The revision of the called contract: the version in which that contract first appeared. */
   readonly revision: number
 }
 

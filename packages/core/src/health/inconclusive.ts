@@ -18,8 +18,8 @@ export interface ResponseStats {
 }
 
 /**
- * Why a trial is inconclusive. `evidence` keeps the figures from the moment when the trial became inconclusive, so that announcements
- * seldom change.
+ * Why a trial is inconclusive. `evidence` holds the statistics from the moment when the trial became inconclusive. They are not updated, so
+ * that announcements seldom change.
  */
 export interface InconclusiveTrial {
   readonly kind: 'refusals' | 'slowness' | 'failingRoute'
@@ -31,8 +31,11 @@ export interface InconclusiveTrial {
 }
 
 /**
- * The cases in which a program may be correct although it did not become ready in a rehearsal. The running release fails in isolation too,
- * or the new release writes outside its data folder, or it could only be tested on an overlay file system.
+ * The cases in which a program may be correct although it did not become ready in a rehearsal:
+ *
+ * - `bothFail`: the running release also fails in the rehearsal's isolation.
+ * - `writesOutside`: the new release writes outside its data folder.
+ * - `failsOnOverlay`: the new release could only be tested on an overlay file system.
  */
 export const inconclusiveRehearsalKinds = ['bothFail', 'writesOutside', 'failsOnOverlay'] as const
 /** Why a rehearsal is inconclusive. */
@@ -41,12 +44,12 @@ export type InconclusiveRehearsalKind = (typeof inconclusiveRehearsalKinds)[numb
 /** A median latency up to this value never makes a trial inconclusive. */
 export const acceptableMedianLatencyMs = 1000
 /**
- * If a trial was inconclusive for this long, it has too many writes for an automatic rollback that sets them aside. The operator must then
- * decide.
+ * After a trial has been inconclusive for this long, the peer no longer rolls back automatically if that would set the trial's writes
+ * aside. Too many writes would leave the live state, so the operator must decide.
  */
 export const longInconclusiveMs = 3_600_000
 
-/** A route that worked before the switch is failing after this many errors without a success. */
+/** A route that worked before the switch counts as failing once it has returned this many errors without a success. */
 export const routeErrorsMin = 5
 
 /** Returns why a trial is inconclusive. The name of a failing route appears only in the text for the operator. */

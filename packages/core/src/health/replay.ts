@@ -7,8 +7,8 @@ import type { Reason } from '../reason.js'
 import { formatCount } from '../format.js'
 
 /**
- * The ways in which the new release's responses can differ from those of the running one, the worst first. Each has the text that other
- * peers see.
+ * The ways in which the new release's responses can differ from those of the running one, the worst first. Each kind maps to the text that
+ * other peers see.
  */
 const differenceTexts = {
   exposed: 'a stranger gets private content',
@@ -34,7 +34,10 @@ export const replayDifferenceKinds = Object.keys(differenceTexts) as ReplayDiffe
 /** One difference that a replay has found. It contains no query string, header or value from a request or a response. */
 export interface ReplayDifference {
   readonly kind: ReplayDifferenceKind
-  /** A pattern such as `GET /invoices/<n>`, or the name of a declared method. In a replay of entries, it names `readEntry`. */
+  /**
+   * A pattern such as `GET /invoices/<n>`, or the name of a declared method. If the replay has read stored entries instead of queries, this
+   * field names `readEntry`.
+   */
   readonly route: string
   /** The description of the difference. It continues a sentence that begins with the route. */
   readonly words: string
@@ -68,19 +71,22 @@ export interface OmittedRoutes {
 
 /** The result of a replay. */
 export interface ReplayResult {
-  /** Set if a class has replayed no query. Each read then passes one stored entry to `readEntry`. */
+  /** Set if the replay of a class has run no queries. Each of the `reads` is then one stored entry that was passed to `readEntry`. */
   readonly isOfEntries?: true | undefined
-  /** The number of stored entries that a class has read without a difference, before the replay of its queries. */
+  /**
+   * The number of stored entries that the new class has read without finding a difference. A class reads these entries before its queries
+   * are replayed.
+   */
   readonly entries?: number | undefined
   /** The number of reads whose responses were compared. */
   readonly reads: number
-  /** The routes of those reads. The peer does not store this list. */
+  /** The routes of the compared reads. The peer does not store this list. */
   readonly routes?: readonly string[] | undefined
-  /** The size of the sample. Its other reads failed at the running release, or there was no time for them. */
+  /** The number of sampled reads. A sampled read is not compared if it fails at the running release, or if time runs out. */
   readonly sampled?: number | undefined
-  /** Absent if a read of each sampled route was compared. */
+  /** The sampled routes that the replay has omitted, grouped by cause. Absent if at least one read of each sampled route was compared. */
   readonly leftOut?: readonly OmittedRoutes[] | undefined
-  /** Why no read was compared. */
+  /** The reason why the replay has compared no reads at all. */
   readonly skipped?: string | undefined
   /** The differences, the worst first. Each route has at most one of each kind. */
   readonly differences: readonly ReplayDifference[]
@@ -110,7 +116,7 @@ function describeEntryFailure([first]: readonly ReplayDifference[]): Reason | un
 export function describeReplayDifferences(differences: readonly ReplayDifference[]): Reason | undefined {
   if (differences.length === 0) return undefined
   const kinds = new Set(differences.map(each => differenceTexts[each.kind]))
-  // Show the first difference of each kind first, so that many of one kind do not hide the other kinds.
+  // Show one difference of each kind before all others, so that many differences of one kind do not hide the other kinds.
   const firsts = differences.filter((each, at) => each.kind !== differences[at - 1]?.kind)
   const shown = [...new Set([...firsts, ...differences])].slice(0, shownMax).map(each => `${each.route} ${each.words}`)
   const more = differences.length > shownMax ? [`and ${differences.length - shownMax} more`] : []

@@ -44,11 +44,14 @@ export interface HostPlan {
   readonly patience?: SwitchPreconditions
 }
 
-/** What a prepared switch waits for, while the running program still serves. */
+/** The conditions for which a prepared switch waits before it stops the running program. The program keeps serving meanwhile. */
 interface SwitchPreconditions {
   /** How long requests that are still transferring a body may delay the switch. */
   readonly transfersMs: number
-  /** Whether the program's `settled` check must then pass. If it fails, the switch ends with the reason `unsettled`. */
+  /**
+   * Whether the program's `settled` check must pass after the transfers have ended. If the check fails, the switch ends with the reason
+   * `unsettled`.
+   */
   readonly mustSettle: boolean
 }
 
@@ -67,7 +70,10 @@ export type Rollback =
       readonly object: ObjectPlan
       /** Set if a patch repairs the old code. The host does not load that code, because even its import may crash the process. */
       readonly isRepaired?: true
-      /** Set if the old class takes over the object's state, although an extension has added to the contract since. */
+      /**
+       * Set if the rollback undoes an extension. The old class then takes over the object's state, although the contract has grown in the
+       * meantime.
+       */
       readonly isExtended?: true
     }
   | { readonly by: 'transform' }
@@ -76,7 +82,10 @@ export type Rollback =
 export interface CalledContract {
   /** The id of the contract. The peer uses it to find a version with this contract at the receiver; see `contractIdOf`. */
   readonly contractId?: string | undefined
-  /** The revision under which this object serves the contract, for its timers. Absent for the contract of another class. */
+  /**
+   * The revision (the version in which the contract first appeared) under which this object serves the contract. The object's timers call
+   * that revision. Absent for the contract of another class.
+   */
   readonly revision?: number | undefined
 }
 
@@ -84,7 +93,10 @@ export interface CalledContract {
 interface CallingCode extends CodeRef {
   /** The id of the contract that this code serves. */
   readonly contractId?: string
-  /** Set if that contract comes from an extension. The code may then use the contracts that it extends, without declaring them. */
+  /**
+   * Set if the contract that this code serves comes from an extension. The code may then use the earlier contracts that the extension
+   * builds on, without declaring them.
+   */
   readonly isExtension?: true
   /** One entry for each contract that the code declares in `calls`, in the same order. */
   readonly calls?: readonly CalledContract[]
@@ -94,11 +106,11 @@ interface CallingCode extends CodeRef {
 export interface ObjectPlan extends CallingCode {
   /** Present if the object is an external program. */
   readonly program?: ProgramPlan
-  /** The migration steps that are recorded as applied for new or adopted data; see `StateMeta.steps`. */
+  /** The migration steps to record as already applied when the program starts with new or adopted data; see `StateMeta.steps`. */
   readonly record?: readonly string[]
-  /** The port of 127.0.0.1 at which the routes of the object are served. The driver of a program adds it for the host. */
+  /** The port on 127.0.0.1 at which a program serves its routes. The program's driver fills in this field for the host. */
   readonly port?: number
-  /** The newest version that changed the code of this object. `meta.current` has the same value. */
+  /** The newest version that changed the code of this object. `StateMeta.current` stores the same value. */
   readonly version: number
   /** A prefix of the hash of the version history up to `version`. It shows which fork the state belongs to (§6). */
   readonly chainId: string
@@ -108,14 +120,23 @@ export interface ObjectPlan extends CallingCode {
 
 /** The code of one simulation object. */
 export interface SimulationPlan extends CallingCode {
-  /** The class name of an old program. It overrides the name in the module, which differs if the program had no contract at that version. */
+  /**
+   * The class name under which an old version of a program is served. It overrides the class name in the module. The two names differ if
+   * the program had no contract at that version.
+   */
   readonly className?: string
   /** The version in which the contract that this simulation object serves first appeared. */
   readonly revision: number
   readonly model: SimulationModel
-  /** The index of the upgrade in the `simulations` of the module's class. Absent if the module itself is the upgrade. */
+  /**
+   * The position of this simulation object's upgrade in the `simulations` list of the class that the module exports. Absent if the module
+   * exports the upgrade itself.
+   */
   readonly index?: number
-  /** Set if the host derives the simulation object of an extension. The module then only supplies the served contract. */
+  /**
+   * Set if the upgrade is an extension, whose simulation object the host derives from the two contracts. The module then supplies only the
+   * contract that the simulation object serves.
+   */
   readonly isDerived?: true
 }
 
@@ -125,7 +146,7 @@ export interface UpgradeStep extends CodeRef {
   readonly program?: ProgramPlan
   readonly from: number
   readonly to: number
-  /** The chain id prefix of version `to`. */
+  /** A prefix of the chain id of version `to`. A chain id is the hash of the version history up to that version. */
   readonly chainId: string
   readonly transform: TransformKind
   /** The migration steps that have not been applied to the program's data, in order. They run after the transform. */
@@ -134,13 +155,16 @@ export interface UpgradeStep extends CodeRef {
   readonly record?: readonly string[]
   /** Set if version `to` only restores earlier code. The program's `onUpgrade` does not run then. */
   readonly isRevert?: true
-  /** In a release of Instar 0.3.0: the migrations of another channel that run before the transform, in order. */
+  /** The migrations from another channel that run before the transform, in order. Only releases that were built with Instar 0.3.0 have them. */
   readonly included?: readonly IncludedMigration[]
   /** Set if the step runs only the `included` migrations, and has none of its own. */
   readonly isOnlyIncluded?: true
   /** Set for a patch that a later step replaces. The host does not load its code, so the bundle may be missing. */
   readonly isSkipped?: true
-  /** The revisions of the contract before and after the upgrade. They are equal if the upgrade does not change the contract. */
+  /**
+   * The revisions of the contract (the versions in which it last changed) before and after the upgrade. They are equal if the upgrade does
+   * not change the contract.
+   */
   readonly fromRevision: number
   readonly toRevision: number
 }
@@ -149,7 +173,7 @@ export interface UpgradeStep extends CodeRef {
 interface MissingStep {
   readonly name: string
   readonly version: number
-  /** The program of that version, if it is an earlier one. */
+  /** The program of `version`. Set only if `version` is earlier than the target of the upgrade. */
   readonly program?: ProgramPlan | undefined
 }
 
@@ -227,29 +251,29 @@ export interface StateMeta {
   readonly network: string
   /** The version of the object's code (`ObjectPlan.version`). */
   readonly current: number
-  /** The chain id prefix of version `current` (R1). */
+  /** A prefix of the chain id of version `current` (R1). A chain id is the hash of the version history up to that version. */
   readonly chainId: string
   readonly revision: number
   /** The migration steps that have been applied to a program's data. Absent until the first release with steps; see `listAppliedMigrationSteps`. */
   readonly steps?: readonly string[] | undefined
-  /** Set while the program's `onUpgrade` command has not run on new data yet. */
+  /** Set if the program's data is new, and its `onUpgrade` command has not run on that data yet. */
   readonly isNew?: true | undefined
   /** Increases each time a new state is built. The number is part of the state's key prefixes. */
   readonly generation: number
   readonly spaces: StateSpaces
   /**
-   * The bundle of each future simulation object, keyed by the revision of its contract. A repair has one module for each version that it
-   * starts from, so the revision alone does not say which code has written a state (§4).
+   * The bundle of each future simulation object, keyed by the revision of its contract. The revision alone does not identify the code that
+   * has written a state, because a repair has a separate module for each version from which it can be installed (§4).
    */
   readonly futureBundles?: Readonly<Record<string, string>>
-  /** The cause of failure of each simulation object that was removed (§7), keyed by the revision of its contract. */
+  /** Why each removed simulation object has failed (§7). The key is the revision of the simulation object's contract. */
   readonly withdrawn?: {
     readonly past: Readonly<Record<string, string>>
     readonly future: Readonly<Record<string, string>>
   }
   /**
-   * The key prefixes of a new state that was built in advance, entry by entry, for the version `chainId`. The new state becomes stale as
-   * soon as a host serves another call (§8).
+   * The key prefixes of a new state that was built in advance, entry by entry, for the version that `chainId` identifies. The new state
+   * becomes stale as soon as a host serves another call (§8).
    */
   readonly prepared?: { readonly chainId: string; readonly object: string; readonly past: string }
   /**
@@ -260,20 +284,20 @@ export interface StateMeta {
   /** The state before the upgrade, if the upgrade can roll back by `copy`. It is kept until the commit. */
   readonly before?: VersionState
   /**
-   * After a twin upgrade, the old class keeps running on its own state. This field records the version that wrote each of these old states,
-   * keyed by the revision of the old class's contract.
+   * After a twin upgrade, the old class keeps running on its own state. For each such old state, this field records the version that wrote
+   * it. The key is the revision of the old class's contract.
    */
   readonly outgrown?: Readonly<Record<string, { readonly current: number; readonly chainId: string }>>
   /** The states of earlier versions that the operator can restore, oldest first. The peer's policy limits how long they are kept. */
   readonly kept?: readonly KeptState[]
   /**
    * The states that hold the only copy of some acknowledged writes, each with the version that wrote them. When such a state is no longer
-   * used, the host sets it aside for the operator instead of deleting it.
+   * used, the host sets it aside (saves it for the operator) instead of deleting it.
    */
   readonly unique?: Readonly<Record<string, number>>
   /**
-   * The last exact rollback of a state with files. `added` lists some of the files that version `from` created, and that remain under
-   * version `to`.
+   * What the last lossless (`exact`) rollback has left behind, if the state has files. `added` lists some of the files that version `from`
+   * created, and that remain under version `to`.
    */
   readonly traces?: { readonly from: number; readonly to: number; readonly added: readonly string[] }
 }
@@ -289,10 +313,13 @@ export interface KeptState extends VersionState {
   readonly sinceMs: number
 }
 
-/** The key prefixes in the state database for the object, and for simulation objects that have a state. */
+/** The key prefixes under which the state database stores the state of the object, and of each simulation object that has a state. */
 export interface StateSpaces {
   readonly object: string
-  /** The key prefixes of the simulation objects. `past` and `future` are indexed by contract revision. */
+  /**
+   * The key prefixes of the simulation objects. `past` and `future` are indexed by the revision of the contract, which is the version in
+   * which the contract first appeared.
+   */
   readonly past: Readonly<Record<string, string>>
   readonly future: Readonly<Record<string, string>>
 }

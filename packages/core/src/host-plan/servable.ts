@@ -11,10 +11,11 @@ import {
 import type { CodeRef, SimulationModel } from '../descriptor/fields.js'
 import { channelOf } from '../version-log/channels.js'
 
-// These functions say which versions an object can serve beside its own (§7). Each contract change in between needs a simulation object
-// that fits into the chain.
+// These functions determine which versions an object can serve besides its own (§7). Each contract change between the object's version and
+// a served version needs a simulation object that fits into the host's chain of simulation objects.
 //
-// A twin also reads and writes the entries of the adjacent version. So no transform may lie between the two, even if it keeps the contract.
+// A twin also reads and writes the stored entries of the adjacent version. So no transform may lie between the twin and that version, even
+// if the transform's upgrade keeps the contract.
 
 type Side = 'past' | 'future'
 
@@ -73,14 +74,18 @@ export function lowestServableVersion(log: VersionLog, lineage: ClassLineage, ob
 /** The module that holds a simulation object, and the version that has released it. */
 export interface SimulationCode extends CodeRef {
   readonly version: number
-  /** See `ClassUpgrade.simulations`. */
+  /**
+   * The position of the replacement code in the `simulations` list of the module's class. Absent if the module itself is the upgrade. See
+   * `ClassUpgrade.simulations`.
+   */
   readonly index?: number | undefined
   readonly calls?: ClassUpgrade['calls']
 }
 
 /**
- * Returns the code of a past simulation object while the object runs version `object`. That is the newest replacement that a later version
- * has supplied, or else the original code. A repair or a revert undoes the replacements of the versions that it supersedes.
+ * Returns the code of a past simulation object while the object runs version `object`. A later version can supply replacement code. The
+ * result is the newest replacement, or the original code if there is none. A replacement no longer applies once a repair or a revert has
+ * superseded the version that supplied it.
  */
 export function resolvePastSimulationCode(
   log: VersionLog,
@@ -96,7 +101,8 @@ export function resolvePastSimulationCode(
       (findSupersedingVersion(log, version, channelOf(lineage)) ?? Infinity) <= object
     )
       continue
-    // After a repair, different versions can supply the same simulation object. So compare its model and its two contracts, and not its version.
+    // After a repair, different versions can supply the same simulation object. So identify the simulation object by its model and its two
+    // contracts, and not by its version.
     const found = upgrade.simulations.find(
       each =>
         pastSimulationKey(log, each.version, findClassUpgrade(log, { ...lineage, ran: [] }, each.version)) ===

@@ -13,7 +13,10 @@ import { classAtVersion, findClassUpgrade } from '../version-log/version-log.js'
 import { currentAndPendingUpgrades } from './programs.js'
 import { detectCrashLoop } from '../health/crashes.js'
 
-/** Returns this peer's groups and the announced slots of their members, or undefined if the peer is in no group. */
+/**
+ * Returns this peer's groups, and what their members have announced about slots (permissions to go down). Returns undefined if the peer is
+ * in no group.
+ */
 export function buildSlotView(state: Readonly<PeerState>, now: Now): SlotView | undefined {
   const { config, slots, roster, running } = state
   const groups = listLimitedGroups(slots.signed, listReplicas(state)).filter(each => each.members.includes(config.peer))
@@ -33,7 +36,7 @@ export function isUngroupedReplica(state: Readonly<PeerState>, now: Now): boolea
   return buildSlotView(state, now)?.groups.some(({ limit }) => limit === 0) === true
 }
 
-/** Returns the peers that run the same replicated program as this one. Peers that have never allowed programs are left out. */
+/** Returns the peers that run the same replicated program as this one. A peer is left out if its operator has never allowed it to run programs. */
 function listReplicas(state: Readonly<PeerState>): readonly string[] {
   const { config, host, lineage, log, roster, running } = state
   if (lineage === undefined || (config.programs === undefined && !host.began)) return []
@@ -46,8 +49,8 @@ function listReplicas(state: Readonly<PeerState>): readonly string[] {
 }
 
 /**
- * Whether a replica still counts as a member of the cluster. A wrong clock or a new admission key makes certificates invalid, but must not
- * shrink the cluster.
+ * Whether a replica still counts as a member of the cluster. A wrong clock or a new admission key can make a replica's certificate invalid.
+ * That must not remove the replica from the cluster.
  */
 function staysInCluster({ slots }: Readonly<PeerState>, { admission, announcement }: RosterEntry): boolean {
   if (admission.by === 'certificate') return true
@@ -55,8 +58,8 @@ function staysInCluster({ slots }: Readonly<PeerState>, { admission, announcemen
 }
 
 /**
- * The checks count as flapping after this many new failures. A normal recovery has fewer: the program is unready, then behind, and may fail
- * once more after its first pass.
+ * A program's checks count as flapping after this many relapses (changes to a different failing result). A normal recovery has fewer: the
+ * program is first unready, then lags behind its cluster, and may fail once more after its first passed check.
  */
 const flappingRelapsesMin = 6
 
@@ -71,15 +74,15 @@ function computeAvailability(state: Readonly<PeerState>, now: Now): AnnouncedSlo
   )
     return 'up'
   const { programSilenceMs } = state.config.timing
-  // A member with flapping checks counts as `behind`. If it stayed `recovering`, it could never install a repair.
+  // A member whose checks keep flapping counts as `behind`. If the member stayed `recovering`, it could never install a repair.
   const { count = 0, firstMonoMs = 0, lastMonoMs = 0 } = slots.check.relapses ?? {}
   const isFlapping = count >= flappingRelapsesMin && lastMonoMs - firstMonoMs >= programSilenceMs
   return isFlapping || hasCheckResultLasted(slots.check.last, 'behind', programSilenceMs) ? 'behind' : 'recovering'
 }
 
 /**
- * Whether this peer counts as down, and another member, which gets no slot because of that, lets this peer upgrade first. Otherwise each
- * would wait for the other.
+ * Whether another member of the group lets this peer upgrade first. That happens when this peer is down or behind, which keeps the other
+ * member from getting a slot (the group's permission to go down). If the other member did not yield, the two would deadlock.
  */
 export function hasWaitingMemberYielded(state: Readonly<PeerState>, version: number, now: Now): boolean {
   const view = buildSlotView(state, now)
@@ -88,14 +91,17 @@ export function hasWaitingMemberYielded(state: Readonly<PeerState>, version: num
 }
 
 /**
- * Whether this peer has restarted for an update of Instar, and has not yet committed it or rolled it back. The peer holds its slot during
- * that time.
+ * Whether this peer has restarted for an update of Instar, and has not yet committed it or rolled it back. The peer holds its slot (its
+ * group's permission to go down) during that time.
  */
 export function isUpdatingInstar({ update }: Readonly<PeerState>): boolean {
   return [...update.versions.values()].some(({ phase }) => isSwitchingOrOnTrial(phase))
 }
 
-/** Whether this peer has begun an upgrade, and has not yet committed it or rolled it back. The peer holds its slot during that time. */
+/**
+ * Whether this peer has begun an upgrade, and has not yet committed it or rolled it back. The peer holds its slot (its group's permission
+ * to go down) during that time.
+ */
 export function isChangingVersion({ versions, log, lineage }: Readonly<PeerState>): boolean {
   return [...versions.values()].some(
     ({ version, phase }) =>

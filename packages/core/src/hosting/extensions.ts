@@ -15,8 +15,8 @@ import {
 } from '../version-log/version-log.js'
 
 /**
- * Returns the module from which a host reads the contract that `version` extends. It avoids code that this peer skips or that the extension
- * repairs, because even the import of such code may crash the host.
+ * Returns the module from which a host reads the contract that `version` extends. The function avoids modules that this peer skips or that
+ * the extension repairs, because even the import of such code may crash the host.
  */
 export function findExtendedCode(state: Readonly<PeerState>, lineage: ClassLineage, version: number): ClassUpgrade {
   const { log } = state
@@ -27,12 +27,12 @@ export function findExtendedCode(state: Readonly<PeerState>, lineage: ClassLinea
     if (code.codeVersion === code.revision) return source.upgrade
     code = classAtVersion(log, lineage, previousVersionOnPath(log, lineage, code.codeVersion))
   }
-  // Use the earlier code only if its contract is the same. A program that was first released as a plain folder gets its first routes
-  // without a new revision.
+  // Use the earlier code only if its contract is the same. An equal revision does not guarantee that: a program that was first released as
+  // a plain folder can later declare routes without a new revision.
   return code.upgrade.contract === source.upgrade.contract ? code.upgrade : source.upgrade
 }
 
-/** Returns the fields of a host plan that roll the object back exactly, from one version to an earlier one. */
+/** Returns the fields of a host plan for a lossless (`exact`) rollback from version `from` to the earlier version `to`. */
 export function planExactRollback(
   { log, lineage }: Readonly<PeerState>,
   from: number,

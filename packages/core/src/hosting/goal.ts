@@ -64,7 +64,8 @@ export function computeHostGoal(state: PeerState): HostGoal | undefined {
     const { phase, missedProbation } = state.versions.get(version) ?? {}
     if (phase === 'superseded') continue
     if (phase === undefined || !isPhaseInHostPlan(phase)) break
-    // This version has missed its probation, so the switch to an earlier version must not load its code. The peer first restarts its introduction.
+    // This version has missed its probation, so a host that switches to an earlier version must not load this version's code. The peer must
+    // first introduce this version again.
     if (missedProbation && !isSwitchingPhase(phase)) break
     if (isLeftOutAt(state, version)) break
     if (phase === 'introducing' && state.foreign.has(version)) break
@@ -79,7 +80,8 @@ export function computeHostGoal(state: PeerState): HostGoal | undefined {
 
 /**
  * Returns the lowest version that the peer can serve after a rollback from the running version. A simulation object that was not served
- * during the trial has missed its commands. That does no harm if the rollback restores a copy, or if the simulation object is `direct`.
+ * during the trial has missed the trial's commands, so its state is stale. The peer can still use such a simulation object if the rollback
+ * restores a copy of the old state, or if its model is `direct`.
  */
 export function lowestVersionAfterRollback(state: PeerState, lineage: ClassLineage): number {
   const { log, running } = state
@@ -112,7 +114,10 @@ function desiredObjectVersion(state: PeerState): number {
 
 const programRollbacksMax = 3
 
-/** Whether the peer has given up rolling a program back. Each attempt restarts the program, and the old release may never accept the files. */
+/**
+ * Whether the peer has given up rolling a program back. The attempts are limited, because each one restarts the program, and the old
+ * release may never accept the current data files.
+ */
 export function hasAbandonedRollback({ versions, running, log, lineage }: Readonly<PeerState>): boolean {
   const { phase, attempt = 0 } = versions.get(running) ?? {}
   if (phase !== 'rollingBack' || attempt < programRollbacksMax || lineage === undefined) return false
@@ -162,7 +167,8 @@ export function buildHostPlan(state: PeerState, goal: HostGoal, plan: number): H
   invariant(lineage !== undefined, 'a peer that has not joined has no plan')
   const object = classAtVersion(state.log, lineage, goal.object)
   const rollback = findAvailableRollback(state, lineage, object)
-  // During a first start, configuration changes and restarts are postponed. Rollbacks and repairs are not (R25).
+  // During a first start (while a newly upgraded service may still be migrating its data), configuration changes and restarts are
+  // postponed. Rollbacks and repairs are not postponed (R25).
   const keepsValues = goal.object === state.running && mayBeMigratingData(state)
   const configChanges = keepsValues ? state.host.plan?.configChanges : state.host.configChanges
   return {
@@ -227,7 +233,8 @@ function resolveContracts(
   { version, calls }: { readonly version: number } & Pick<ClassUpgrade, 'calls'>
 ): Pick<ObjectPlan, 'contractId' | 'isExtension' | 'calls'> {
   const { className } = classAtVersion(log, lineage, revision)
-  // A repair has one class upgrade for each source version. Check all of them, so that its code behaves the same whichever one a peer has used.
+  // A repair has one class upgrade for each source version (each version from which it can be installed). Check all these upgrades, so that
+  // the repair's code behaves the same whichever upgrade a peer has used.
   const upgrades = versionEntryOf(log, revision).descriptor.classes.filter(each => each.newClass === className)
   return omitUndefined({
     contractId: findContractIdAtVersion(log, lineage, revision),
@@ -302,7 +309,7 @@ function buildRollback(
   return { by: 'exact', object: buildObjectPlan(state, lineage, before), ...omitUndefined({ isRepaired, isExtended }) }
 }
 
-/** Whether the version is a patch or an extension at this peer, and repairs the code that it replaces. */
+/** Whether the version repairs the code that it replaces, and is a patch or an extension on this peer's upgrade path. */
 export function isPatchOfBadCode(state: PeerState, version: number): boolean {
   const { log, lineage } = state
   const upgrade = lineage && findClassUpgrade(log, lineage, version)
@@ -373,7 +380,7 @@ function buildUpgradeSteps(state: PeerState, lineage: ClassLineage, object: numb
       transform: upgrade.transform,
       ...(v < last && isSkippableInCatchUp(upgrade) && { isSkipped: true }),
       ...(included.length > 0 && { included, ...(!hasOwnMigration(upgrade, v) && { isOnlyIncluded: true }) }),
-      // If this peer has skipped the reverted version, the revert's code is newer than the data. It then counts as a normal upgrade.
+      // If this peer has skipped the reverted version, the revert's code is newer than this peer's data. The revert then counts as a normal upgrade.
       ...(versionEntryOf(state.log, v).descriptor.reverts &&
         serviceTraitsOf(upgrade).hasOwnRelease &&
         !skipsEarlierVersion(state, v) && { isRevert: true }),
@@ -422,14 +429,17 @@ export function listPlanBundles(plan: HostPlan): string[] {
 
 /** Whether a rehearsal must show that the old version can still read its files after the new version has opened them. */
 export function needsRoundTripTest(upgrade: ClassUpgrade): boolean {
-  // A failed test makes the peer roll back to the snapshot, so code without a snapshot skips the test.
+  // If the test fails, the peer rolls back to the snapshot instead. So the test is pointless for an upgrade that takes no snapshot.
   return upgrade.back === 'exact' && serviceTraitsOf(upgrade).takesSnapshot
 }
 
 /**
- * Returns the rollback mode that this peer uses for the upgrade to `version`. This is the descriptor's `back`, except that `exact` becomes
- * `copy` if a required rollback test has not passed. An approved revert to the snapshot also makes it `copy`, and so does a first start
- * (with its migration) that the peer has undone.
+ * Returns the rollback mode that this peer uses for the upgrade to `version`. This is normally the descriptor's `back`. In three cases, the
+ * mode is `copy` instead:
+ *
+ * - `back` is `exact`, but a required rollback test has not passed.
+ * - A revert to the snapshot has been approved.
+ * - The peer has undone the version's first start, in which the service migrates its data.
  */
 export function effectiveRollbackMode(
   state: Readonly<PeerState>,

@@ -64,8 +64,8 @@ export function listNeededInstarBundles(state: Readonly<PeerState>): readonly st
 }
 
 /**
- * Returns the version whose code serves a peer's calls. It is lower than `running` if `running` is an update of Instar that the peer has
- * not installed.
+ * Returns the version whose code serves a peer's calls. The result is lower than `running` if the version `running` is an update of Instar
+ * that the peer has not installed.
  */
 export function versionInUse(log: VersionLog, running: number, instar: string): number {
   const update = findInstarUpdate(log, running)
@@ -76,7 +76,7 @@ export function versionInUse(log: VersionLog, running: number, instar: string): 
 
 /**
  * Returns a peer's progress with an update of Instar, from its announcement. The update counts as committed only if the peer has committed
- * that release, and not if it has merely moved past the version number.
+ * that release of Instar. It is not enough that the peer's service has moved past the update's version number.
  */
 export function extractUpdateProgress(
   { updates, instar }: Pick<AnnouncementContent, 'updates' | 'instar'>,

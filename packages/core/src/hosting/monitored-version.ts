@@ -12,8 +12,8 @@ import { describeInconclusiveTrial } from '../health/inconclusive.js'
 import { explainReplayOrCountFailure } from '../state/rehearsal-summary.js'
 
 /**
- * Returns the committed version whose calls this peer still monitors, if its code runs here or a rollback would return to it. A later
- * version that does not change the class does not end the monitoring.
+ * Returns the committed version whose calls this peer still monitors. The monitoring lasts while that version's code runs here, or while a
+ * rollback would return to it. A later version that does not change the class does not end the monitoring.
  */
 export function activeAfterCommitMonitor(state: Readonly<PeerState>): PostCommitMonitoring | undefined {
   const { afterCommit, log, lineage } = state
@@ -24,9 +24,9 @@ export function activeAfterCommitMonitor(state: Readonly<PeerState>): PostCommit
 }
 
 /**
- * Returns the version and the round that a `health` fact about the running code must carry. Returns undefined if no version is monitored
- * now. The caller resets its counts whenever the version or the round changes. `failingRoute` is the route that made the trial
- * inconclusive, and survives a restart.
+ * Returns the monitored version and the current round of its health check. A `health` event about the running code must carry both values.
+ * Returns undefined if no version is monitored now. The caller resets its counts whenever the version or the round changes. `failingRoute`
+ * is the route that made the trial inconclusive; this value survives a restart.
  */
 export function findMonitoredVersion(
   state: Readonly<PeerState>
@@ -44,7 +44,10 @@ export function findUntestedVersion(state: Readonly<PeerState>): number | undefi
   return monitored?.watch.failure === undefined ? monitored?.version : undefined
 }
 
-/** Returns the committed version whose calls have failed the health evaluation, with the cause. Returns undefined once its figures have recovered. */
+/**
+ * Returns the committed version whose calls have failed the health evaluation, with the cause. Returns undefined once the version's call
+ * statistics have recovered.
+ */
 export function findFailureAfterCommit(state: Readonly<PeerState>): { version: number; cause: Reason } | undefined {
   const monitored = activeAfterCommitMonitor(state)
   const cause = monitored?.watch.failure
@@ -75,8 +78,8 @@ export function hasRehearsalDataLoss(progress: VersionProgress): boolean {
 }
 
 /**
- * Whether other peers must treat a problem that the replay or the count has found like an inconclusive trial. After a signed resume, a data
- * loss stops only this peer.
+ * Whether to announce that the rehearsal's replay or data count has found a problem. Other peers then treat the problem like an
+ * inconclusive trial. After a signed resume, the problem is no longer announced this way, so a data loss stops only this peer.
  */
 export function shouldAnnounceAsCaught({ resumed }: Readonly<PeerState>, progress: VersionProgress): boolean {
   return isCaughtByRehearsal(progress) && !resumed.has(progress.version)

@@ -1,5 +1,6 @@
 // A past simulation object can fail in a call after its upgrade is committed. That call has no effect, and the old version stays in service
-// (R8). The peer records the failure, so that the status reports it, and so that it does not count against the trial of a repair.
+// (R8). The peer records the failure, so that the status can report it. The record also keeps a repeat of the failure from counting against
+// the trial of a repair.
 
 import type { Now } from '../now.js'
 import { lowestRunnableVersion } from '../state/history.js'
@@ -7,7 +8,10 @@ import type { SimulationFault } from '../state/journal-entries.js'
 import type { PeerState } from '../state/state.js'
 import { classAtVersion } from '../version-log/version-log.js'
 
-/** A failure expires if it does not recur within this time, because a single slow response of another service can cause one. */
+/**
+ * A recorded failure expires if it does not recur within this time. Failures must expire, because a single slow response of another service
+ * can cause one.
+ */
 const faultRetentionMs = 86_400_000
 
 /**

@@ -24,10 +24,10 @@ export function failIntroduction(turn: StepContext, version: number, cause: Reas
 }
 
 /**
- * Counts a crash against a version that a simulation object serves, and starts its probation period again.
+ * Counts a crash against a version that a simulation object serves, and restarts the version's probation period.
  *
- * @param isDropped whether the host must continue without the simulation object, so that a call to the running version gets its response
- *   (P2)
+ * @param isDropped whether the host must unload the simulation object for now, because it would keep calls to the running version from
+ *   getting their responses (P2)
  */
 export function handleSimulationCrash(
   turn: StepContext,

@@ -69,8 +69,8 @@ function scaleTimeLimits(
 }
 
 /**
- * Like {@link resolveUpgradeCode}, for an upgrade between two versions. It adds the older version's files if there are migration steps, or if a command
- * uses `{previous}`.
+ * Returns the code for an upgrade between two versions, like {@link resolveUpgradeCode}. The result also names the older version's files if
+ * there are migration steps, or if a command uses `{previous}`.
  */
 export function resolveUpgradeStepCode(
   config: PeerConfig,
@@ -108,8 +108,8 @@ export function planMissingSteps(
 }
 
 /**
- * Returns the class upgrade at a version, and prefers one with a migration of Instar 0.3.0. In a repair, only some of the class upgrades
- * may have that migration.
+ * Returns the class upgrade at a version. A repair has several class upgrades, and only some of them may have a migration in the format of
+ * Instar 0.3.0. The function prefers a class upgrade that has such a migration.
  */
 function upgradeWithMigrationAt(log: VersionLog, lineage: ClassLineage, version: number): ClassUpgrade {
   return findOwnMigration(log, lineage, version) ?? classAtVersion(log, lineage, version).upgrade
@@ -152,8 +152,8 @@ export function findUnavailableBundle(state: Readonly<PeerState>, upgrade: Class
 }
 
 /**
- * Returns why the migration steps applied to this peer's data do not fit a version. The check is skipped if the peer must first roll back,
- * because the rollback changes the applied steps.
+ * Returns why the migration steps that were applied to this peer's data conflict with a version. The check is skipped if the peer must
+ * first roll back, because the rollback changes the applied steps.
  */
 function findStepBlocker(state: Readonly<PeerState>, lineage: ClassLineage, version: number): string | undefined {
   const { log, running } = state
@@ -194,7 +194,7 @@ export function needsUnrunnableVersion(state: Readonly<PeerState>, plan: HostPla
   return versions.some(version => findRunBlocker(state, version) !== undefined)
 }
 
-/** Finds the first running or newer version that this peer cannot run. `words` is the explanation for the operator. */
+/** Among the running version and all newer ones, finds the first that this peer cannot run. `words` is the explanation for the operator. */
 export function findUnrunnableVersion(
   state: Readonly<PeerState>
 ): { readonly version: number; readonly words: string } | undefined {

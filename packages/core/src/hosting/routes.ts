@@ -16,14 +16,17 @@ export interface VersionRoute {
   readonly chainId: string
   readonly className: string
   readonly state: 'served' | 'notYet' | 'retired' | 'superseded' | 'forked' | 'halted'
-  /** The contract revision with which this peer serves the calls. Set only if the version is `served`. */
+  /**
+   * The revision of the contract (the version in which the contract first appeared) with which this peer serves the calls. Set only if the
+   * version is `served`.
+   */
   readonly revision?: number
   /**
-   * Set if other code may serve this version soon. The peer is then switching, is on trial, runs superseded code, or has not upgraded to
-   * this contract yet.
+   * Set if other code may serve this version soon. That is the case while the peer is switching, is on trial or runs superseded code, and
+   * before the peer has upgraded to this contract.
    */
   readonly isProvisional?: true
-  /** The version that superseded this one. Only with `superseded`. */
+  /** The version that superseded this one. Set only if `state` is `superseded`. */
   readonly by?: number
   /** Why the version is halted or retired. Callers get this text, so it must not quote the service's output. */
   readonly cause?: string
@@ -68,7 +71,8 @@ export function buildRoutingTable(state: PeerState): RoutingTable {
   const newest = newestKnownVersion(state)
   const diverged = findDivergedVersion(state)
   if (lineage === undefined) return { entries: [], served: undefined, newest }
-  // Superseded code counts as provisional. It may never have passed a trial: a repair can end that trial, and then be rolled back.
+  // If the running code is superseded, its responses count as provisional, because the code may never have passed a trial. A repair can end
+  // the trial early, and can then be rolled back itself.
   const awaitsRepair =
     state.running < log.length &&
     (findSupersederInOwnChannel(state, classAtVersion(log, lineage, state.running).codeVersion) ?? 0) > state.running
@@ -80,7 +84,8 @@ export function buildRoutingTable(state: PeerState): RoutingTable {
       const base = { version, chainId: chainIdPrefixOf(log, version) ?? '', className: at.className }
       const phase = state.versions.get(version)?.phase
       if (version > state.running && phase === 'forked') return { ...base, state: 'forked' }
-      // A caller may have got its version from a peer of another channel. If the contract is the same, the running version serves the call.
+      // A caller may have learnt this version number from a peer of another channel. If that version has the same contract as the running
+      // version, the running version serves the call.
       if (
         isVersionOfOtherChannel(state, version) &&
         findContractIdAtVersion(log, lineage, version) === findContractIdAtVersion(log, lineage, state.running)

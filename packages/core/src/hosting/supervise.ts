@@ -25,8 +25,9 @@ export function isInRestartLoop({ state, now }: StepContext): boolean {
 }
 
 /**
- * Whether a version does not start, and the old version no longer starts either. The cause may be the machine, so the peer keeps trying
- * both. It may also be the version, so the peer reports a failure meanwhile. That pauses the roll-out, and lets a repair supersede it.
+ * Whether a new version does not start, and the old version no longer starts either. The machine may be at fault, so the peer keeps trying
+ * both versions. The new version may also be at fault, so the peer reports a failure meanwhile. The report pauses the roll-out, and lets a
+ * repair supersede the new version.
  */
 export function areBothVersionsDown({ host, versions }: Readonly<PeerState>, version: number): boolean {
   return host.downSince === version && !isStoppedPhase(versions.get(version)?.phase ?? 'superseded')
@@ -109,9 +110,8 @@ export function handleExecChange({ state }: StepContext, isRunning: boolean): vo
 const loadedPhases: ReadonlySet<Phase> = new Set<Phase>(['introducing', 'probation', 'introduced', 'waiting'])
 
 /**
- * Handles a host process that failed to start because its configuration is invalid. A new version may be at fault, and it must not keep the
- * running version from starting (P2). So the peer removes from the host all new versions that it does not serve yet, and rehearses them
- * again.
+ * Handles a host process that failed to start because its configuration is invalid. A new version may be at fault, and must not keep the
+ * running version from starting (P2). So the peer unloads all new versions that it does not serve yet, and rehearses those versions again.
  */
 export function rehearsePendingAgain(turn: StepContext): void {
   const { host, versions, running } = turn.state

@@ -131,8 +131,8 @@ function isFinalPhase(phase: Phase): boolean {
 }
 
 /**
- * Adds a committed version whose calls have failed the health evaluation. If the version is already listed for a crash loop, that entry
- * takes priority.
+ * Adds a committed version to the announced list if its calls have failed the health evaluation. If the version is already listed because
+ * of a crash loop, the existing entry takes priority.
  */
 function withFailureAfterCommit(state: PeerState, listed: Versions, format: ReasonFormatter): Versions {
   const bad = findFailureAfterCommit(state)
@@ -147,16 +147,20 @@ function withFailureAfterCommit(state: PeerState, listed: Versions, format: Reas
   return [{ version, chainId: chainIdPrefixOf(state.log, version) ?? '', phase: 'committed', ...failure }, ...listed]
 }
 
-/** Marks the running version in the list if its host process keeps crashing. A healthy peer lists no committed version. */
+/**
+ * Marks the running version in the announced list if its host process keeps crashing. If the version is committed, this adds an entry,
+ * because a healthy peer does not list committed versions.
+ */
 function withCrashLoop(state: PeerState, monoMs: number, listed: Versions, format: ReasonFormatter): Versions {
   const loop = detectCrashLoop(state, monoMs)
   if (loop === undefined) return listed
   const version = state.running
   const why = buildExplanationFields(format, describeCrashLoop(loop))
-  // A version on trial must keep its phase. Other peers would interpret `committed` as a success, and start the next stage.
+  // If the version is already listed, for example on trial, keep its phase. Other peers would interpret `committed` as a success, and start
+  // the next stage of the roll-out.
   if (listed.some(each => each.version === version))
     return listed.map(each =>
-      // A failed rollback keeps its reason, because `instar release` uses it to detect that the peer cannot roll back.
+      // After a failed rollback, keep the announced reason. `instar release` reads it to detect that the peer cannot roll back.
       each.version === version ? { ...each, ...(each.phase !== 'rollingBack' && why), keepsCrashing: true } : each
     )
   const failure = resolveTrialHealthPolicy(state, version).off
@@ -169,8 +173,8 @@ function withCrashLoop(state: PeerState, monoMs: number, listed: Versions, forma
 }
 
 /**
- * Returns an entry for a superseded version at or below the floor. Other peers count unlisted versions up to the floor as committed, but
- * this version may never have passed a trial (§14).
+ * Returns an announcement entry for a superseded version at or below the floor (the lowest version that this peer can still run). Other
+ * peers assume that unlisted versions up to the floor are committed, but the superseded version may never have passed a trial (§14).
  */
 function listSupersededUpToFloor(state: PeerState): Versions {
   const { log } = state
@@ -180,7 +184,10 @@ function listSupersededUpToFloor(state: PeerState): Versions {
   return version === undefined ? [] : [{ version, chainId: chainIdPrefixOf(log, version) ?? '', phase: 'superseded' }]
 }
 
-/** If this peer is diverged, returns the first version that one of its rejected versions has superseded. */
+/**
+ * Applies to a diverged peer, which has committed versions that the root key holders later rejected. Returns the first version that one of
+ * those rejected versions has superseded.
+ */
 function findSkippedByRejectedRepair(state: PeerState): number | undefined {
   const { log } = state
   const rejected = findDivergedVersion(state)
@@ -190,8 +197,8 @@ function findSkippedByRejectedRepair(state: PeerState): number | undefined {
 }
 
 /**
- * Lists the skipped versions as `halted` and blocked, until they are retired. Other peers would count an unlisted version as committed, and
- * would interpret `superseded` as a sign that a repair exists.
+ * Lists the skipped versions as `halted` and blocked, until they are retired. If a skipped version were not listed, other peers would count
+ * it as committed. If it were listed as `superseded`, they would assume that a repair exists.
  */
 function listSkippedVersions({ versions, lowest, log }: PeerState, format: ReasonFormatter): Versions {
   return [...versions.values()].flatMap(({ version, skippedFor }) => {
@@ -205,8 +212,8 @@ function buildPastFailuresField(state: PeerState): Pick<AnnouncementContent, 'pa
   const failures = [...state.versions.values()].flatMap(({ version, pastFailure, skippedFor, rehearsal }) => {
     if (skippedFor === undefined)
       return pastFailure === undefined || isVersionOfOtherChannel(state, version) ? [] : [{ version, ...pastFailure }]
-    // Other peers may still install a version that this peer has skipped. So announce its failure or failed rehearsal, which pauses them
-    // until a resume.
+    // Other peers may still install a version that this peer has skipped. So announce that the version or its rehearsal has failed here.
+    // The announcement pauses the other peers until the version is resumed.
     const phase = pastFailure?.phase ?? (explainReplayOrCountFailure(rehearsal.passed) && 'failed')
     return phase === undefined ? [] : [{ version, phase, ...buildResumeFields(state, version) }]
   })
@@ -219,7 +226,8 @@ function listPendingVersions(state: PeerState, now: Now, format: ReasonFormatter
   return (
     [...state.versions.values()]
       .filter(({ version, phase }) => version >= state.lowest && !(isFinalPhase(phase) && version <= state.running))
-      // Omit the versions of other channels. One can still be in a switch for a moment after the channel has changed.
+      // Omit the versions of other channels once their phase is `superseded`. Just after the channel has changed, the peer can still be
+      // switching to such a version, and must then list it.
       .filter(({ version, phase }) => phase !== 'superseded' || !isVersionOfOtherChannel(state, version))
       .filter(({ skippedFor }) => skippedFor === undefined)
       // During an upgrade through several versions, the peer announces only the target version.
@@ -236,7 +244,7 @@ function listPendingVersions(state: PeerState, now: Now, format: ReasonFormatter
           (reportsFailure({ phase, hasFailed })
             ? cause
             : cause && embedReasonInSentence(cause, clause => `an attempt failed: ${clause}`))
-        // A peer that waits for a slot to restart cannot load a version meanwhile.
+        // A peer that waits for a slot (its group's permission to go down) in order to restart cannot load a version meanwhile.
         const isBlocked =
           isUpgradeBlockedLocally(state, version, now) ||
           (phase === 'introducing' && state.slots.purpose === 'restart') ||

@@ -30,8 +30,8 @@ export function handleHostExit(turn: StepContext, fact: HostExitedEvent): void {
   if (host.plan?.plan !== plan || host.switching !== undefined) return
   if (fact.isFirstStart === true) endFirstStart(turn, 'interrupted')
   if (host.status === 'down' && cause.process !== undefined) {
-    // One fault can terminate several processes of a program, so do not count another crash. But this process must not wait for another
-    // process's longer retry delay.
+    // One fault can terminate several processes of a program, so do not count another crash. Shorten the restart delay, though, so that the
+    // process that has just exited does not wait out the longer backoff of another process.
     host.retryMonoMs = Math.min(host.retryMonoMs, now.monoMs + state.config.timing.retryMinMs)
     return
   }
@@ -45,7 +45,8 @@ export function handleHostExit(turn: StepContext, fact: HostExitedEvent): void {
     host.loopCrashes = 0
   }
   host.failures++
-  // If one method or call has crashed the host, the next host can probably serve the others. So it starts after a short delay at most.
+  // If a single method or call has crashed the host, a new host can probably serve all other calls. So the restart delay stays short, and
+  // does not back off.
   const isKnown = (suspect !== undefined || by !== undefined) && !isBackgroundProcessExit(host.plan, cause)
   const pauses = isKnown ? Math.min(host.failures - 1, 1) : host.failures - 1
   host.retryMonoMs = now.monoMs + (pauses === 0 ? 0 : computeBackoffMs(state.config.timing, pauses))
@@ -62,8 +63,8 @@ export function handleHostExit(turn: StepContext, fact: HostExitedEvent): void {
     handleSimulationCrash(turn, blamed, fact, by !== undefined && by.revision < blamed)
     const progress = state.versions.get(blamed)
     if (progress?.phase === 'introduceFailed') progress.isSuspected = suspect === undefined
-    // If the running code has crashed before, it may have caused this crash too. Count the crash, or each newly loaded repair would hide
-    // the crash loop.
+    // If the running code has crashed before, it may have caused this crash too. So count the crash towards the crash loop. Otherwise each
+    // newly loaded repair would take the blame, and hide the crash loop.
     if ((suspect ?? by) === undefined && host.loopCrashes > 0) recordHostCrash(turn, cause)
     return
   }
@@ -98,7 +99,7 @@ export function handleSimulationFailure(
   if (lineage === undefined || plan === undefined) return
   if (revision > plan.object.revision) handleFutureFailure(turn, fact)
   else if (revision === plan.object.revision) return
-  // If the host names a call, only that call has failed. Otherwise the host has already stopped serving the old version.
+  // If the host's report names a call (`by`), only that call has failed. Otherwise the host has already stopped serving the old version.
   else if (by !== undefined) handlePastFailureInCall(turn, lineage, plan, fact)
   else handlePastFailure(turn, lineage, revision, cause)
 }
@@ -111,20 +112,21 @@ function handlePastFailureInCall(
 ): void {
   const { state, now } = turn
   const { log, running } = state
-  // Patches share a revision, so the simulation object stays until the newest of their versions is retired.
+  // Patches keep the contract's revision, so one simulation object serves several versions. It stays loaded until the newest of those
+  // versions is retired.
   const version = listUpgradePathToVersion(log, lineage, running).findLast(
     each => each >= state.lowest && classAtVersion(log, lineage, each).revision === revision
   )
   const bundle = plan.past.find(each => each.revision === revision)?.bundle
   if (version === undefined || bundle === undefined || version === running) return
   if (state.versions.get(running)?.phase === 'rollingBack') return
-  // Do not count the failure against the trial if it existed before, because a rollback would not fix it. Nor may it roll back a repair,
-  // which would restore bad code (promise B).
+  // Do not count the failure against the trial if the simulation object had failed before the trial, because a rollback would not fix it.
+  // Do not count it against the trial of a repair either, because a rollback would restore bad code (promise B).
   const isExcused =
     version < lowestRunnableVersion(state) &&
     (findSimulationFault(state, version, now) !== undefined || listRepairedVersions(state, running).length > 0)
   if (isOnTrialWithRollback(state, lineage) && !isExcused) return recordTrialCrash(turn, cause, by)
-  // Record the call as a use of the version. The router does not count refused calls, but this caller still needs the version.
+  // Record the failed call as a use of the version, because its caller still needs the version. The router does not record refused calls itself.
   if (by?.revision === revision) recordVersionUse(turn, version)
   recordSimulationFault(turn, version, { bundle, cause, atMs: now.wallMs })
 }
@@ -149,7 +151,7 @@ function handlePastCrash(turn: StepContext, revision: number, { cause, by }: Hos
   if (lineage === undefined) return
   recordTrialCrash(turn, cause, by)
   if (isOnTrialWithRollback(state, lineage)) return
-  // Retiring a version is irreversible, so a call to the old version itself must not trigger it.
+  // Retiring a version is irreversible. So a crash during a call to the old version itself must not cause the retirement.
   if (by !== undefined && by.revision <= revision) return recordObjectCrash(turn.state.host, turn.now.monoMs, cause)
   const times = host.suspect?.revision === revision && host.failures > 1 ? host.suspect.times + 1 : 1
   host.suspect = { revision, times }

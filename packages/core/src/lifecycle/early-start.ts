@@ -1,5 +1,5 @@
-// A large stored roster takes seconds to load. No lifecycle rule runs meanwhile, so that no gate decides on an incomplete roster (§11). The
-// peer may only start the service as it ran before, because that needs no decision.
+// A large stored roster (the list of known peers) takes seconds to load. No lifecycle rule runs meanwhile, so that no gate makes a decision
+// from an incomplete roster (§11). During that time, the peer may only start the service as it ran before, because that needs no decision.
 
 import type { HostPlan } from '../host-plan/host-plan.js'
 import { buildHostPlan, computeHostGoal, listPlanBundles } from '../hosting/goal.js'
@@ -19,7 +19,8 @@ export function findEarlyStartPlan(state: Readonly<PeerState>): HostPlan | undef
   if (goal === undefined) return undefined
   for (let version = running + 1; version <= goal.high; version++) {
     const phase = versions.get(version)?.phase
-    // The rules must decide first: an introduction needs the health gate, and a halt may have been imported while the peer was stopped (P1).
+    // Do not start early, because the lifecycle rules must decide first. An introduction needs the health gate, and a halt may have been
+    // imported while the peer was stopped (P1).
     if (phase === 'introducing' || (phase !== 'superseded' && findVersionStop(state, version) !== undefined))
       return undefined
   }
@@ -32,7 +33,10 @@ export function maybeStartServiceEarly(turn: StepContext): void {
   if (findEarlyStartPlan(turn.state) !== undefined) reconcileHost(turn)
 }
 
-/** Marks the roster as loaded, which lets the rules run. The peer connects to other peers only now, so its timeouts for them start now too. */
+/**
+ * Marks the roster (the list of known peers) as loaded, which lets the lifecycle rules run. The peer connects to other peers only now, so
+ * the timeouts for waiting on other peers also start now.
+ */
 export function endRosterLoad({ state, now }: StepContext): void {
   state.isLoadingRoster = false
   state.startedMonoMs = now.monoMs

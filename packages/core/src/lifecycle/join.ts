@@ -23,8 +23,9 @@ import { isOffUpgradePath, isVersionOfOtherChannel, selectChannelToJoin } from '
 import { channelOf } from '../version-log/channels.js'
 
 /**
- * Joins the network at the first start (§14). The peer begins at the newest version that most other peers have committed; see
- * `findVersionsInUse`. The operator's policy can require a lower version. A peer that runs alone begins at the first version of its class.
+ * Joins the network when the peer starts for the first time (§14). The peer begins at the newest version that most other peers have
+ * committed; see `findVersionsInUse`. The operator's policy can require a lower version. A peer that runs alone begins at the first version
+ * of its class.
  */
 export function maybeJoinNetwork(turn: StepContext): void {
   const { state } = turn
@@ -40,8 +41,8 @@ export function maybeJoinNetwork(turn: StepContext): void {
   const lineage = lineageToJoin(state)
   if (lineage === undefined) return
   const { committed, served } = findVersionsInUse(state, lineage, turn.now)
-  // Do not join while members run a version that this peer does not know. A non-member may have sent old documents, whose newest version
-  // the network has since halted and skipped.
+  // Do not join while members run a version that this peer does not know. A non-member may have sent outdated trust documents. The network
+  // may since have halted and skipped the newest version in those documents.
   if (committed > newestKnownVersion(state)) return
   const version = newestAllowedVersion(state, lineage.since, committed)
   if (
@@ -67,7 +68,7 @@ export function maybeJoinNetwork(turn: StepContext): void {
 /** Whether a newcomer cannot join, because the network runs a version that is missing from the newcomer's trust documents. */
 export function waitsForUnknownVersion(state: Readonly<PeerState>, now: Now): boolean {
   const lineage = lineageToJoin(state)
-  // The unknown version may be the one that adds this peer's class.
+  // Check even if this peer's class is unknown, because the unknown version may be the one that adds the class.
   const committed =
     lineage === undefined
       ? majorityCommittedVersion(state, listReachableMembers(state, now))
@@ -84,8 +85,8 @@ function lineageToJoin({ config, log }: Readonly<PeerState>): ClassLineage | und
  * Returns the newest version that most admitted peers of the channel have committed, and the oldest version that is still served.
  *
  * Peers of other classes do not test this class's code, because a peer commits a version at once if the version does not change its class.
- * So most peers of this class must have committed the version too. If all of them are silent, their last announcements can only lower the
- * version.
+ * So most peers of this class must have committed the version too. If all peers of this class are silent, their last announcements are
+ * used, but can only lower the result.
  */
 function findVersionsInUse(
   state: Readonly<PeerState>,
@@ -108,7 +109,7 @@ function findVersionsInUse(
   const served = lowestServedVersion(all)
   if (ofClass.length === 0)
     return { committed, served: Math.min(served, lowestCalledVersion(state.log, lineage, committed)) }
-  // Use the minimum instead of a majority, because dishonest peers could outvote the honest peer that lowers the version.
+  // Use the lowest announced version instead of a majority vote. Otherwise dishonest peers could outvote an honest peer that reports a lower version.
   const floor = ofClass.reduce((lowest, { announcement }) => Math.min(lowest, announcement.floor), Infinity)
   return {
     committed: Math.min(committed, floor),
@@ -129,7 +130,10 @@ function versionForFirstInChannel(state: Readonly<PeerState>, now: Now): number 
     : (newestVersionInChannel(state.log, selectChannelToJoin(state)) ?? 0)
 }
 
-/** Returns the lowest version that the first peer of a class must serve, so that it can handle the calls of all classes at `committed`. */
+/**
+ * Returns the lowest version that the first peer of a class must serve. That version is the oldest one whose contract some class still
+ * calls at version `committed`.
+ */
 function lowestCalledVersion(log: VersionLog, lineage: ClassLineage, committed: number): number {
   const version = Math.min(committed, log.length)
   const path = listUpgradePathToVersion(log, lineage, version)
@@ -142,16 +146,19 @@ function lowestCalledVersion(log: VersionLog, lineage: ClassLineage, committed: 
 }
 
 /**
- * Returns the newest version that a live peer named in the ticket has committed, or Infinity without such a peer. This caps the majority
- * vote, which uses announcements that the ticket's peer has relayed. Dishonest peers can distort those while that peer is itself new, but
- * not its own committed version.
+ * Returns the newest version that has been committed by a live peer that the ticket names, or Infinity if there is no such peer. The result
+ * caps the majority vote on the initial version. That vote uses announcements that the ticket's peer has relayed. While the ticket's peer
+ * is itself new, dishonest peers can distort those announcements, but they cannot fake the version that it has committed.
  */
 function ticketPeerCommittedVersion({ config }: Readonly<PeerState>, peers: readonly RosterEntry[]): number {
   const named = peers.filter(({ announcement }) => config.namedPeers.has(announcement.peer))
   return named.length === 0 ? Infinity : Math.max(...named.map(acceptedFloor))
 }
 
-/** Returns the newest version that a peer has committed, below any version that the root has rejected or that the peer has skipped (§6). */
+/**
+ * Returns the newest version that a peer has committed. The result is capped below any version that the root key holders have rejected, or
+ * that the peer has skipped (§6).
+ */
 function acceptedFloor({ announcement: { floor, versions } }: RosterEntry): number {
   const unproven = versions.filter(({ phase }) => phase === 'diverged' || phase === 'superseded')
   return Math.min(floor, ...unproven.map(({ version }) => version - 1))
@@ -159,7 +166,7 @@ function acceptedFloor({ announcement: { floor, versions } }: RosterEntry): numb
 
 /** Returns the newest version that more than half of these peers have committed, or 0 without peers. */
 function majorityCommittedVersion(state: Readonly<PeerState>, peers: readonly RosterEntry[]): number {
-  // A member without a service announces the newest version, and has committed none. So it only counts if there is no other peer.
+  // A member without a service announces the newest version, although it has committed none. So such members vote only if no peer has a service.
   const voters = peers.some(each => hasService(each.announcement))
     ? peers.filter(each => hasService(each.announcement))
     : peers
@@ -171,8 +178,9 @@ function majorityCommittedVersion(state: Readonly<PeerState>, peers: readonly Ro
 }
 
 /**
- * Returns the oldest version that a share of these peers serves. One peer is enough only if there are at most two. Otherwise a single
- * dishonest peer could make this peer wait forever for the code of a retired version.
+ * Returns the oldest version that enough of these peers serve. With one or two peers, one is enough. With more, at least two peers and
+ * `blockingPeerShare` of all must serve the version. Otherwise a single dishonest peer could make this peer wait forever for the code of a
+ * retired version.
  */
 function lowestServedVersion(peers: readonly RosterEntry[]): number {
   const lows = peers.flatMap(({ announcement }) => announcement.served?.[0] ?? [])
@@ -219,8 +227,9 @@ export function awaitAnnouncements(turn: StepContext): boolean {
 }
 
 /**
- * Whether a new peer has yet to sync with a peer of its ticket. Any other neighbour may have been revoked, and can hide this by sending old
- * documents. A peer that was reset does not wait: it has documents of its own, and its ticket may be years old.
+ * Whether a new peer has yet to sync with one of the peers that its ticket names. Any other neighbour may have been revoked, and could hide
+ * its revocation by sending old trust documents. A peer that was reset does not wait: it has trust documents of its own, and its ticket may
+ * be years old.
  */
 export function waitsForTicketPeer({ config: { namedPeers }, asked, isReset }: Readonly<PeerState>): boolean {
   return !isReset && namedPeers.size > 0 && ![...namedPeers].some(peer => asked.has(peer))
@@ -231,7 +240,8 @@ const syncedPeersMax = 1000
 /** Records a neighbour with which this peer has completed a sync. See {@link hasSyncedWithMember}. */
 export function recordSyncedPeer(state: PeerState, peer: string): void {
   const { asked, config } = state
-  // Do not count this sync. A new peer ignores the announcements that other neighbours relay until it has reached a peer of its ticket.
+  // Do not record this sync. Until a new peer has reached one of the peers named in its ticket, it ignores the announcements that other
+  // neighbours relay.
   if (!hasJoined(state) && waitsForTicketPeer(state) && !config.namedPeers.has(peer)) return
   const [oldest] = asked
   if (asked.size >= syncedPeersMax && oldest !== undefined) asked.delete(oldest)
@@ -247,8 +257,8 @@ export function discardCommandsBeforeJoin({ versions, running }: PeerState): voi
  * Returns the newest version up to `committed` at which this peer can begin, or undefined if there is none. Halted, forked and superseded
  * versions are never allowed (P1, §4).
  *
- * The result lies below every version that the operator has stopped. A hold on all versions allows the first version of the class, and
- * those that the peer ran before a reset.
+ * The result is lower than every version that the operator has stopped. If the operator has put all versions on hold, the peer may still
+ * begin at the first version of its class, or at a version that it had reached before it was reset.
  */
 function newestAllowedVersion(state: Readonly<PeerState>, since: number, committed: number): number | undefined {
   const isStopped = (version: number): boolean => {
@@ -265,11 +275,14 @@ function newestAllowedVersion(state: Readonly<PeerState>, since: number, committ
   return undefined
 }
 
-/** Returns the version at which a reset peer with the policy `ask` would begin, if the operator has not approved that version yet. */
+/**
+ * Returns the version at which a peer would rejoin the network after a reset, if its policy `ask` requires an approval that the operator
+ * has not given yet.
+ */
 export function findUnapprovedFirstVersion(state: Readonly<PeerState>, now: Now): number | undefined {
   const lineage = state.isReset && !hasJoined(state) ? lineageToJoin(state) : undefined
   let version = lineage && newestAllowedVersion(state, lineage.since, findVersionsInUse(state, lineage, now).committed)
-  // An update of Instar does not change the service, so the approval is for the service's version before it.
+  // An update of Instar does not change the service. So the operator must approve the last service version before the update.
   while (version !== undefined && findInstarUpdate(state.log, version) !== undefined) version--
   return version !== undefined && needsOperatorConsent(state, version) ? version : undefined
 }

@@ -94,7 +94,8 @@ function skipVersion(turn: StepContext, progress: VersionProgress, skippedFor: n
 function stopOrResumeVersion(turn: StepContext, progress: VersionProgress): void {
   const { version, phase, cause, pastFailure } = progress
   const stop = findVersionStop(turn.state, version)
-  // The repair was rejected by the root key holders, or the skip has ended. The version has still failed here, so restore its failure phase.
+  // The version is no longer superseded, because the root key holders have rejected its repair, or because this peer no longer skips it.
+  // The version had failed here before, so restore its failure phase.
   if (pastFailure !== undefined && stop?.phase !== 'superseded')
     return setPhase(turn, version, pastFailure.phase, omitUndefined({ cause, reason: cause }))
   if (stop === undefined) {
@@ -159,8 +160,9 @@ function markDiverged(turn: StepContext): void {
 }
 
 /**
- * Applies signed resume orders (§4). The peer retries a failed version, checks a held trial again, and ignores earlier failures at other
- * peers (§1). Every start replays all orders, so this function skips the orders that it has already applied.
+ * Applies signed resume orders (§4). The peer retries a failed version, repeats the health checks of a failed trial that was not rolled
+ * back, and ignores earlier failures at other peers (§1). The peer sees all orders again at every start, so this function skips the orders
+ * that it has already applied.
  */
 export function applyResumeOrders(turn: StepContext): void {
   const { state } = turn
@@ -180,7 +182,8 @@ function recordResume(turn: StepContext, version: number, order?: string): void 
   applyResumeEntry(state, entry, now)
   const progress = findInstallationProgress(state, version)
   if (progress === undefined) return
-  // The schedule no longer sees the failed peers, so its inputs have changed. Resetting `waited` also invalidates the cached list of members.
+  // The resume hides the failed peers from the schedule, so the schedule's inputs have changed. Resetting `waited` also invalidates the
+  // cached list of members.
   state.rosterRevision++
   progress.waited = createPeerWaitTimes()
   if (order !== undefined) {
@@ -194,7 +197,10 @@ function recordResume(turn: StepContext, version: number, order?: string): void 
     resetVersionProgress(turn, progress)
 }
 
-/** Returns the phase to which a resume applies. For a skipped version that is its earlier failure, until the switch to the later version begins. */
+/**
+ * Returns the phase to which a resume applies. For a skipped version, this is the phase in which the version had failed before it was
+ * skipped. Once the switch to the later version has begun, it is the current phase again.
+ */
 function phaseToResume(state: PeerState, { phase, skippedFor, pastFailure }: VersionProgress): Phase {
   return skippedFor === undefined || areVersionSkipsFrozen(state) ? phase : (pastFailure?.phase ?? phase)
 }
@@ -224,8 +230,9 @@ function hasFailedHere({ state, now }: StepContext, version: number): boolean {
 }
 
 /**
- * Rolls back the running version if its repair has no upgrade from it (§4). The peer then installs the repair from the version before.
- * A committed version rolls back only if the authors have signed a revert. It keeps the current data, unless the operator agrees.
+ * Rolls back the running version if the repair that supersedes it has no upgrade from it (§4). The peer then installs the repair from the
+ * previous version. A committed version rolls back only if the authors have signed a revert. Such a rollback keeps the current data, unless
+ * the operator agrees to return to the snapshot.
  */
 function maybeRollBackForRepair(turn: StepContext): void {
   const { state, now } = turn
@@ -246,7 +253,10 @@ function maybeRollBackForRepair(turn: StepContext): void {
     maybeRevert(turn, repair)
 }
 
-/** Whether the operator's hold, maintenance windows or a missing approval block a revert. They apply as they do to an upgrade. */
+/**
+ * Whether a revert is blocked by an operator's hold, by a closed maintenance window or by a missing approval. These block a revert just as
+ * they block an upgrade.
+ */
 function isRevertHeld({ state, now }: StepContext, repair: number): boolean {
   const progress = progressOf(state, repair)
   return versionEntryOf(state.log, repair).descriptor.classes.some(
@@ -265,10 +275,11 @@ function maybeRevert(turn: StepContext, repair: number): void {
   const base = baseVersionInChannel(versionEntryOf(log, repair).descriptor, lineage.channel)
   const toSnapshot = findSnapshotRevert(state, repair)
   if (toSnapshot !== undefined) {
-    // A program that never starts has no host to list its snapshots. In a crash loop, try anyway: the rollback itself looks for the snapshot.
+    // If a program never starts, no host can list its snapshots. So in a crash loop, try the rollback anyway: the rollback itself looks for
+    // the snapshot.
     if (!toSnapshot.isApproved || !(toSnapshot.hasSnapshot ?? detectCrashLoop(state, now.monoMs) !== undefined)) return
   } else if (upgrade === undefined || !isRevertibleToVersion(log, upgrade, running, base)) return
-  // The peer cannot roll back to a retired twin, because its state has missed commands.
+  // After a twin upgrade, the peer cannot roll back to a retired version, because that version's state has missed the commands since its retirement.
   if (upgrade?.past === 'twin' && target < state.lowest) return
   const limit = requestSlot(turn, 'restart')
   if (!limit.open) {
@@ -279,7 +290,8 @@ function maybeRevert(turn: StepContext, repair: number): void {
     return
   }
   const cause: Reason = { code: 'replaced', words: `version ${repair} reverts it` }
-  // The commit has deleted the states of the simulation objects that the running version cannot serve.
+  // The commit has deleted the states of the simulation objects for all versions that the running version cannot serve. Those versions must
+  // be retired before the rollback.
   const lowestIntact = Math.min(target, lowestServableVersion(log, lineage, running))
   retireVersionsBelow(turn, lowestIntact, {
     code: 'missedCommands',
@@ -308,7 +320,7 @@ export function applyOperatorCommand(turn: StepContext, word: OperatorCommand, v
   const wasHeld = isVersionOnHold(state, version)
   const isUpdate = findInstarUpdate(state.log, version) !== undefined
   const { phase = 'known' } = findInstallationProgress(state, version) ?? {}
-  // Also hold the version, or a signed resume would install it again.
+  // Also put the version on hold. Otherwise a signed resume would install it again.
   if (word === 'rollBack' && isSwitchingOrOnTrial(phase)) applyOperatorCommand(turn, 'hold', version)
   if (word === 'hold') state.holds.set(version, { chainId: chainIdPrefixOf(state.log, version), isUpdate })
   if (word === 'resume') state.holds.delete(version)
@@ -332,7 +344,8 @@ export function applyOperatorCommand(turn: StepContext, word: OperatorCommand, v
 function executeCommand(turn: StepContext, progress: VersionProgress, word: OperatorCommand, wasHeld: boolean): void {
   const { state } = turn
   const { version, phase } = progress
-  // An approval overrides a paused roll-out or an inconclusive result only if that exists now, so that the operator can know of it.
+  // An approval overrides a paused roll-out or an inconclusive result only if the pause or the result already exists. The operator cannot
+  // have meant to approve a problem that appears later.
   const isApproval = word === 'approve' || word === 'goNow'
   const isInconclusive = isApproval && findInconclusiveReason(progress) !== undefined
   if (isInconclusive && isCaughtByRehearsal(progress)) {
@@ -350,7 +363,7 @@ function executeCommand(turn: StepContext, progress: VersionProgress, word: Oper
   if (word === 'approve' || isInconclusive) approveTrial(turn, progress)
   if (word === 'rollBack') beginRollback(turn, version, operatorRollbackReason)
   if (word !== 'resume' || endsOnlyHold) return
-  // During a rollback, `resume` means another attempt at that rollback, so the hold stays.
+  // During a rollback, `resume` only retries that rollback. So put the version back on hold, which keeps the peer from installing it again.
   if (wasHeld && phase === 'rollingBack') applyOperatorCommand(turn, 'hold', version)
   restartTrialChecks(turn, progress)
   progress.attempt = 0
@@ -379,7 +392,7 @@ export function storeOperatorCommand(
 
 function recordApproval(progress: VersionProgress, word: OperatorCommand): void {
   if (word !== 'hold' && word !== 'resume' && word !== 'rollBack') progress.approval.add(word)
-  // Rehearse once more. If the operator has fixed the cause, the peer would otherwise wrongly conclude that the rehearsal's isolation had
-  // caused the failure.
+  // Rehearse once more after the approval, because the operator may have fixed the cause. Without a new rehearsal, a successful switch
+  // would wrongly suggest that the rehearsal's isolation had caused the failure.
   if (word === 'passDoubt') Object.assign(progress.rehearsal, { doubt: undefined, retryMonoMs: 0 })
 }

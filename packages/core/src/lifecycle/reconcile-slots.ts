@@ -1,4 +1,5 @@
-// Applies the rules of roster/slots.ts to this peer: checks its program, and updates its own slot request and its grants to other members (§3).
+// Applies the rules of roster/slots.ts to this peer (§3). A slot is a group's permission for one member to go down. This file checks the
+// peer's program, and updates the peer's own slot request and its grants to other members.
 
 import { serviceTraitsOf } from '../service-traits.js'
 import { sha256Hex } from '../codec/hash.js'
@@ -19,8 +20,8 @@ import { nextProgramCheckMonoMs, updateLastProgramCheck } from '../state/program
 import { allocateEffectId, wakeAtMonotonicTime, type StepContext } from '../state/step-context.js'
 
 /**
- * A slot request stays active for this long after a gate closes. The schedule gate, for example, closes briefly while the schedule is
- * evaluated again.
+ * A slot request (for permission to go down) stays active for this long after a gate closes, because gates can close briefly. The schedule
+ * gate, for example, closes while the schedule is evaluated again.
  */
 const requestLingerMs = 2000
 /** A slot request that is not granted is renewed after this time, in case an announcement was lost. */
@@ -35,7 +36,7 @@ export function reconcileSlots(turn: StepContext): void {
   const { slots } = state
   slots.unwantedMonoMs = slots.isWanted ? Infinity : Math.min(slots.unwantedMonoMs, now.monoMs)
   slots.isWanted = false
-  // A slot request is valid for only one restart.
+  // A slot request (for permission to go down) is valid for only one restart, so drop it once the service restarts.
   if (isServiceRestarting(state)) Object.assign(slots, { check: {}, unwantedMonoMs: -Infinity })
   const view = buildSlotView(state, now)
   if (view === undefined) {
@@ -66,8 +67,8 @@ export function reconcileSlots(turn: StepContext): void {
 }
 
 /**
- * Returns the version for which this peer lets another member go first. That member is down or behind, which keeps this peer from getting a
- * slot, and it waits for the same version.
+ * Returns the version for which this peer lets another member of its group upgrade first. It yields to a member that waits for the same
+ * version and is down or behind. Such a member keeps this peer from getting a slot (the group's permission to go down).
  */
 function findYieldedVersion({ state: { slots, roster } }: StepContext, view: SlotView): number | undefined {
   return findGroupAtDownLimit(view)
@@ -83,8 +84,8 @@ function withoutExpiredRequest({ state, now }: StepContext, view: SlotView): Slo
 }
 
 /**
- * Runs the program's `caughtUp` check before each grant, and regularly while this member is not up or any member waits to upgrade. An idle
- * group runs no checks.
+ * Runs the program's `caughtUp` check before this member grants a slot (permission to go down) to another member. The check also runs
+ * regularly while this member is not up, or while any member waits to upgrade. Otherwise no checks run.
  */
 function maybeCheckProgram(turn: StepContext, view: SlotView, wantsSlot: boolean): void {
   const { state, now } = turn
@@ -119,12 +120,18 @@ export function recordCaughtUpCheck(
   slots.check = { relapses, last: { ...updateLastProgramCheck(last, outcome, monoMs), requests: running.requests } }
 }
 
-/** Discards the last check if it had passed. The member then counts as down, and checks its program again, even in an idle group. */
+/**
+ * Discards the result of the last `caughtUp` check if that check had passed. This member then no longer counts as up, and checks its
+ * program again, even if no member of its group is upgrading.
+ */
 export function invalidatePassedCheck({ state: { slots } }: StepContext): void {
   if (slots.check.last?.result === 'passed') delete slots.check.last
 }
 
-/** Measures for how long this peer has been the last member of a group on the old version, with all others up. */
+/**
+ * Measures the soak time of a group's last member: for how long this peer has been the only member on the old version while all other
+ * members were up.
+ */
 function trackLastMemberSoak(turn: StepContext, view: SlotView): void {
   const { state, now } = turn
   const { slots } = state

@@ -4,7 +4,7 @@ import { wakeAtMonotonicTime, type StepContext } from '../state/step-context.js'
 /** A lifecycle rule. It is idempotent: a second run on the same state changes nothing, and only repeats its request for a wake-up. */
 export type LifecycleRule = (turn: StepContext) => void
 
-/** A step repeats the rules at most this often. One version needs fewer than ten repetitions. */
+/** One lifecycle step repeats the rules at most this often. Processing one version takes fewer than ten repetitions. */
 const repetitionsMax = 100
 
 /**

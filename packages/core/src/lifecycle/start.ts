@@ -83,7 +83,8 @@ export function restoreStateAtStart(turn: StepContext, boot: Extract<CoreEvent, 
     if (belongsToHistory(state.log, entry)) applyJournalEntry(state, entry, turn.now)
     else if (entry.type === 'phase') {
       state.foreign.add(entry.version)
-      // The earlier entries of this version are outdated, because the peer has followed another history after them.
+      // This entry belongs to another version history, which the peer has followed in the meantime. So the earlier entries for this version
+      // are outdated.
       if (entry.version > state.running) state.versions.delete(entry.version)
     }
   }
@@ -143,8 +144,8 @@ function applyJournalEntry(
       const progress = state.versions.get(entry.version) ?? createVersionProgress(entry.version, entry.phase, wallMs)
       progress.phase = entry.phase
       const cause = fromStoredReason(entry.cause, entry.reason)
-      // An `attempt` in the phase `rollingBack` means that a rollback has failed. That holds even if the entry has only the original cause,
-      // or was written by Instar 0.2.0.
+      // In the phase `rollingBack`, the field `attempt` means that a rollback has failed. Rely on that field, because the entry may state
+      // only the cause that led to the rollback, or may have been written by Instar 0.2.0.
       const isStuck = entry.phase === 'rollingBack' && entry.attempt !== undefined && cause?.code !== 'rollbackFailed'
       progress.cause =
         cause && isStuck ? { ...cause, code: 'rollbackFailed', words: `${cause.words}; the rollback failed` } : cause
@@ -347,7 +348,7 @@ export function buildCompactedJournal(state: Readonly<PeerState>, now: Now): rea
     })
   }
   for (const [version, quiet] of state.quiet) {
-    // Copy only the idle time that the old journal already records. Later idle time is added by the next regular write.
+    // Copy only the idle time that the old journal already records. The next periodic journal entry adds any idle time since then.
     if (quiet.writtenMs > quiet.writtenFromMs || quiet.fault !== undefined)
       entries.push(toUnusedTimeEntry(state, version, quiet))
   }

@@ -96,8 +96,8 @@ const batchAbovePeers = 1000
 const announcementBatchMs = 250
 
 /**
- * Whether the rules can process this announcement later, at the next `wake`. Failures, inconclusive results and the slots of this peer's
- * groups are never delayed.
+ * Whether the rules can process this announcement later, at the next `wake`. An announcement is never delayed if it reports a failure or an
+ * inconclusive result, or if it affects which members of this peer's groups may go down.
  */
 function canBatchAnnouncement(state: PeerState, fact: CoreEvent): boolean {
   if (fact.fact !== 'announcement' || !canRunLifecycleRules(state) || state.roster.size <= batchAbovePeers) return false
@@ -108,7 +108,7 @@ function canBatchAnnouncement(state: PeerState, fact: CoreEvent): boolean {
   )
 }
 
-/** Whether a fact about other peers can change the slots of this peer's groups. */
+/** Whether an event about other peers can change which members of this peer's groups may go down. */
 function affectsOwnGroups({ slots, config }: PeerState, fact: CoreEvent): boolean {
   if (slots.own === undefined) return false
   const own = slots.signed.filter(({ members }) => members.includes(config.peer))
@@ -128,8 +128,8 @@ function invalidatesSchedule({ versions, update, rosterRevision }: PeerState, re
 }
 
 /**
- * The lifecycle rules, most urgent first. A rule runs only when the rules above it have nothing left to change (see `runLifecycleRules`). So a stop
- * comes before any new work (P1), and a failed version is never started once more.
+ * The lifecycle rules, most urgent first. A rule runs only when the rules above it have nothing left to change (see `runLifecycleRules`).
+ * So the peer stops a version before it begins any new work (P1), and never restarts a version that has failed.
  */
 const rules: readonly LifecycleRule[] = [
   adoptTrustedHistory,
@@ -147,11 +147,11 @@ const rules: readonly LifecycleRule[] = [
   advanceDatabaseOutageCheck,
   retireVersions,
   reconcileHost,
-  // The host must first finish the previous upgrade, because a rehearsal cannot copy the state during a switch.
+  // This rule comes after `reconcileHost`, so that the host first finishes the previous upgrade. A rehearsal cannot copy the state during a switch.
   unlessMultiVersionUpgrade(unlessCodeIsLost(maybeBeginUpgrade)),
   sendDueProbes,
   advanceInstarUpdates,
-  // The rules from here on change no phase and write nothing to the journal. So each of them runs once in a step.
+  // The rules from here on change no phase and write nothing to the journal. So each of these rules runs only once per call of `step`.
   repeatSettledCheck,
   reconcileSlots,
   maybeResetCrashLoop,

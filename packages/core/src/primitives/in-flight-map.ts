@@ -30,7 +30,7 @@ export class InFlightMap<Key, Value> {
   /** Removes an entry. Returns false if there was none. */
   delete(key: Key): boolean {
     if (!this.#map.delete(key)) return false
-    // A large map is copied less often, so that a deletion takes constant time on average.
+    // The threshold grows with the size of the map. So a large map is copied less often, and a deletion takes amortised constant time.
     if (++this.#deletions > deletionsPerMap + this.#map.size) {
       this.#map = new Map(this.#map)
       this.#deletions = 0

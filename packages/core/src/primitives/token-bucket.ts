@@ -67,7 +67,7 @@ export class TokenBuckets {
     return this.#getOrCreateBucket(key).take(count, this.#init.now())
   }
 
-  /** Takes tokens from the key's bucket even if it has too few. @returns the milliseconds until the deficit is refilled */
+  /** Takes tokens from the key's bucket even if the bucket's balance goes negative. @returns the milliseconds until the deficit is refilled */
   spend(key: string, count: number): number {
     return this.#getOrCreateBucket(key).spend(count, this.#init.now())
   }

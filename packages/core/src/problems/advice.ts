@@ -24,8 +24,8 @@ interface ProblemDetails {
   /** Set while the peer's own retries may still solve the problem, so that no person needs to act yet. */
   readonly endsByItself?: boolean
   /**
-   * The details of the problem, such as an error message. If absent, the status shows no message for this problem, because another message
-   * already has the details.
+   * The details of the problem, such as an error message. The field is omitted if another status message already shows these details. The
+   * status then shows no message for this problem.
    */
   readonly cause?: ReasonOrText | undefined
   readonly phase?: Phase
@@ -342,8 +342,8 @@ const problemDefinitions = {
 
   // The following problems are caused by other peers.
   failedElsewhere: { says: describeRemoteFailure, remedy: it => listPauseRemedies(it, it.repair()) },
-  // This remedy needs `--supersedes`. After a release without it, the waiting peers would still install the version, because it was
-  // committed and only fails calls.
+  // This remedy needs `--supersedes`. The bad version is committed, and only its calls fail. So after a release without that option, the
+  // waiting peers would still install the bad version.
   failsCallsElsewhere: { says: describeRemoteFailure, remedy: it => listPauseRemedies(it, it.supersede()) },
   inconclusiveElsewhere: {
     says: it => `${it.name} is inconclusive at ${formatShortPeerIds(it.peers ?? [])}, so later waves wait: ${it.why}`,
@@ -412,7 +412,8 @@ export function buildProblemAdvice(problem: Problem, context: AdviceContext): Ad
 }
 
 /**
- * Builds the authors' advice for a bad version that the next release would not supersede by default.
+ * Builds the advice that tells the authors how to get a peer past a bad version. It is for cases in which the next release would not
+ * supersede that version by default.
  * @param canSkip whether the peer can skip the version even if no release supersedes it
  */
 export function buildSkipAdvice(problem: Problem, context: AdviceContext, canSkip: boolean): Advice {
@@ -427,8 +428,8 @@ export function buildSkipAdvice(problem: Problem, context: AdviceContext, canSki
     running < version
       ? it.supersede(`${toSkip}, release again with %`)
       : it.supersede(`${toSkip}, release again with %, if your code reads the data of that version`, { reads: running })
-  // If the old version does not start either, the new version stays in a phase before `trial`. The peer then retries by itself, so the
-  // advice suggests no retry.
+  // The new version stays in a phase before `trial` if neither it nor the old version starts. The peer then retries by itself, so the
+  // advice does not suggest a retry.
   const isRetrying = comparePhases(problem.phase ?? 'failed', 'trial') < 0
   const goOn = isInconclusiveCode(problem.code)
     ? it.approve('if the version is sound, run % there')
@@ -485,8 +486,8 @@ export interface Remedy {
   readonly order?: OperatorCommandKind | undefined
   readonly version?: number | undefined
   /**
-   * The values for the options `--supersedes`, `--reads` and `--from` of `instar release`. `--from` also needs a module if the release
-   * supersedes that version.
+   * The versions to pass to the options `--supersedes`, `--reads` and `--from` of `instar release`. If the release supersedes the version
+   * in `--from`, that option must also name a module.
    */
   readonly supersedes?: number | undefined
   readonly reads?: number | undefined

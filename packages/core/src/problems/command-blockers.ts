@@ -78,8 +78,8 @@ export function findOperatorCommandBlocker(
 ): string | undefined {
   if (version === undefined) return order === 'resume' ? findResumeAllBlocker(state) : undefined
   const isForService = state.isWithoutService && !isUpdate(state, version)
-  // `hold` and the `resume` of a hold also work for a version of another channel. An operator may hold a version before changing the
-  // channel, or end the hold afterwards.
+  // Commands are rejected for a version of another channel, except for `hold` and for a `resume` that ends a hold. An operator may want to
+  // hold a version before changing the channel, or to end the hold afterwards.
   const isForeign =
     !isUpdate(state, version) &&
     isVersionOfOtherChannel(state, version) &&
@@ -120,8 +120,8 @@ export function findApprovalBlocker(state: State, version: number): string | und
   if (own !== undefined || isUpdate(state, version) || version === state.running) return own
   if (findSnapshotRevert(state, version)?.hasSnapshot === false)
     return `this peer has no snapshot from before version ${state.running}; ask the authors for a repair`
-  // Peers install versions in order (R4), so a stopped earlier version blocks this one. That does not apply to a peer that has not joined
-  // yet, because it can start at a later version.
+  // Peers install versions in order (R4), so a stopped earlier version blocks this one. A peer that has not joined yet is the exception,
+  // because it can start directly at a later version.
   const first = state.lineage === undefined ? version : state.running + (isOnHeldTrial(state) ? 0 : 1)
   const skips = planVersionSkips(state, version)
   if (skips.has(version)) return `this peer skips it for version ${skips.get(version)}`
@@ -138,7 +138,7 @@ export function findApprovalBlocker(state: State, version: number): string | und
 
 /**
  * `approve --now` fails while a local problem, such as a full disk, blocks the upgrade. If the version is waiting at a closed gate, the
- * command is still accepted, because it opens that gate.
+ * command is still accepted, because the command opens that gate.
  */
 function findGoNowBlocker(state: State, version: number): string | undefined {
   const { announcedWithOutput: own } = state
@@ -185,8 +185,8 @@ function findRollbackBlocker(state: State, version: number): string | undefined 
 }
 
 /**
- * Returns why a `resume` would have no effect. It has an effect if it ends the version's own hold or retries a failure, even if the version
- * stays stopped for another reason.
+ * Returns why a `resume` would have no effect. A `resume` has an effect if it ends the operator's hold on this version, or retries the
+ * version after a failure. That is true even if the version stays stopped for another reason.
  */
 function findResumeBlocker(state: State, version: number): string | undefined {
   const { phase = 'known', attempt = 0 } = findProgress(state, version) ?? {}
@@ -255,7 +255,7 @@ function explainFailure(state: State, version: number): string | undefined {
   return isFailurePhase(phase) ? `it has failed here, and is ${describePhase(phase)}; ${retry}` : undefined
 }
 
-/** Whether the upgrade or update is over, so that no command can stop or speed it up. */
+/** Whether the upgrade or update has finished, so that no command can stop it or speed it up. */
 function isInstalled(state: State, version: number): boolean {
   const { running, versions, update } = state
   if (isUpdate(state, version))

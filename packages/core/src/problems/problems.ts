@@ -1,6 +1,6 @@
-// Finds the problems that keep a version from advancing. Every wait is reported as a problem, unless it ends by itself, or an operator or a
-// schedule has chosen it (promise C of docs/internals/rules.md). Gates, operator commands, announcements, the status and `instar release`
-// all use these records. `advice.ts` has their messages.
+// Finds the problems that keep a version from advancing. Every wait is reported as a problem, except for waits that end by themselves and
+// waits that an operator or a schedule has chosen (promise C of docs/internals/rules.md). Gates, operator commands, announcements, the
+// status and `instar release` all use these records. `advice.ts` has their messages.
 
 import { reportsFailure, type Announcement } from '../announcement/announcement.js'
 import { satisfiesRuntime } from '../descriptor/runtime.js'
@@ -44,7 +44,7 @@ type OptionalProblem = Omit<Problem, 'version'> | undefined
 export function listLocalProblems(state: PeerState, now: Now): Problem[] {
   const bad = findFailureAfterCommit(state)
   const updates = state.config.updates === undefined ? [] : [...state.update.versions.values()]
-  // An update no longer matters once the peer has begun a later one.
+  // An update of Instar no longer matters once the peer has begun to install a later update.
   const begun = updates.filter(({ phase }) => phase !== 'known' && !isStoppedPhase(phase))
   const current = updates.filter(({ version }) => begun.every(each => each.version <= version))
   return [
@@ -63,7 +63,7 @@ export function listLocalProblems(state: PeerState, now: Now): Problem[] {
   ]
 }
 
-/** Returns the code of a version's first wait that only a person can end. The peer announces this code in the field `needs`. */
+/** Returns the problem code of the first reason for which a version waits until a person acts. The peer announces this code in the field `needs`. */
 export function findWaitNeedingPerson(state: PeerState, progress: VersionProgress, now: Now): ProblemCode | undefined {
   return listWaits(state, progress, now).find(each => each !== undefined && !each.endsByItself)?.code
 }
@@ -94,12 +94,12 @@ export function isUpgradeBlockedLocally(state: PeerState, version: number, now: 
     if (findReasonNotToLoadCode(state, each.version) !== undefined || each.isBuildSlow) return true
     const wait = findMachineWait(state, each, now)
     if (wait !== undefined && isLocalBlockerCode(wait.code)) return true
-    // If the replay or the count has caught this version, the peer does not count as blocked. Later peers then keep waiting for it, as they
-    // do for an inconclusive trial.
+    // If the rehearsal has caught this version responding much worse or losing data, the peer does not count as blocked. Peers later in the
+    // roll-out then keep waiting for this peer, as they do for an inconclusive trial.
     if (findInconclusiveReason(each) !== undefined)
       return !shouldAnnounceAsCaught(state, each) || each.version < version
-    // A peer on hold counts as blocked only after it has introduced the version. It still serves the version, and other peers must wait
-    // until it does.
+    // A hold (the operator's stop) counts as blocking only after this peer has introduced the version, that is, begun to serve its calls. A
+    // held peer still introduces the version, and other peers must wait for that.
     return each.version === version && isReadyToUpgrade(each) && isSwitchBlockedLocally(state, each, now)
   })
 }
@@ -121,7 +121,7 @@ function classifyInconclusive(
   return marks.phase === 'trial' ? 'inconclusiveTrial' : 'inconclusiveRehearsal'
 }
 
-/** Whether a version is introduced, and its upgrade has not begun. */
+/** Whether the peer has introduced a version (begun to serve its calls), and has not yet begun the upgrade to it. */
 export function isReadyToUpgrade({ phase }: VersionProgress): boolean {
   return phase === 'introduced' || phase === 'waiting'
 }
@@ -141,7 +141,7 @@ function findOldVersionProblems(state: PeerState, now: Now): Problem[] {
     const fault = findSimulationFault(state, version, now)
     return fault === undefined ? [] : [{ code: 'simulationFails', version, cause: fault.cause }]
   })
-  // Versions retire in order, so it is enough to report the newest one that was retired after a failure.
+  // Several versions may have been retired after a failure. Report only the newest, because versions retire in order.
   const version = Math.max(0, ...[...state.versions.keys()].filter(each => findRetirementFault(state, each)))
   const cause = findRetirementFault(state, version)
   return cause === undefined ? failing : [...failing, { code: 'retiredAfterFailure', version, cause }]
@@ -156,7 +156,8 @@ function findFailureOrInconclusive(state: PeerState, progress: VersionProgress):
   }
   if (phase === 'trial' && trial?.failure !== undefined) return { code: 'trialFailed', cause: trial.failure }
   const doubt = findInconclusiveReason(progress)
-  // Do not report an inconclusive rehearsal of a halted or forked version, because no decision of the operator would let it continue.
+  // Do not report an inconclusive rehearsal of a halted or forked version. Whatever the operator decided about the rehearsal, the version
+  // would stay stopped.
   if (doubt === undefined || (phase !== 'trial' && findHaltOrFork(state, version) !== undefined)) return undefined
   return { code: toInconclusiveProblemCode(progress), cause: doubt }
 }
@@ -167,8 +168,8 @@ function findLeftOutProblem({ running }: PeerState, { version, leftOut }: Versio
 }
 
 /**
- * Returns the waits of a version, in the order in which a person must resolve them. The trial of an update of Instar has none, because it
- * always ends by itself.
+ * Returns what a version is waiting for, in the order in which a person must resolve these problems. The list is empty during the trial of
+ * an update of Instar, because such a trial always ends by itself.
  */
 function listWaits(state: PeerState, progress: VersionProgress, now: Now): OptionalProblem[] {
   const { version, phase, isUpdate } = progress
@@ -176,8 +177,8 @@ function listWaits(state: PeerState, progress: VersionProgress, now: Now): Optio
     return isUpdate ? [] : [findNetworkWait(state, progress, now), findTrialWait(state, progress, now)]
   if (!isNotYetInstalled(state, progress) || isStoppedPhase(phase) || isFailurePhase(phase) || isSwitchingPhase(phase))
     return []
-  // Report no waits for a halted version, because resolving them would not let it continue. Also skip a version that the log lacks, which
-  // happens if the journal has an operator's command for it.
+  // Report no waits for a halted version, because the version would stay stopped even if they were resolved. Also report none for a version
+  // that is not in the log yet. Such a version has a progress record if the journal contains an operator's command for it.
   if (state.halted.has(version) || version > state.log.length) return []
   const machine = isUpdate ? findUpdateWait(state, progress, now) : findMachineWait(state, progress, now)
   if (isUpdate ? phase !== 'waiting' : version !== nextUpgradeVersion(state)) return [machine]
@@ -194,7 +195,8 @@ function listWaits(state: PeerState, progress: VersionProgress, now: Now): Optio
 
 function findNetworkWait(state: PeerState, progress: VersionProgress, now: Now): OptionalProblem {
   if (now.wallMs >= state.freshUntilMs) return { code: 'trust' }
-  // Only an update of Instar needs a cause here. For a version of the service, the status names the failed peers instead.
+  // Only an update of Instar needs the field `cause` here. For a version of the service, the status names the peers at which the version
+  // has failed instead.
   if (isRollOutPaused(state, progress, now)) return { code: 'failures', cause: progress.isUpdate && progress.reason }
   const gate = evaluateHealthGate(state, progress.version, now)
   return gate.open ? undefined : { code: 'documents', cause: gate.why }
@@ -238,8 +240,8 @@ function findCannotRunWait(state: PeerState, version: number): OptionalProblem {
 }
 
 /**
- * Finds a wait with a local cause, such as missing resources or a failing download. A single failed attempt needs no person, because the
- * peer retries.
+ * Returns the problem if a version waits for a local cause, such as missing resources or a failing download. After a single failed attempt
+ * no person needs to act, because the peer retries.
  */
 function findMachineWait(state: PeerState, progress: VersionProgress, now: Now): OptionalProblem {
   const { version, phase, attempt, rehearsal, lack, neededConfig, reason, cause } = progress

@@ -86,8 +86,8 @@ export function listAdmittedPeers(
 }
 
 /**
- * Returns the member with the lowest `floor`, which is the oldest version that a peer can still run. Silent and lapsed members count too.
- * The lowest peer id breaks a tie.
+ * Returns the member with the lowest `floor`. A peer's `floor` is the oldest version that the peer can still run. Silent members and
+ * members with an expired certificate count too. The lowest peer id breaks a tie.
  */
 export function findMemberFurthestBehind(state: {
   readonly roster: { values(): Iterable<RosterEntry> }
@@ -115,8 +115,9 @@ export function findAnnouncedProgress(
 }
 
 /**
- * Returns a version's phase at another peer, or undefined if that peer has not announced one. Versions up to the peer's `floor`, the lowest
- * version that it can still run, count as committed. Pass `AdmittedPeerSnapshot.committed` as `floor` if the result can start an upgrade.
+ * Returns a version's phase at another peer, or undefined if that peer has not announced one. Unlisted versions up to `floor` count as
+ * committed. By default, `floor` is the lowest version that the other peer can still run, which may not have passed its trial. So if the
+ * result can start an upgrade, pass `AdmittedPeerSnapshot.committed` instead.
  */
 export function findAnnouncedPhase(
   announcement: Announcement,
@@ -129,8 +130,9 @@ export function findAnnouncedPhase(
 }
 
 /**
- * Whether a peer's host process keeps crashing. A peer signals this by listing its running version with the phase `committed`. Healthy
- * peers never list committed versions. A version that is not committed keeps its phase, and has the flag `keepsCrashing`.
+ * Whether a peer announces that its host process keeps crashing. If the running version is committed, the peer signals a crash loop by
+ * listing that version with the phase `committed`, which healthy peers never do. If the running version is not committed, its entry has the
+ * flag `keepsCrashing` instead.
  */
 export function announcesCrashLoop({ running, versions }: Announcement): boolean {
   return versions.some(
@@ -161,7 +163,7 @@ export type PeerAdmission =
   | {
       readonly by: 'certificate'
       readonly fromMs: number
-      /** Infinity for a peer that is a member until it is revoked. */
+      /** The end of the admission. Infinity if the membership lasts until it is revoked. */
       readonly untilMs: number
       /** The name of the class for which the certificate is valid. It can be a former name, because upgrades can rename a class. */
       readonly class: string
@@ -169,7 +171,10 @@ export type PeerAdmission =
       readonly serial: string
       /** The serial number of the invitation with which the peer obtained its certificate. */
       readonly invitation?: string
-      /** The peer that has confirmed the use of the invitation. Without it, the certificate expires with the invitation. */
+      /**
+       * The peer that has confirmed that the invitation was used before it expired. Without a witness, the certificate expires with the
+       * invitation.
+       */
       readonly witness?: string
       /** The duration of the membership, if it is limited. */
       readonly memberMs?: number

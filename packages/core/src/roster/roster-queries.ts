@@ -21,9 +21,10 @@ export interface AdmittedPeerSnapshot {
   readonly entry: RosterEntry
   readonly announcement: Announcement
   /**
-   * The newest version that the other peer has committed. It is 0 if that peer runs a version that the local peer does not know. The
-   * unknown version may have replaced a bad one that the other peer has skipped or abandoned.
-   * It is also 0 if the other peer has committed a version on the other side of a fork.
+   * The newest version that the other peer has committed. The value is 0 in two cases:
+   * - The other peer runs a version that the local peer does not know. That version may have replaced a bad one, which the other peer has
+   *   skipped or abandoned instead of committing it.
+   * - The other peer has committed a version on the other side of a fork.
    */
   readonly committed: number
   /** The first version at which the peer follows another history (§6), or Infinity. */
@@ -33,16 +34,16 @@ export interface AdmittedPeerSnapshot {
   /** Whether the other peer runs the same class as the local peer, even if an upgrade has renamed the class. */
   readonly isOwnClass: boolean
   /**
-   * The class for which the peer's failure reports and delays are counted, or undefined if unknown. The class in the
-   * certificate overrides the announced class. Otherwise a peer could claim to belong to a tiny class, where a few reports are enough to
-   * stop an upgrade.
+   * The class in which the peer's failure reports and delays are counted, or undefined if unknown. The class in the peer's certificate
+   * takes priority over the announced class. Otherwise a malicious peer could claim to belong to a tiny class, where a few reports are
+   * enough to stop an upgrade.
    */
   readonly objectsAs: ClassLineage | undefined
-  /** The key of the class in `objectsAs`; see `classKey`. */
+  /** The map key of the class in which the peer's failure reports and delays are counted (`objectsAs`); see `classKey`. */
   readonly objectsIn: string | undefined
   /** Whether the peer is live, or has been silent for at most `unreachableAfterMs`. */
   readonly isReachable: boolean
-  /** Whether the peer is live, or has been silent for at most `introduceGraceMs`. */
+  /** Whether the peer is live, or has been silent (stopped or unreachable) for no longer than the grace period `introduceGraceMs`. */
   readonly isInGrace: boolean
 }
 
@@ -74,8 +75,8 @@ function toAdmittedPeerSnapshot(
 
 function findCommittedVersion(log: VersionLog, { floor, running, versions }: Announcement): number {
   if (Math.max(floor, running.version) > log.length) return 0
-  // A repair can cut short the trial of the version that it supersedes. That version then becomes the peer's `floor` without having passed
-  // its trial, so it must not count as committed.
+  // A repair can cut short the trial of the version that it supersedes. That version then becomes the peer's `floor` (the lowest version
+  // that the peer can still run) without having passed its trial, so it must not count as committed.
   const isSuperseded = versions.some(({ version, phase }) => version === floor && phase === 'superseded')
   return isSuperseded ? floor - 1 : floor
 }
@@ -85,13 +86,13 @@ export function listSilenceTimeoutsMs({ config: { timing } }: RosterQueryContext
   return [timing.introduceGraceMs, timing.unreachableAfterMs]
 }
 
-/** Returns a peer's position in the roll-out order; see `placeOf`. */
+/** Returns a peer's position in the roll-out order, and caches it in the roster entry; see `computeRollOutPosition`. */
 export function cachedRollOutPosition(versionHash: string, { entry }: AdmittedPeerSnapshot): PositionedPeer {
   entry.placed = toPositionedPeer(entry.announcement.peer, versionHash, entry.placed)
   return entry.placed
 }
 
-/** Returns a key for a class that stays the same when an upgrade renames the class. */
+/** Returns a key that identifies a class. The key stays the same when an upgrade renames the class. */
 export function classKey({ since, className }: ClassLineage): string {
   return `${since} ${className}`
 }
@@ -103,8 +104,8 @@ export function isSameRosterQueryContext(a: RosterQueryContext, b: RosterQueryCo
 /**
  * Returns the first version at which another peer follows a different history (§6), or Infinity if no difference is known.
  *
- * An announcement contains the chain ids of only a few versions. If a chain id differs, the histories are assumed to split at the first
- * known fork after the last matching version.
+ * An announcement contains the chain ids (history hashes) of only a few versions. If a chain id differs, the histories are assumed to split
+ * at the first known fork after the last matching version.
  */
 export function findFirstDivergingVersion(
   log: VersionLog,
@@ -130,11 +131,11 @@ export function findFirstDivergingVersion(
  * read only their arguments, the `RosterQueryContext`, `version` and `parameter`.
  */
 export interface RosterQuery<Item> {
-  /** The query's cache key, together with `version`. */
+  /** The query's name. The name and `version` together form the cache key. */
   readonly name: string
   /** The result includes only peers that share this peer's history up to this version (§6). Use 0 to include all admitted peers. */
   readonly version: number
-  /** An extra value that the query's functions read. Changing the value invalidates the cached result. */
+  /** An extra value on which the query's functions depend. Changing the value invalidates the cached result. */
   readonly parameter?: unknown
   /** Returns the key of the list to which a peer belongs, or undefined if it belongs to none. */
   readonly keyOf: (peer: AdmittedPeerSnapshot) => string | undefined
@@ -144,12 +145,15 @@ export interface RosterQuery<Item> {
 /** Defines the items in a query's result lists, and their sort order. */
 export interface RosterListFormat<Item> {
   /**
-   * Returns the list item for a peer, or undefined to omit the peer. The function need not be fast: it runs only when the peer's key
-   * changes.
+   * Returns the list item for a peer, or undefined to omit the peer. The function need not be fast: it runs only when the peer's list key
+   * (see `keyOf`) changes.
    */
   itemOf(peer: AdmittedPeerSnapshot): Item | undefined
   readonly isBefore: (a: Item, b: Item) => boolean
-  /** Set this if an item depends on more than its peer's id. The item is then rebuilt after each announcement, and must keep its position. */
+  /**
+   * Set this if an item depends on more than its peer's id. The item is then rebuilt after each announcement. Rebuilding must not change
+   * the item's position in the sort order.
+   */
   readonly isVolatile?: boolean
 }
 
@@ -161,7 +165,7 @@ export const peerIdListFormat: RosterListFormat<string> = {
 
 /** The cached result of a roster query, updated incrementally as peers change. */
 class CachedQueryResult<Item> {
-  /** The peers by key. No list is empty. */
+  /** The result lists, by the key that the query assigns to each peer. No list is empty. */
   readonly lists = new Map<string, SortedList<Item>>()
   readonly question: RosterQuery<Item>
 
@@ -169,7 +173,10 @@ class CachedQueryResult<Item> {
     this.question = question
   }
 
-  /** Applies the change of one peer. Undefined means that the peer is unknown or not admitted. Returns whether a list has changed. */
+  /**
+   * Updates the result lists after one peer has changed. `before` or `after` is undefined if the peer is unknown or not admitted at that
+   * point. Returns whether a list has changed.
+   */
   update(before: AdmittedPeerSnapshot | undefined, after: AdmittedPeerSnapshot | undefined): boolean {
     const from = this.#keyOf(before)
     const to = this.#keyOf(after)
@@ -179,7 +186,7 @@ class CachedQueryResult<Item> {
     return isDeleted || isAdded
   }
 
-  /** Rebuilds the volatile item of a peer that stays in its list. Returns whether the item has changed. */
+  /** Rebuilds the item of a peer that stays in the same list, if the query is marked `isVolatile`. Returns whether the item has changed. */
   #refresh(key: string, peer: AdmittedPeerSnapshot): boolean {
     const { listing } = this.question
     const item = listing.isVolatile === true ? listing.itemOf(peer) : undefined

@@ -91,7 +91,8 @@ export class Roster {
   /**
    * Stores a verified announcement. Returns undefined if the announcement is not newer than the stored one, or the roster is full.
    *
-   * @param isNamed whether this peer's ticket names the peer. A full roster still accepts it, so fake peers cannot crowd it out
+   * @param isNamed whether the announcing peer is listed in this peer's ticket. A full roster still accepts such a peer, so that fake peers
+   *   cannot crowd it out
    * @param learnedMonoMs the time to record for failures that are new in this announcement
    */
   storeAnnouncement(
@@ -166,7 +167,7 @@ export class Roster {
 
   /**
    * Refreshes one peer's item in all cached query results that are marked `isVolatile`. Such queries also read data outside the roster, so
-   * call this when that data changes.
+   * call this method when that outside data changes.
    */
   recount(peer: string): void {
     this.#queryCache?.update(this.get(peer), this.#now, this.get(peer), this.#now)
@@ -228,8 +229,8 @@ function isSameMembership(a: RosterEntry | undefined, b: RosterEntry | undefined
   if (a?.admission.by !== 'certificate') return b?.admission.by !== 'certificate'
   if (a.admission !== b?.admission || (a.silentMonoMs === undefined) !== (b.silentMonoMs === undefined)) return false
   const [was, is] = [a.announcement, b.announcement]
-  // If the announced class name differs from the certificate's, the class may have been renamed. The certificate's validity then also
-  // depends on the running version.
+  // If the announced class name differs from the name in the certificate, an upgrade may have renamed the class. Whether the certificate is
+  // valid then depends on the running version, so compare that version too.
   const hasSameClass = was.class === is.class && (is.class === a.admission.class || was.running === is.running)
   return hasSameClass && was.name === is.name && was.labels === is.labels && was.groups === is.groups
 }
@@ -270,7 +271,7 @@ class AnnouncementInterner {
     return copy
   }
 
-  /** Returns an equal admission that reuses cached parts to save memory. */
+  /** Returns an object equal to `admission`. To save memory, the result reuses cached parts (interning). */
   internAdmission(admission: PeerAdmission, last: PeerAdmission | undefined): PeerAdmission {
     if (last !== undefined && isSameJson(admission, last)) return last
     return admission.by === 'certificate' ? { ...admission, groups: this.#intern(admission.groups) } : admission

@@ -21,9 +21,9 @@ export interface LimitedGroup {
 }
 
 /**
- * Returns the signed groups, plus a default group for those peers of a replicated program (`replicas`) that are in no signed group. The
- * default group has a limit of 1. Its limit is 0 if other replicas are in signed groups. Those replicas may belong to the same cluster, but
- * do not count the default group's members against their limit.
+ * Returns the signed groups, plus a default group for those peers of a replicated program (`replicas`) that are in no signed group. One
+ * member of the default group may be down at a time. But if other replicas are in signed groups, no member may. The signed groups may
+ * belong to the same cluster, and would not notice that a member of the default group is down.
  */
 export function listLimitedGroups(
   signed: readonly LimitedGroup[],
@@ -45,14 +45,17 @@ export function computeGroupHash({ limit, members }: LimitedGroup): string {
   return id
 }
 
-/** A group member, with the running version and the slot state from its newest announcement. */
+/**
+ * A group member, as its newest announcement describes it: its running version, and its state in the slot protocol, which decides who may
+ * go down.
+ */
 export interface SlotMember {
   readonly peer: string
   readonly running: number
   readonly slot: AnnouncedSlot
 }
 
-/** One member's view of its groups, which is the input of the slot protocol. */
+/** One member's view of its groups. The slot protocol uses this view to decide whether the member may go down. */
 export interface SlotView {
   readonly self: SlotMember
   /** The groups of this member. */
@@ -62,23 +65,26 @@ export interface SlotView {
 }
 
 /**
- * Why another member counts against the group's limit. `silent` means that its grant is missing, which is the only blocker that a slot
- * request can remove.
+ * Why another member counts against the group's limit on unavailable members. `silent` means that the other member has not granted this
+ * member's request to go down. That is the only blocker that making a request can remove.
  */
 export type SlotBlocker = Exclude<AnnouncedSlot['standing'], 'up'> | 'ahead' | 'otherList' | 'silent'
 
-/** A group in which a member has no slot, with the other members that count against the limit. */
+/** A group in which a member has no slot (permission to go down). `obstacles` lists the other members that count against the group's limit. */
 export interface GroupWithoutSlot {
   readonly group: LimitedGroup
   readonly obstacles: ReadonlyArray<{ readonly peer: string; readonly obstacle: SlotBlocker }>
 }
 
-/** Returns a group in which this member has no slot. If there is none, the member may go down. */
+/** Returns a group in which this member has no slot (permission to go down). If there is no such group, the member may go down. */
 export function findGroupWithoutSlot(view: SlotView): GroupWithoutSlot | undefined {
   return findGroupAtDownLimit(view) ?? findBlockedGroup(view, () => true)
 }
 
-/** Returns a group in which a request is pointless now, because the announcements already show that no slot is free. */
+/**
+ * Returns a group in which the announcements already show that no further member may go down. Requesting a slot (permission to go down) is
+ * pointless while there is such a group.
+ */
 export function findGroupAtDownLimit(view: SlotView): GroupWithoutSlot | undefined {
   return findBlockedGroup(view, obstacle => obstacle !== 'silent')
 }
@@ -96,31 +102,34 @@ function findBlockedGroup(view: SlotView, counts: (obstacle: SlotBlocker) => boo
 }
 
 /**
- * Returns why another member counts against a group's limit, or undefined if it has granted this member's request. `list` is the group's
- * hash; see `computeGroupHash`.
+ * Returns why another member counts against a group's limit on unavailable members. Returns undefined if the other member has granted this
+ * member's request to go down. `list` is the group's hash; see `computeGroupHash`.
  */
 export function findSlotBlocker({ self, others }: SlotView, list: string, peer: string): SlotBlocker | undefined {
   const other = others.get(peer)
   if (other === undefined) return 'silent'
   const { standing, lists, request, grants } = other.slot
-  // Members with the status `behind` can grant slots to each other. Otherwise, a `caughtUp` check that fails at all members would block the
-  // repair that fixes it.
+  // Members with the status `behind` have long been failing their checks, but may still permit each other to go down. Otherwise, a
+  // `caughtUp` check that fails at all members would block the repair that fixes the check.
   if (standing !== 'up' && !(standing === 'behind' && self.slot.standing === 'behind')) return standing
-  // The other member defines the group differently. It may grant requests of members that this member does not count, so its grant is not
-  // safe to use.
+  // The other member defines the group differently, so its grant is not safe to use. It may also grant the requests of peers that are
+  // missing from this member's definition of the group.
   if (!lists.includes(list)) return 'otherList'
   if (self.slot.request !== undefined && grants.includes(self.slot.request)) return undefined
   return request !== undefined && compareRequestPriority(other, self) < 0 ? 'ahead' : 'silent'
 }
 
-/** Orders competing slot requests. The member with the older version goes first, so that the members' versions stay close together. */
+/**
+ * Orders competing requests for a slot (permission to go down). The member with the older version goes first, so that the members' versions
+ * stay close together.
+ */
 function compareRequestPriority(a: SlotMember, b: SlotMember): number {
   return a.running - b.running || (a.peer < b.peer ? -1 : 1)
 }
 
 /**
- * Returns the slot requests that this member is willing to grant. While it requests a slot itself, it grants only requests with a higher
- * priority than its own.
+ * Returns the requests for a slot (permission to go down) that this member is willing to grant. While this member requests a slot itself,
+ * it grants only requests with a higher priority than its own.
  */
 export function selectSlotRequestsToGrant({ self, others }: SlotView, isRequesting: boolean): readonly string[] {
   return [...others.values()]
@@ -130,10 +139,13 @@ export function selectSlotRequestsToGrant({ self, others }: SlotView, isRequesti
     .slice(0, slotGrantsMax)
 }
 
-/** The local inputs from which a member computes its next slot request and grants. */
+/**
+ * The local inputs from which a member computes its next request for a slot (permission to go down), and which requests of other members it
+ * grants.
+ */
 export interface SlotDecisionInputs {
   readonly wantsSlot: boolean
-  /** Whether the member has checked its service since it first saw this request. */
+  /** Whether this member has checked the health of its own service since it first saw the other member's request. */
   readonly isChecked: (request: string) => boolean
   /** Returns a request id that has never been used, not even before a restart. */
   readonly newRequest: () => string
@@ -152,7 +164,7 @@ export function computeNextSlotAnnouncement(
     ? selectSlotRequestsToGrant(view, isRequesting).filter(each => grants.includes(each) || isChecked(each))
     : []
   const isNewGrant = due.some(each => !grants.includes(each))
-  // Grants of requests that have ended do no harm, and removing them would cost an announcement.
+  // Keep the old list of grants unless it must change. A grant for a request that has ended does no harm, and removing it would cost an announcement.
   const slot = { standing, lists, grants: isNewGrant || !mayGrant ? due : grants }
   return isRequesting ? { ...slot, request: isNewGrant || request === undefined ? newRequest() : request } : slot
 }

@@ -120,7 +120,7 @@ export class SortedList<T> implements Sequence<T> {
     return flattenIterables(this.#chunks)
   }
 
-  /** Finds the first item that is not skipped, or the end of the last chunk. */
+  /** Returns the position of the first item for which `isSkipped` is false. If all items are skipped, returns the end of the last chunk. */
   #find(isSkipped: (item: T) => boolean): { chunk: T[]; chunkIndex: number; index: number } {
     const skipped = countMatchingPrefix(this.#chunks, chunk => isSkipped(chunk[chunk.length - 1] as T))
     const chunkIndex = Math.max(0, Math.min(skipped, this.#chunks.length - 1))

@@ -9,8 +9,8 @@ import { isSkippedLocally } from './upgrade-path.js'
 import { serviceTraitsOf } from '../service-traits.js'
 
 /**
- * Returns the migration steps that have run on this peer's data. The first release with steps stores this list. Until then, the list is
- * derived from the versions that this peer has run.
+ * Returns the migration steps that have run on this peer's data. The peer stores this list from the first release that has steps. Until
+ * then, the list is derived from the versions that this peer has run.
  */
 export function listAppliedMigrationSteps({
   log,
@@ -25,7 +25,7 @@ export function listAppliedMigrationSteps({
 }
 
 /**
- * Returns the migration steps that the upgrade to a version runs, assuming that the upgrades before it have run. Returns undefined if the
+ * Returns the migration steps that the upgrade to a version runs, assuming that all earlier upgrades have run. Returns undefined if the
  * data has already reached the version, or needs no record of steps yet.
  * @param isSkipped selects the versions to treat as skipped, by default those that the peer skips. No step is taken from the files of a
  *   skipped version
@@ -55,8 +55,8 @@ export function planPeerMigrationSteps(
 }
 
 /**
- * Returns the field `accepted` of this peer's announcement. It has one digit for each migration step that the running version accepts but
- * does not need: 1 if the step has run here, and otherwise 0.
+ * Encodes the field `accepted` of this peer's announcement. The field has one digit for each optional migration step, that is, a step that
+ * the running version tolerates but does not require. The digit is 1 if the step has run here, and otherwise 0.
  */
 export function encodeAcceptedSteps(state: Readonly<PeerState>): string | undefined {
   const { log, lineage, running } = state
@@ -66,8 +66,8 @@ export function encodeAcceptedSteps(state: Readonly<PeerState>): string | undefi
 }
 
 /**
- * Returns the migration steps that have run on a member's data, although its version does not need them. Returns undefined if the member
- * announces none.
+ * Returns the optional migration steps that have run on a member's data. These are steps that the member's version tolerates but does not
+ * require. Returns undefined if the member announces none.
  */
 export function listExtraMigrationSteps(
   log: VersionLog,

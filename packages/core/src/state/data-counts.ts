@@ -23,8 +23,8 @@ import type { PeerState, VersionProgress } from './state.js'
 import type { StepContext } from './step-context.js'
 
 /**
- * Returns the settings for counting the data in the rehearsal of an upgrade: the losses that the authors have declared. Returns undefined
- * for a revert, which never waits for a count.
+ * Returns the settings for counting the data in the rehearsal of an upgrade. The settings list the data losses that the authors have
+ * declared. Returns undefined for a revert, because a revert never waits for a count.
  */
 export function buildDataCountRequest(
   { log, lineage, running }: Readonly<PeerState>,
@@ -35,8 +35,8 @@ export function buildDataCountRequest(
 }
 
 /**
- * Lists the intended data losses (`drops`) that are declared by all releases that an upgrade includes, also those of other channels.
- * Superseded and reverted releases are ignored.
+ * Lists the intended data losses (`drops`) that the authors have declared in any release that an upgrade includes. Releases of other
+ * channels count too. Superseded and reverted releases are ignored.
  */
 export function listDeclaredDrops(log: VersionLog, lineage: ClassLineage, from: number, to: number): string[] {
   const had = new Set(listVersionsWithAncestors(log, [from]))
@@ -60,16 +60,16 @@ export function reconcileDataCount(
   const losses = markDeclaredLosses(count, order.declared).losses.map((loss): DataLoss =>
     earlier.some(each => isCoveredByApproval(each, loss)) ? { acceptedBy: 'operator', ...loss } : loss
   )
-  // If the new count could not cover data that the previous count covered, it may have missed a known loss. The previous figures and that
-  // loss are then kept.
+  // The new count may have failed to inspect some data that the previous count inspected. If it therefore misses a known loss, keep that
+  // loss and the previous figures.
   const isNarrower = count.gaps.some(each => last?.gaps.includes(each) === false)
   const missed = isNarrower ? earlier.filter(each => !losses.some(loss => isSameData(each, loss))) : []
   return { ...count, ...(missed.length > 0 && last), losses: [...losses, ...missed] }
 }
 
 /**
- * Whether the operator's approval of an earlier loss covers this loss. Live data changes between two rehearsals, so the lost share may be
- * larger by less than ten percentage points.
+ * Whether the operator's approval of an earlier data loss also covers this loss. Live data changes between two rehearsals, so the approval
+ * still applies if the lost share has grown by less than ten percentage points.
  */
 function isCoveredByApproval(shown: DataLoss, loss: DataLoss): boolean {
   const isSimilar = shown.after / shown.before - loss.after / loss.before < 0.1

@@ -45,7 +45,7 @@ export type Effect =
       readonly roundTrip?: RollbackTestPlans
       /** Set if the rehearsal also replays recent reads or stored entries. */
       readonly replays?: true
-      /** Set if the rehearsal also counts the data. */
+      /** Set if the rehearsal also counts the rows, files or entries before and after the migration. */
       readonly counts?: DataCountRequest
       /** Set if the rehearsal only replays samples of stored entries and of recent queries. */
       readonly isSample?: true
@@ -79,14 +79,17 @@ export type Effect =
       readonly effect: 'clean'
       readonly id: number
       readonly bundles: readonly string[] | 'all'
-      /** The generation numbers of the old states to keep. */
+      /** The state backups to keep, by their generation numbers. */
       readonly states: readonly number[] | 'all'
       /** True if the operator requested this cleanup. Unneeded files are then removed without the usual delay. */
       readonly isAsked: boolean
     }
-  /** Run the `ready` check of the running program, and then this check. */
+  /** Run the `ready` check of the running program, and then the check that `check` names. */
   | { readonly effect: 'checkProgram'; readonly id: number; readonly check: 'caughtUp' | 'settled' }
-  /** Check whether the databases among these volumes respond (§15). With `stopsProgram`, first stop the service, and report its exit. */
+  /**
+   * Check whether the databases among these volumes respond (§15). If `stopsProgram` is set, first stop the service and report the
+   * service's exit.
+   */
   | {
       readonly effect: 'checkDatabases'
       readonly id: number

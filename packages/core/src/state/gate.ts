@@ -17,7 +17,7 @@ export type GateState =
       readonly rule: string
       /** The public text of the reason, which quotes no output of the service. */
       readonly reason: string
-      /** The structured form of `reason`, with its code and any quoted output of the service. */
+      /** The reason in structured form, which includes its code and any quoted output of the service. */
       readonly why: ReasonOrText
       /**
        * The peers that this peer waits for. The list can be huge, so it is not copied. Read it before the next call of `step` changes it.

@@ -134,8 +134,8 @@ export function adoptTrustedHistory(turn: StepContext): void {
     // continue from their old phases.
     for (const { version } of state.versions.values()) if (version >= at) setPhase(turn, version, 'known')
   }
-  // Delete the progress of the rejected versions, including approvals from before this peer joined. Otherwise an approval would carry over
-  // to a different version with the same number.
+  // Delete the progress of the rejected versions, including any approvals that the operator gave before this peer joined. Otherwise an
+  // approval would carry over to a different version with the same number.
   for (const version of [...state.versions.keys()]) if (version >= at) state.versions.delete(version)
   state.log = trusted
 }
@@ -164,8 +164,8 @@ function cancelMultiVersionUpgrade({ state, effects }: StepContext, at: number):
 }
 
 /**
- * Whether the host has unloaded all code of version `at` and later. Only then may the peer switch to another version history. A simulation
- * object's state is labelled only with a version number, so code from the new history could open the wrong state.
+ * Whether the host has unloaded the code of version `at` and of all later versions. Only then may the peer switch to another version
+ * history. A simulation object's state is labelled only with a version number, so code from the new history could open the wrong state.
  */
 function hasUnloadedVersionsFrom({ running, host }: PeerState, at: number): boolean {
   return running < at && (host.goal?.high ?? 0) < at && (host.switching?.goal.high ?? 0) < at
@@ -225,8 +225,8 @@ function rebuildLogUpTo(trusted: VersionLog, others: readonly Descriptor[], tip:
 }
 
 /**
- * Updates `lineage.channel` and `lineage.ran`, which lists the superseded versions that this object has run (§4). The list also includes a
- * version that this peer has skipped by its own decision, because such a version stays on the upgrade path.
+ * Updates `lineage.channel` and `lineage.ran`. `lineage.ran` lists the superseded versions that this object has run (§4). A version that
+ * this peer has skipped by its own decision also counts as run, because such a version stays on the upgrade path.
  */
 export function refreshPeerLineage(state: PeerState): void {
   const { lineage, log, versions, joinedAt, running } = state
@@ -243,7 +243,7 @@ export function refreshPeerLineage(state: PeerState): void {
   state.lineage = { since, className, ...omitUndefined({ ran: ran.length === 0 ? undefined : ran, channel }) }
 }
 
-/** Whether this object skipped the version, and so never served it, because it was off its upgrade path (§4). */
+/** Whether this object never served the version, because the version was not on the object's upgrade path (§4). */
 export function wasVersionSkipped({ log, lineage, running }: Readonly<PeerState>, version: number): boolean {
   return (
     lineage !== undefined && version < running && !listUpgradePathToVersion(log, lineage, running).includes(version)

@@ -4,7 +4,7 @@ import type { Reason } from '../reason.js'
 
 /**
  * The versions that the host must serve. `object` is the version that its object runs, and `low` and `high` are the lowest and highest
- * version that it serves. `planOf` creates the host plan from this goal.
+ * version that it serves. `buildHostPlan` creates the host plan from this goal.
  */
 export interface HostGoal {
   readonly object: number
@@ -24,19 +24,28 @@ export interface HostState extends CrashCounts {
   began: boolean
   goal: HostGoal | undefined
   plan: HostPlan | undefined
-  /** The contract revisions of the twins whose state is still being built. A twin is a simulation object with its own complete state. */
+  /**
+   * The twins whose state is still being built. A twin is a simulation object with its own complete state. Each is identified by its
+   * contract revision, the version that introduced its interface.
+   */
   building: Set<number>
   /** The last known version of the stored state. Undefined if there is no state yet. */
   stateVersion: number | undefined
   /** The names of the migration steps that have run on the stored state; see `StateMeta.steps`. */
   steps?: readonly string[] | undefined
-  /** Whether the host can no longer write its state, for example after a full disk. A new process with the same plan must then replace it. */
+  /**
+   * Whether the host can no longer write its state, for example after a full disk. A new process with the same host plan must then replace
+   * the host.
+   */
   isSpent: boolean
   /** How many times the service's configuration has changed. The next host plan copies this value. */
   configChanges: number | undefined
-  /** The contract revisions that the object's timers will call. The list is complete only after a host has started. */
+  /**
+   * The contract revisions (the versions of the interface) that the object's timers will call. The list is complete only after a host has
+   * started.
+   */
   timerRevisions: readonly number[]
-  /** The number of the newest plan. */
+  /** The sequence number of the newest host plan. */
   lastPlan: number
   switching:
     | {
@@ -54,7 +63,10 @@ export interface HostState extends CrashCounts {
     | undefined
   /** The number of consecutive crashes and failed starts, which determines the restart backoff. */
   failures: number
-  /** The contract revision whose code caused the last crash, and the number of consecutive crashes that it caused. */
+  /**
+   * The code that caused the last crash, identified by its contract revision (the version that introduced its interface). `times` counts
+   * the consecutive crashes that this code has caused.
+   */
   suspect: { readonly revision: number; readonly times: number } | undefined
   /** When the host last started, on the monotonic clock. */
   upMonoMs: number
@@ -63,7 +75,7 @@ export interface HostState extends CrashCounts {
    * the version as faulty. Undefined once the program has started; see `isStillStarting`.
    */
   startingMonoMs: number | undefined
-  /** Set to a new version if it failed to start, and the old version then failed to start too. Cleared when any version has started. */
+  /** The new version that failed to start, if the old version then failed to start too. Cleared when any version has started. */
   downSince: number | undefined
   /** Crashes since the start of the peer. */
   crashes: number
@@ -98,7 +110,7 @@ export function createHostState(): HostState {
   }
 }
 
-/** The steps of an upgrade that need resources of the machine. */
+/** The steps of an upgrade before which the peer checks the machine's resources. */
 export type PreflightStep = 'fetch' | 'introduce' | 'upgrade'
 
 /** The measured resources of this machine. A value that could not be measured is absent and is not checked. */
@@ -143,8 +155,8 @@ export interface OldState {
   /** The approximate size on disk. */
   readonly bytes: number
   /**
-   * Set if a restore has replaced this state. This backup is the only copy of its last writes, so a clean-up moves it aside instead of
-   * deleting it.
+   * Set if the operator has replaced this state by restoring another backup. This backup is then the only copy of the state's last writes,
+   * so a clean-up moves it aside instead of deleting it.
    */
   readonly isUnique?: true
 }

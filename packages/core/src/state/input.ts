@@ -75,13 +75,13 @@ export type CoreEvent =
       readonly silentMs?: number | undefined
       readonly admission: PeerAdmission
     }
-  /** These peers have been silent for `silentMs`. Undefined means that they are live. */
+  /** These peers have been silent (stopped or unreachable) for `silentMs`. If `silentMs` is undefined, the peers are live. */
   | { readonly fact: 'silence'; readonly peers: readonly string[]; readonly silentMs: number | undefined }
   /** The admission status of these peers has changed. Only admitted peers affect decisions (R21). */
   | { readonly fact: 'admissions'; readonly admissions: ReadonlyMap<string, PeerAdmission> }
   /**
-   * This peer has completed a sync with this neighbour. `isNewcomer` is true if the neighbour is named in this peer's ticket, and had not
-   * joined the network yet.
+   * This peer has completed a sync with this neighbour. `isNewcomer` is true if the neighbour is listed in the ticket from which this peer
+   * got its first addresses, and had not joined the network itself at the time of the sync.
    */
   | { readonly fact: 'synced'; readonly peer: string; readonly isNewcomer?: boolean }
   /** All signed groups of the network. Sent before the start, and whenever they change. */
@@ -100,7 +100,7 @@ export type CoreEvent =
    * again. The old host serves queries until the new one starts.
    */
   | { readonly fact: 'hostSpent'; readonly plan: number }
-  /** The operator has changed the service's configuration, or wants a restart. The core never sees the values. */
+  /** The operator has changed the service's configuration, or wants a restart. The core never sees the configuration values. */
   | { readonly fact: 'configChanged' }
   /** Whether any command of `instar exec` is running. Sent when the first such command begins, and when the last one ends. */
   | { readonly fact: 'exec'; readonly isRunning: boolean }
@@ -118,8 +118,8 @@ export type CoreEvent =
   /** The program has failed its regular `ready` check. */
   | { readonly fact: 'programUnready' }
   /**
-   * The contract revisions that the object's pending timers will call. A new host process reports them while it starts, and again after
-   * each change.
+   * The contract revisions (the versions of the interface) that the object's pending timers will call. A new host process reports the list
+   * while it starts, and again after each change.
    */
   | { readonly fact: 'timers'; readonly revisions: readonly number[] }
   /** This peer has just run a call at this version. */
@@ -128,7 +128,7 @@ export type CoreEvent =
   | { readonly fact: 'bundleLost'; readonly bundle: string }
   /**
    * The running host exited unexpectedly.
-   * - `suspect` is the contract revision whose code caused the exit, if known.
+   * - `suspect` identifies the code that caused the exit, if known, by its contract revision (the version that introduced its interface).
    * - `crash` means that the process crashed, as opposed to being killed externally or ending on a full disk.
    * - `isFirstStart` means that the process may have been migrating its data. A second start could skip the rest of that migration.
    * - `by` is the call that was running, if there was one and it is known.
@@ -143,12 +143,12 @@ export type CoreEvent =
       readonly by?: FailedCall
     }
   /**
-   * A simulation object of the running host failed (§7). The host has already removed it, unless it serves an older version and `by` names
-   * a call. This event can arrive more than once.
+   * A simulation object of the running host failed (§7). The host has already removed the simulation object, with one exception: it keeps a
+   * simulation object for an older version if `by` names the call that failed. This event can arrive more than once.
    *
    * - `revision` identifies the simulation object's contract.
-   * - `transient` means that its state could not be built because the disk is full or failing. The code is not at fault, so a retry can
-   *   help.
+   * - `transient` means that the simulation object's state could not be built because the disk is full or failing. The code is not at
+   *   fault, so a retry can help.
    */
   | {
       readonly fact: 'simulationFailed'
@@ -183,7 +183,7 @@ export type CoreEvent =
       readonly failingRoutes?: readonly string[]
       readonly outgoing?: CallReport<FailedOutgoingCall>
     })
-  /** A call or probe has failed while the disk was full, and was not counted. */
+  /** A call or probe has failed while the disk was full. The failure was not counted against the version. */
   | { readonly fact: 'machineFault' }
   /** The host switch has reached a new stage. `awaitsTransfers` is set if it now waits for requests whose bodies are still being transferred. */
   | { readonly fact: 'switchStage'; readonly id: number; readonly stage: SwitchStage; readonly awaitsTransfers?: true }
@@ -229,7 +229,7 @@ interface Failure {
 
 export type LoadOutcome =
   | (RehearsedCodeFeatures & { readonly of: 'fetchBundle' | 'rehearse' | 'updateInstar'; readonly ok: true })
-  /** `transient`: the code is not at fault, and a retry can help. */
+  /** A failed fetch, rehearsal or update. `transient` means that the code is not at fault, so a retry can help. */
   | (Failure & {
       readonly of: 'fetchBundle' | 'rehearse' | 'updateInstar'
       /** Whether the fetch timed out because no peer sent any data. */
@@ -244,7 +244,10 @@ interface PreflightOutcome {
 }
 
 export type SwitchOutcome =
-  /** `building` lists the contract revisions of the simulation objects (twins) that are still building their state. */
+  /**
+   * A successful switch. `building` lists the twins (simulation objects with their own state) that are still building their state. Each
+   * twin is identified by its contract revision.
+   */
   | {
       readonly of: 'switchHost'
       readonly ok: true
@@ -253,10 +256,13 @@ export type SwitchOutcome =
       readonly building: readonly number[]
       /** The program may still be migrating its data. The event `firstStartEnded` follows when the migration has ended. */
       readonly isMigrating?: true
-      /** The migrating program can write data that its snapshot does not cover. */
+      /** Set if the migrating program can write data that the snapshot does not include. */
       readonly writesOutside?: true
     }
-  /** `restored` means that the previous host serves again. `stateVersion` is the last known version of the stored state. */
+  /**
+   * A failed switch. `restored` means that the previous host process is serving again. `stateVersion` is the last known version of the
+   * stored state.
+   */
   | (Failure & {
       readonly of: 'switchHost'
       /** The code is not at fault, because the machine lacked disk space or memory. A retry can help. */

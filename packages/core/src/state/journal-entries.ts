@@ -16,7 +16,7 @@ export type JournalEntry =
   | { readonly type: 'joined'; readonly lineage: ClassLineage; readonly version: number; readonly chainId: string }
   /** The object now has a stored state. If the state directory is empty later, the state was lost. */
   | { readonly type: 'began' }
-  /** The new value of `PeerState.isolationCauses`. */
+  /** Records which kind of inconclusive rehearsal is a known false alarm at this peer (`PeerState.isolationCauses`). */
   | { readonly type: 'isolation'; readonly causes?: InconclusiveRehearsalKind }
   /** The lowest version that this peer serves. */
   | { readonly type: 'served'; readonly low: number }
@@ -25,8 +25,9 @@ export type JournalEntry =
    * - `cause` is the full text of the last failure, and `reason` is its public part.
    * - `attempt` counts the failed attempts of the current transition.
    * - `readyMs` is when the peer became ready to upgrade.
-   * - `pastFailure` says how a superseded version had failed, and `skippedFor` marks one that only this peer skips.
-   * - `missedProbation` marks a version that counts as introduced, although its code was not in the host for a whole probation.
+   * - `pastFailure` says how a superseded version had failed, and `skippedFor` marks a version that this peer skips by its own decision.
+   * - `missedProbation` marks a version that counts as introduced, although the host did not run its code for the whole probation (the
+   *   observation period of a new simulation object).
    * - `hasReadEntry` marks code that can validate stored entries.
    */
   | {
@@ -60,25 +61,28 @@ export type JournalEntry =
       readonly beganAtMs?: number
       readonly lastedMs?: number
       readonly crashes?: number
-      /** The crashes, missed probes and calls of the previous version; see `HealthSignals`. */
+      /** The baseline for the trial: the previous version's crashes, missed probes and call statistics; see `HealthSignals`. */
       readonly crashesBefore?: number
       readonly missedBefore?: true
       readonly before?: CallStats
-      /** Whether too many calls have failed during the trial. The peer must then not commit the version on the grounds that the service is idle. */
+      /** Whether too many calls have failed during the trial. If so, the rule that an idle service commits without enough calls no longer applies. */
       readonly wasSuspect?: boolean
-      /** The fields `before` and `wasSuspect` for the service's outgoing calls. */
+      /**
+       * The same data for the service's outgoing calls: the statistics of the previous version (`before`), and whether too many calls have
+       * failed in the trial (`wasSuspect`).
+       */
       readonly outgoing?: { readonly before?: CallStats; readonly wasSuspect?: boolean }
       /** Why the trial failed. Used if the peer keeps the failed version instead of rolling back. An empty string clears the failure. */
       readonly failure?: string
-      /** The public part of `failure`. */
+      /** The code and the public text of the trial's failure. `failure` has the full text. */
       readonly reason?: StoredReason
       /** Why the previous version cannot use the current state (§8). */
       readonly unreadable?: string
       /** An operator has approved the version. */
       readonly approved?: true
       /**
-       * The state of an inconclusive trial; `TrialMonitor` explains this field and the next three. `false` means that the trial is no longer
-       * inconclusive.
+       * Why the trial is inconclusive. `false` means that the trial is no longer inconclusive. This field and the next three store the
+       * fields of the same names in `TrialMonitor`.
        */
       readonly doubt?: InconclusiveTrial | false
       readonly answersBefore?: ResponseStats
@@ -86,7 +90,10 @@ export type JournalEntry =
       readonly wasInTime?: true
       /** The trial was restarted after a database outage. */
       readonly hadOutage?: true
-      /** The state of the program's first start; see the same fields in `VersionProgress`. They stay valid after the trial has ended. */
+      /**
+       * The state of the program's first start, the period in which it may migrate its data. The fields are those of `VersionProgress`, and
+       * they stay valid after the trial has ended.
+       */
       readonly firstStart?: {
         readonly state?: 'running' | 'interrupted' | 'undone'
         readonly interruptions: number
@@ -137,7 +144,10 @@ export type JournalEntry =
       readonly chainId: string
       readonly atMs: number
       readonly order?: string
-      /** Set if the version had failed at this peer before the signed order. */
+      /**
+       * Set if the version had already failed at this peer before the signed resume order. Further failures here then do not pause the
+       * roll-out at other peers.
+       */
       readonly isExcused?: true
     }
 

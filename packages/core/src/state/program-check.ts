@@ -10,7 +10,10 @@ export interface LastProgramCheck {
   readonly monoMs: number
 }
 
-/** The state of the running program's `settled` check, which delays an upgrade while the program is busy. This state is not persisted. */
+/**
+ * The state of the running program's `settled` check, which reports whether the program has finished its work in progress. An upgrade waits
+ * for this check to pass. This state is not persisted.
+ */
 export interface SettledCheckState {
   /** The effect id of the check that is running now. */
   effect?: number | undefined

@@ -23,17 +23,20 @@ export interface StateRehearsalSummary {
   readonly portWaitMs?: number
   /** The duration of the transform in milliseconds. An entry-by-entry transform does part of its work before calls are paused. */
   readonly transformMs: number
-  /** The size of the copied state. */
+  /** The number of entries in the copied state. `files` is its number of files. */
   readonly entries: number
   readonly files: number
   /**
-   * The sizes in bytes of the copied state and of the new state. `diskBytes` is the most disk space that the upgrade needs besides the
-   * current state.
+   * The sizes in bytes of the copied state and of the new state. `diskBytes` is the peak disk space that the upgrade needs in addition to
+   * the current state.
    */
   readonly bytesBefore: number
   readonly bytesAfter: number
   readonly diskBytes: number
-  /** Why the rehearsal only copied the files, and tested neither the program nor its migration. `pauseMs` then omits their time. */
+  /**
+   * Why the rehearsal only copied the files, and tested neither the program nor its migration. `pauseMs` then omits the time for the
+   * migration and for the program's start.
+   */
   readonly skipped?: string
   /** Set if the new program did not start in the rehearsal; `skipped` then has the details. The core decides whether the upgrade may continue. */
   readonly doubt?: InconclusiveRehearsalKind
@@ -42,7 +45,8 @@ export interface StateRehearsalSummary {
   readonly replay?: ReplayResult
   /**
    * The amount of data before and after the migration. Absent if the core did not request a count, or if a class keeps its state unchanged.
-   * Even a skipped rehearsal can report a database that the new image would no longer use.
+   * The field can be present even if the rehearsal was skipped: it then reports a database that the new container image would no longer
+   * use.
    */
   readonly count?: DataCount
   /** Set if the new release will start beside the running one. `pauseMs` is then 0. */
@@ -54,8 +58,8 @@ export interface StateRehearsalSummary {
 }
 
 /**
- * Returns the evidence if a rehearsal has found lost data or much worse responses, and no person has accepted that result. If it has found
- * both, the reason has the code of the data loss.
+ * Returns a reason that describes the evidence, if a rehearsal has found lost data or much worse responses and no person has accepted that
+ * result. If the rehearsal has found both problems, the reason has the code for data loss.
  */
 export function explainReplayOrCountFailure(
   rehearsed: Pick<StateRehearsalSummary, 'count' | 'replay'> | undefined

@@ -38,8 +38,8 @@ export function buildSampleReplayRequest(
 }
 
 /**
- * Stores the result of a rehearsal, also in the journal. The sampled requests are lost in a restart, so a new rehearsal might miss a
- * problem that this one has found.
+ * Stores the result of a rehearsal, and writes it to the journal. The result must survive a restart, because the sampled requests do not.
+ * Without them, a repeated rehearsal might miss a problem that this rehearsal has found.
  */
 export function recordRehearsalResult(
   turn: StepContext,
@@ -79,8 +79,8 @@ export function findLastRelease({
 }
 
 /**
- * Returns the replay result of a version, by default of the one that was rehearsed or installed last. Returns undefined for a class that
- * had no replay.
+ * Returns the replay result of a version, by default of the version that was rehearsed or installed last. Returns undefined if the service
+ * is a class and no replay has run.
  */
 export function findLastReplay(
   state: Readonly<PeerState>,

@@ -1,8 +1,8 @@
 // An update of Instar uses the same gates, operator commands and trial as a version of the service. This file handles the differences.
 //
-// A peer keeps two progress records for the version of an update. The record in `versions` treats it like a version that changes only
-// another class, so the service never waits for an update. The record in `update.versions` tracks the installation of the release, and has
-// the flag `isUpdate`.
+// A peer keeps two progress records for the version of an update. The record in `versions` treats the update like a version that leaves
+// this peer's class unchanged, so the service never waits for an update. The record in `update.versions` tracks the installation of the
+// release, and has the flag `isUpdate`.
 
 import type { ClassUpgrade } from '../descriptor/descriptor.js'
 import { resolveHealthPolicy, type HealthPolicy } from '../health/policy.js'
@@ -21,7 +21,7 @@ import type { PeerState, VersionProgress } from './state.js'
 /** The roll-out settings of a version: its schedule, and the duration of its trial. */
 export type RollOutSettings = Pick<ClassUpgrade, 'schedule' | 'stableMs'>
 
-/** In the roll-out of an update, all peers that have opted in count as this class. */
+/** The class name under which peers are counted in the roll-out of an update of Instar. All peers that have opted in to updates share this name. */
 export const instarUpdateClassName = 'Instar'
 
 /**
@@ -37,8 +37,8 @@ export function findClassRollOutSettings(
 }
 
 /**
- * Returns the schedule and the trial duration for one of this peer's progress records. For an update of Instar, only the record with
- * `isUpdate` has them.
+ * Returns the schedule and the trial duration for one of this peer's progress records. An update of Instar has two records, and only the
+ * one with `isUpdate` has these settings.
  */
 export function findRollOutSettings(
   { log, lineage }: Readonly<PeerState>,
@@ -72,8 +72,8 @@ export function isNotYetInstalled(
 }
 
 /**
- * Returns the health policy for the trial of a version or of an update of Instar. An update uses the default policy, with the probe of the
- * running service.
+ * Returns the health policy for the trial of a version or of an update of Instar. An update uses the default policy, but takes its probe
+ * (the test query) from the running service.
  */
 export function resolveProgressHealthPolicy(
   state: Readonly<PeerState>,

@@ -4,7 +4,10 @@ import { findLastDataCount } from './data-counts.js'
 import { findLastReplay, findReasonToSkipReplay } from './replays.js'
 import type { PeerState } from './state.js'
 
-/** Returns which tests the peer ran before it switched to the running version. Returns undefined if that version did not change the peer's code. */
+/**
+ * Returns a summary of the tests that the peer ran before it switched to the running version. Returns undefined if that version did not
+ * change the peer's code.
+ */
 export function findRunningVersionCoverage(state: Readonly<PeerState>): RehearsalCoverage | undefined {
   const { log, lineage, running, joinedAt, versions } = state
   if (lineage === undefined || running <= joinedAt || running > log.length) return undefined

@@ -30,7 +30,10 @@ interface CommonPeerAttributes {
   readonly running: number
   /** The phase of the version at the described peer. Absent if that peer has not announced a phase. */
   readonly phase?: Phase
-  /** Set if the version has failed at the peer, but still runs there. A committed version has failed if it keeps crashing or fails its calls. */
+  /**
+   * Set if the version has failed at the peer, but still runs there. A committed version counts as failed if it keeps crashing, or if too
+   * many calls to it fail.
+   */
   readonly hasFailed?: true
   /**
    * The peer's position in the roll-out order, from 0 to 1, evenly distributed by a hash. The first reachable peer of each class gets
@@ -59,7 +62,7 @@ export interface RemotePeerAttributes extends CommonPeerAttributes {
   readonly peer: string
   /** Calls per second, in coarse steps: 0, 1, 3, 10, 30, 100, and so on. */
   readonly load: number
-  /** Whether the peer has announced itself recently enough. */
+  /** Whether the peer is live, or has been silent (stopped or disconnected) for at most `unreachableAfterMs`. */
   readonly reachable: boolean
   /** Whether the other peer has kept this peer waiting for longer than a normal upgrade takes. */
   readonly overstays: boolean
@@ -67,7 +70,7 @@ export interface RemotePeerAttributes extends CommonPeerAttributes {
   readonly isBlocked?: true
   /** Set if the peer's trial is inconclusive, and no peer of its class has passed with real calls. */
   readonly isInconclusive?: true
-  /** If failures have paused the roll-out at the peer: the id of one of the failed peers. */
+  /** The id of a peer whose failure has paused the roll-out at the described peer. Absent if the roll-out is not paused there. */
   readonly pausedBy?: string
 }
 
@@ -92,7 +95,10 @@ export const peerIdsPerRowMax = 3
 /** The category of a wait; one of {@link waitKinds}. */
 export type WaitKind = (typeof waitKinds)[number]
 
-/** Why a peer must wait for its wave of the roll-out. `waitsFor` lists the peers that have failed, or that can act now. */
+/**
+ * Why a peer must wait for its wave of the roll-out. `waitsFor` lists the peers that cause the wait: those at which the version has failed,
+ * or those whose turn it is now.
+ */
 export interface WaveWait {
   readonly kind: 'peers' | 'failures'
   readonly reason: string
@@ -109,7 +115,10 @@ export type ScheduleDecision =
       readonly reason: string
       /** The ids of the peers that must act first. Operators see this list. The wait for each listed peer eventually times out. */
       readonly waitsFor?: readonly string[]
-      /** Further peers to show to operators. Unlike `waitsFor`, this list starts no timeout, and is not shortened when `and` joins two waits. */
+      /**
+       * Further peers that block the upgrade, which are only shown to operators. Unlike `waitsFor`, this list starts no timeout. It also
+       * stays complete when the schedule combinator `and` joins two waits.
+       */
       readonly blockedBy?: readonly string[]
       /** The wall clock time at which the wait ends. Present only if the wait depends on time alone. */
       readonly untilMs?: number

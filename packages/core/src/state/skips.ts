@@ -37,7 +37,7 @@ export function planVersionSkips(state: Readonly<PeerState>, approved = 0): Read
       planPeerMigrationSteps(state, version, each => skips.has(each) || passed.includes(each))?.obstacle !== undefined
     const isAsked = needsOperatorToSkip(state, progress, isUnfit)
     if (isAsked && isUnfit && version >= lastApproved) break
-    // A version without new code for this class keeps the code of the version before it. So if that version is skipped, this one is skipped too.
+    // A version without new code for this class keeps the code of the previous version. So if the previous version is skipped, skip this version too.
     if (isUnfit || (isAsked && version < lastApproved) || (upgrade === undefined && passed.length > 0)) {
       if (upgrade === undefined || isSkippableWhenBad(upgrade)) {
         passed.push(version)
@@ -52,8 +52,8 @@ export function planVersionSkips(state: Readonly<PeerState>, approved = 0): Read
 }
 
 /**
- * Whether the set of skipped versions must not change now. A running switch depends on that set. During the trial of an update, the peer
- * may also return to a release of Instar that does not support skips.
+ * Whether the set of skipped versions must not change now. It must not change during a switch, which depends on that set. It must not
+ * change during the trial of an update either, because the peer may return to a release of Instar that does not support skips.
  */
 export function areVersionSkipsFrozen({ versions, running, update }: Readonly<PeerState>): boolean {
   const isUpgrading = [...versions.values()].some(each => each.version > running && isSwitchingPhase(each.phase))
@@ -71,8 +71,8 @@ export function skipsEarlierVersion({ versions }: Readonly<PeerState>, version: 
 }
 
 /**
- * Whether only the operator may decide to skip a version. The peer skips a version that cannot run here without asking, unless the operator
- * has put it on hold.
+ * Whether skipping this version needs the operator's decision. A version on hold always does. A version that is unapproved or inconclusive
+ * does too, except that the peer skips it automatically if it cannot run here (`isUnfit`).
  */
 function needsOperatorToSkip(
   state: Readonly<PeerState>,

@@ -6,33 +6,42 @@ import type { LastProgramCheck } from './program-check.js'
 export interface SlotState {
   /** All signed groups of the network. */
   signed: readonly LimitedGroup[]
-  /** The peers that have announced a slot state, and so a group membership, while they were admitted. */
+  /**
+   * The peers that have at some time announced a group membership while they were admitted. A peer does so by announcing its state in the
+   * slot protocol.
+   */
   readonly onceAdmitted: Set<string>
-  /** The slot state that this peer announces. Undefined if the peer is in no group. */
+  /**
+   * This peer's announced state in the slot protocol: its availability, its request to go down, and its grants to other members. Undefined
+   * if the peer is in no group.
+   */
   own: AnnouncedSlot | undefined
-  /** When this peer made its current slot request. */
+  /** When this peer made its current request for a slot (permission to go down). */
   askedMonoMs: number
-  /** Whether a lifecycle rule has requested a slot in the current step. */
+  /** Whether a lifecycle rule has requested a slot (permission to go down) in the current call of `step`. */
   isWanted: boolean
-  /** The purpose of the last slot request: the version to upgrade to, or `restart` for a revert or a new configuration. */
+  /** Why this peer last requested a slot (permission to go down): the version to upgrade to, or `restart` for a revert or a new configuration. */
   purpose: number | 'restart' | undefined
-  /** The monotonic time since which no lifecycle rule has requested a slot. Infinity while a rule requests one. */
+  /** The monotonic time since which no lifecycle rule has requested a slot (permission to go down). Infinity while a rule requests one. */
   unwantedMonoMs: number
   check: MemberCheck
   /**
-   * The time since which all other members have run this version without going down. The schedule option `beforeLast` makes the last member
-   * wait for such a period.
+   * The soak period: the time since which all other group members have run `version` without going down. With the schedule option
+   * `beforeLast`, the last member of a group waits for a soak period before it upgrades.
    */
   soak: { readonly version: number; readonly sinceMonoMs: number } | undefined
 }
 
-/** The results of a program's `ready` and `caughtUp` checks since its start. */
+/** The results of a program's `ready` and `caughtUp` checks since the program started. */
 interface MemberCheck {
-  /** The check that is running now, and the slot requests of other members that this peer had received before the check began. */
+  /**
+   * The health check that is running now. `requests` lists the other members' requests to go down that this peer had received before the
+   * check began.
+   */
   running?: { readonly effect: number; readonly requests: readonly string[] }
   /**
-   * Detects flapping checks. Counts how often the result has changed to a failure, or to a different failure, since the member was last up.
-   * Also has the times of the first and the latest change.
+   * Detects flapping checks. `count` is how often the result has changed to a failure, or to a different failure, since the member was last
+   * up. The two times are those of the first and the latest change.
    */
   relapses?: { readonly count: number; readonly firstMonoMs: number; readonly lastMonoMs: number } | undefined
   last?: LastProgramCheck & { readonly requests: readonly string[] }

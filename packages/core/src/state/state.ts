@@ -50,7 +50,7 @@ export interface PeerState {
   /** How the root key holders resolved each forked version: the hash of the chosen descriptor, or `none`. */
   decided: Map<number, string>
   halted: Map<number, Halt>
-  /** For each resumed version, the id of the newest signed order that ended its halt. */
+  /** For each resumed version, the id of the newest signed resume order, which has ended the version's halt. */
   resumed: Map<number, string>
   /** When this peer last resumed each version, whether by a signed order or an operator's command. */
   resumedHere: Map<number, ResumeRecord>
@@ -59,7 +59,7 @@ export interface PeerState {
   rosterRevision: number
   /** Changes at other peers trigger no schedule evaluation before this monotonic time. This limits the rate of evaluations. */
   schedulesRestMonoMs: number
-  /** The monotonic time of the next check for departed peers. */
+  /** The monotonic time at which the peer next removes departed peers (long-silent peers that are not members) from its roster. */
   forgetMonoMs: number
   /** The next wall clock time at which a known peer's certificate may become valid or expire. */
   admissionChangesAtMs: number
@@ -77,7 +77,7 @@ export interface PeerState {
   isReset: boolean
   /** The version that the peer ran before it was reset. If the operator holds all versions, the peer must not rejoin at a later version than this. */
   ranBeforeReset?: number | undefined
-  /** The identity of this peer's class. Undefined until the peer has joined, and for a member without a service. */
+  /** The identity of this peer's class. Undefined until the peer has joined, and always undefined for a member without a service. */
   lineage: ClassLineage | undefined
   /** Whether the peer has joined as a member without a service. It then has no `versions`, and `running` stays 0. */
   isWithoutService: boolean
@@ -85,18 +85,18 @@ export interface PeerState {
   joinedAt: number
   /** The version that the object runs. While the phase of this version is `trial`, the peer can still roll back. */
   running: number
-  /** The progress of each known version above `joinedAt`. Also includes the versions below `running` that this peer still serves. */
+  /** The progress of each known version above `joinedAt`. The map also includes the versions below `running` that this peer still serves. */
   versions: Map<number, VersionProgress>
   /** The lowest version that this peer still serves. All lower versions are retired. */
   lowest: number
   /** The policy settings that the operator has changed at run time; see `effectivePolicy`. */
   policy: PolicyOverrides
-  /** The operator's holds on individual versions and updates; see `findOperatorStop`. */
+  /** The individual versions and updates that the operator has put on hold, so that this peer does not install them; see `findOperatorStop`. */
   readonly holds: Map<number, Hold>
 
   /**
    * The versions whose simulation objects may have left state from a rejected fork on the disk (§6). A version is removed from this set
-   * once a host has started without that version.
+   * once a host process has started that does not serve the version.
    */
   foreign: Set<number>
 
@@ -114,8 +114,8 @@ export interface PeerState {
   /** The versions that this peer upgrades to one at a time, because a combined upgrade through them failed. */
   oneByOne: { readonly first: number; readonly last: number } | undefined
   /**
-   * The kind of inconclusive rehearsal that is known to be a false alarm at this peer, caused only by the rehearsal's isolation. The
-   * program once failed a rehearsal in this way, but then started in the real upgrade.
+   * The kind of inconclusive rehearsal result that this peer knows to be a false alarm. The program once failed in this way in a rehearsal
+   * (an isolated test run), but then started in the real upgrade. So the isolation alone caused the failure.
    */
   isolationCauses: InconclusiveRehearsalKind | undefined
   /**
@@ -129,7 +129,7 @@ export interface PeerState {
   host: HostState
   readonly slots: SlotState
   settled: SettledCheckState
-  /** Whether a command of `instar exec` runs. */
+  /** Whether a command that the operator started with `instar exec` is running. */
   hasExec?: boolean
   bundles: Map<string, BundleDownloadState>
   /** Set while all later versions wait for a bundle of the running version. `reason` is the reason that those versions show. */
@@ -152,8 +152,8 @@ export interface PeerState {
 
   announced: AnnouncementContent | undefined
   /**
-   * The same content as `announced`, but its reasons include the quoted output of the service. It is for the operator and for
-   * `shareOutput`, and is never announced.
+   * This peer's announcement, like `announced`, but the reasons in it include the quoted output of the service. It is never announced. Only
+   * the operator sees it, and support members if `shareOutput` is set.
    */
   announcedWithOutput: AnnouncementContent | undefined
 }
@@ -171,9 +171,9 @@ export interface Halt {
   readonly reason: string
 }
 
-/** An operator's hold on one version. */
+/** An operator's hold on one version, which keeps this peer from installing that version. */
 export interface Hold {
-  /** Undefined if the peer did not know the version yet. */
+  /** The history hash that identifies the held version. Undefined if the peer did not know the version when the operator put it on hold. */
   readonly chainId: string | undefined
   readonly isUpdate: boolean
 }
@@ -184,12 +184,15 @@ interface ResumeRecord {
    * The id of the signed resume order, kept so that the order is applied only once. Undefined if only the operator has resumed the version.
    */
   readonly order: string | undefined
-  /** Whether the operator has resumed the version since that order. */
+  /** Whether the operator has resumed the version since the last signed resume order. */
   readonly isByOperator: boolean
   /** Failures that other peers reported before this monotonic time no longer count against the version (§1). */
   readonly monoMs: number
   readonly wallMs: number
-  /** Whether the version had failed here before a signed order. If so, further failures at this peer do not pause the roll-out at other peers. */
+  /**
+   * Whether the version had already failed at this peer before a signed order resumed it. If so, further failures at this peer do not pause
+   * the roll-out at other peers.
+   */
   readonly isExcused: boolean
 }
 
@@ -217,13 +220,22 @@ export interface VersionProgress {
   sinceWallMs: number
   /** The wall clock time at which this peer became ready to upgrade, by reaching the phase `introduced`. */
   readyMs: number | undefined
-  /** How long the whole roll-out has been paused since `readyMs`, for example by a halt; see `accumulateRollOutPause`. */
+  /**
+   * How long the whole roll-out has been paused, for example by a halt, since this peer became ready to upgrade (`readyMs`); see
+   * `accumulateRollOutPause`.
+   */
   standstill: { readonly endedMs: number; readonly sinceMonoMs: number | undefined } | undefined
   /** The wall clock time since which the roll-out strategy has been the only reason for this peer to wait. */
   freeSinceMs: number | undefined
-  /** Whether building the state of this version's twin takes so long that other peers should not wait for it. */
+  /**
+   * Whether the version's twin (a simulation object with its own state) takes so long to build its state that other peers should not wait
+   * for this peer.
+   */
   isBuildSlow: boolean
-  /** For a superseded version: how it had failed here. The peer keeps announcing this, for peers that do not know the repair yet. */
+  /**
+   * How the version had failed at this peer before a repair superseded it. The peer keeps announcing the failure, because other peers may
+   * not know the repair yet.
+   */
   pastFailure: PastFailure | undefined
   /** Set if this peer skips the version by its own decision. The value is the later version that it installs instead; see `planVersionSkips`. */
   skippedFor?: number | undefined
@@ -231,9 +243,9 @@ export interface VersionProgress {
   reason: ReasonOrText | undefined
   /** The machine-readable form of `reason`. Set only while a gate is closed. */
   wait: AnnouncedWait | undefined
-  /** The last failure. */
+  /** The reason for the version's last failure at this peer. */
   cause: Reason | undefined
-  /** How many attempts of the current transition have failed. */
+  /** How many attempts to move the version to its next phase have failed. */
   attempt: number
   retryMonoMs: number
   /** The id of the effect whose result this phase waits for. */
@@ -242,34 +254,49 @@ export interface VersionProgress {
   readonly approval: Approval
   /** The value of `rosterRevision` when the current evaluation of the schedule began. */
   evaluating: number
-  /** The `counts` input of the current evaluation of the schedule. */
+  /** The rows of peer counts (the input `counts`) that were passed to the current evaluation of the schedule. */
   evaluatingCounts: readonly PeerCountRow[]
   schedule: CachedScheduleDecision | undefined
   /** How long the schedule has made this peer wait for each other peer. Empty after a restart. */
   waited: PeerWaitTimes
   /** Whether the version has passed its rehearsal, a dry run in a scratch process. */
   isRehearsed: boolean
-  /** Set if the rehearsal has found a `readEntry` function in the new code. */
+  /** Set if the rehearsal has found that the new code has a `readEntry` function, which can validate stored entries. */
   hasReadEntry?: true | undefined
-  /** The state of the program's first start with this version. Set while the data may be only partly migrated; see first-start.ts. */
+  /**
+   * The state of the program's first start with this version, the period in which the program may migrate its data. Set while the data may
+   * be only partly migrated; see first-start.ts.
+   */
   firstStart?: 'running' | 'interrupted' | 'undone' | undefined
-  /** Whether only the operator may undo the program's first start with this version. */
+  /**
+   * Set if the peer must not roll back automatically from an interrupted first start, in which the program may have been migrating its
+   * data. Only the operator may then decide.
+   */
   undoNeedsOperator?: true | undefined
-  /** How many first starts of this version were interrupted. */
+  /** How often the first start of this version, in which the program may migrate its data, was interrupted. */
   interruptions: number
-  /** The introduction failed because the host kept crashing, and the faulty code could not be identified. */
+  /**
+   * Whether the version is only suspected of a fault. Its introduction (serving it before the upgrade) failed because the host process kept
+   * crashing, but the faulty code could not be identified.
+   */
   isSuspected: boolean
-  /** Set if the code was not in the host for a whole probation. The peer introduces the version again once it can load the code. */
+  /**
+   * Set if the host did not run the version's code for the whole probation (the observation period of a new simulation object). The peer
+   * introduces the version again once it can load the code.
+   */
   missedProbation: true | undefined
   /** The health statistics of this version's simulation object, from the time of its loading until the upgrade. */
   probation: HealthSignals
-  /** Set while the host must run without the version's simulation object. `briefly` lasts until the host has dropped its stale state. */
+  /**
+   * Set while the host must run without the version's simulation object. With `briefly`, the simulation object is left out only until the
+   * host has discarded the object's stale state.
+   */
   leftOut: 'briefly' | 'untilUpgrade' | undefined
-  /** Set while this peer has rehearsed the version, and waits for its wave to load it (§2b). */
+  /** Set after this peer has rehearsed the version, while the peer waits until its wave may load the version (§2b). */
   loading: IntroductionWait | undefined
   /** Whether the version has failed while this peer was still waiting for its wave, for example in a rehearsal. */
   hasFailedEarly: boolean
-  /** The resources that this machine lacked at the last check for the next step. */
+  /** The resources that this machine lacked when the peer last checked whether it can take the upgrade's next step. */
   lack: ResourceShortage | undefined
   /** A message that lists the configuration values that the rehearsal lacked. The upgrade is paused until the operator changes a value. */
   neededConfig: Reason | undefined
@@ -288,8 +315,8 @@ export interface VersionProgress {
 }
 
 /**
- * This peer's progress in installing updates of Instar. It is separate from `PeerState.versions`, which treats an update as a version that
- * does not affect this peer's class.
+ * This peer's progress in installing updates of Instar. This progress is stored apart from `PeerState.versions`, where an update appears
+ * only as a version that leaves this peer's class unchanged.
  */
 interface UpdateState {
   launch: LauncherReport
@@ -298,9 +325,9 @@ interface UpdateState {
   work?: { readonly id: number; readonly task: UpdateTask } | undefined
   /** The last report on the service's recent calls. It is the baseline for the trial of an update. */
   calls: Pick<UpdateBaseline, 'calls' | 'outgoing' | 'answers'>
-  /** Whether the service's check has passed through each listener of this process. */
+  /** Set once the service's health check has succeeded through each network listener of this process. */
   areListenersChecked?: true
-  /** Whether this process has shown that its networking works, by syncing with another member and fetching a bundle from it. */
+  /** Whether this process has shown that its networking works. To show that, it must sync with another member and fetch a bundle from that member. */
   hasProof: boolean
 }
 
@@ -321,7 +348,7 @@ interface CachedScheduleDecision {
   readonly waitsFor: readonly string[]
   /** Further peers that `instar why` lists as blockers; see `ScheduleDecision`. */
   readonly blockedBy?: readonly string[]
-  /** The `counts` input of this evaluation, from which the schedule took the sample of peers that it names. */
+  /** The rows of peer counts (the input `counts`) that this evaluation received. The peers that the decision names are a sample from these rows. */
   readonly counts?: readonly PeerCountRow[]
   /** Why the peer waits. Ignored if the schedule allows the upgrade. */
   readonly cause: WaitCause
@@ -329,7 +356,7 @@ interface CachedScheduleDecision {
 
 /** How long this peer has waited for other peers, by peer id. */
 export interface PeerWaitTimes {
-  /** The total length of the waits that have ended. */
+  /** For each other peer, the total duration of the finished waits for that peer. */
   readonly endedMs: Map<string, number>
   /** The monotonic time at which each ongoing wait began. */
   readonly sinceMonoMs: Map<string, number>
@@ -365,13 +392,16 @@ export interface IntroductionWait {
 
 /** Records when calls last used one version. */
 export interface VersionIdleState {
-  /** When the version became idle, on the `servingMs` clock. Idle time survives restarts, so this can be before the peer's last start. */
+  /**
+   * When the version became idle. The time is on the `servingMs` clock, which pauses while the host is down. Idle time survives restarts,
+   * so the value can lie before the peer's last start.
+   */
   fromMs: number
   /** The wall clock time of the last call, for display. Undefined if no call is known. */
   usedAtMs: number | undefined
   /** When the peer last wrote this version's idle time to the journal. */
   writtenMs: number
-  /** The value of `fromMs` in the last journal entry about this version. */
+  /** The start of the version's idle period (`fromMs`), as the last journal entry about this version recorded it. */
   writtenFromMs: number
   /** The last failure of the version's simulation object. Read it with `findSimulationFault`. */
   fault?: SimulationFault | undefined
@@ -443,7 +473,10 @@ export function createPeerState(config: PeerConfig): PeerState {
   }
 }
 
-/** Returns the newest version that this peer knows. A diverged peer knows two histories, and the longer one counts. */
+/**
+ * Returns the newest version that this peer knows. After a fork, the peer's own history can differ from the network's. The result then
+ * comes from the longer history.
+ */
 export function newestKnownVersion({ log, trusted }: Readonly<PeerState>): number {
   return Math.max(log.length, trusted.length)
 }
@@ -460,28 +493,31 @@ export function hasJoined({ lineage, isWithoutService }: Readonly<PeerState>): b
 export const approvalCommands = ['consent', 'approve', 'goNow', 'passPause', 'passDoubt'] as const
 
 /**
- * The approvals that the operator has given for a version. `passDoubt` lasts until the version's progress is reset, and `keepTrial` until
- * its next trial.
+ * The approvals that the operator has given for a version. `passDoubt` overrides an inconclusive rehearsal, and lasts until the version's
+ * progress is reset. `keepTrial` waives the trial's health checks, and lasts until the version's next trial.
  */
 type Approval = Set<(typeof approvalCommands)[number] | 'keepTrial'>
 
 /** For each kind of check, the approvals that waive it. */
 const approvalsByCheck = {
-  /** The steps that need the operator's consent: the policy `ask`, a manual schedule, a revert to the snapshot, and skipping an earlier version. */
+  /**
+   * These approvals give the operator's consent. Consent is needed for the policy `ask`, a manual schedule, a revert to the snapshot, and
+   * skipping an earlier version.
+   */
   question: ['consent', 'approve', 'goNow'],
   /**
-   * The waits for a long pause of calls, for a missing connection, and at a group's last member. `consent` does not waive them, because
-   * they can arise after the operator has consented.
+   * These approvals waive three waits: if the upgrade would pause calls for too long, if the peer reaches no other member, and if the peer
+   * is the last of its group to upgrade. `consent` does not waive these waits, because they can arise after the operator has consented.
    */
   risk: ['approve', 'goNow'],
-  /** The wait for this peer's wave, and for the roll-out strategy. */
+  /** These approvals waive the wait for this peer's wave, and the wait for the roll-out strategy. */
   turn: ['goNow', 'passPause'],
   /**
-   * The waits for a maintenance window, for the `settled` check, for an expired membership, and for newer trust documents that other peers
-   * seem to have.
+   * These approvals waive the waits for a maintenance window, for the `settled` check, for the renewal of an expired membership, and for
+   * newer trust documents that other peers seem to have.
    */
   wait: ['goNow'],
-  /** The pause of the roll-out after failures at other peers. */
+  /** These approvals override a roll-out that is paused because of failures at other peers. */
   pause: ['passPause'],
   rehearsal: ['passDoubt'],
   health: ['keepTrial']

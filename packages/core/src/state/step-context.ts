@@ -24,7 +24,10 @@ export interface StepContext {
   readonly effects: Effect[]
   /** The monotonic time at which the lifecycle rules must next run. */
   wakeMonoMs: number
-  /** Counts the changes that can unblock a lifecycle rule, but may write no journal entry: a new phase, or a new target state of the host. */
+  /**
+   * Counts the phase changes, and the changes of the host's target state. They can unblock a lifecycle rule, but do not always write a
+   * journal entry.
+   */
   changesCount: number
   /** Whether the peer upgrades through several versions in one switch, and so must not start a separate upgrade for any of them. */
   isWalking: boolean

@@ -26,7 +26,7 @@ export interface VersionStop {
   readonly phase: 'halted' | 'forked' | 'superseded'
   readonly rule: string
   readonly reason: string
-  /** Set if an approval of the operator would end the stop. */
+  /** Set if the operator can end this stop by approving the version. */
   readonly code?: 'approval'
 }
 
@@ -46,7 +46,7 @@ export function findVersionStop(state: Readonly<PeerState>, version: number): Ve
   const keptOut = findReasonNotToLoadCode(state, version)
   const local = keptOut === undefined ? undefined : ({ phase: 'halted', rule: '§1', reason: keptOut } as const)
   if (local !== undefined && findOperatorStopForService(state, version)?.scope !== 'unapproved') return local
-  // The peer asks its operator only if an approval would help.
+  // Ask the operator for an approval only if it would help, that is, if no halt or fork also stops the version.
   const question = local && (findHaltOrFork(state, version) ?? ({ ...local, code: 'approval' } as const))
   if (!lacksUpgradeToRepair(state, version)) return question ?? findHaltOrFork(state, version)
   const revert = findSnapshotRevert(state, version)
@@ -60,14 +60,15 @@ function createSupersededStop(repair: number): VersionStop {
   return { phase: 'superseded', rule: '§4', reason: `version ${repair} supersedes it` }
 }
 
-/** Whether a repair has no upgrade from the version that this peer runs (§4). */
+/** Whether a repair (a version that supersedes bad versions) offers no upgrade from the version that this peer runs (§4). */
 export function lacksUpgradeToRepair({ log, lineage, running }: Readonly<PeerState>, repair: number): boolean {
   return lineage !== undefined && repair <= log.length && repairLacksUpgrade(log, lineage, running, repair)
 }
 
 /**
- * Whether a later version is on this peer's upgrade path, and neither it nor a version before it is stopped or has failed. Only such a
- * version may allow other members to call the service before it is installed.
+ * Whether this peer may still install a future version. The version must be on the upgrade path, and no version on the way, including this
+ * one, may be stopped or have failed. Before a version is installed, the permissions that it gives other members to call the service apply
+ * only if this function returns true.
  */
 export function mayInstallVersion(state: Readonly<PeerState>, version: number): boolean {
   const isClear = (each: number): boolean =>
@@ -84,8 +85,8 @@ export function findReasonNotToLoadCode(state: Readonly<PeerState>, version: num
 }
 
 /**
- * Returns the halt of a version of the service. The halt of an update of Instar is ignored here, because it would otherwise block all later
- * versions of the service.
+ * Returns the halt order for a version of the service. Returns undefined if the version is an update of Instar itself, because the halt of
+ * an update must not block later versions of the service.
  */
 export function findServiceVersionHalt({ log, halted }: Readonly<PeerState>, version: number): Halt | undefined {
   return findInstarUpdate(log, version) === undefined ? halted.get(version) : undefined
@@ -144,7 +145,7 @@ interface SnapshotRevert {
    * it with a loss of writes in mind.
    */
   readonly isApproved: boolean
-  /** Undefined until a host has listed the old states. */
+  /** Whether this peer has the snapshot to which the revert returns. Undefined until a host process has listed the state backups. */
   readonly hasSnapshot: boolean | undefined
   /** Describes which data the revert loses, as a clause. */
   readonly effect: string
@@ -152,7 +153,7 @@ interface SnapshotRevert {
   readonly reason: string
 }
 
-/** Returns the details of the revert if version `repair` returns the running program to its snapshot. Otherwise returns undefined. */
+/** Returns the details of a revert to a snapshot, if version `repair` is such a revert for the running program. Otherwise returns undefined. */
 export function findSnapshotRevert(state: Readonly<PeerState>, repair: number): SnapshotRevert | undefined {
   const { log, lineage, running, oldStates, versions } = state
   if (log[repair - 1]?.descriptor.reverts !== 'snapshot' || lineage === undefined) return undefined
@@ -179,24 +180,24 @@ export function findSnapshotRevert(state: Readonly<PeerState>, repair: number): 
 // versions, and `highestVersion` stops those above a number. `keepOut` and `hold: unload` also forbid loading the code of the stopped
 // versions. With `ask`, each version is stopped and its code is not loaded until the operator approves it.
 //
-// Only the operator can end such a stop. So holds are stored apart from a version's progress, which rollbacks, restores and signed orders
-// reset.
+// Only the operator can end such a stop. Rollbacks, restores and signed orders reset a version's progress record, so holds are stored apart
+// from that record.
 
-/** A hold or a policy setting with which the operator stops a version at this peer. */
+/** The way in which the operator has stopped a version at this peer: with a hold (`instar halt --local`), or with a policy setting. */
 export interface OperatorStop {
-  /** Whether the operator has stopped this version, all versions above a number, all versions, or all that are not approved. */
+  /** Which versions the operator has stopped: this version, all versions above a number, all versions, or all unapproved versions. */
   readonly scope: 'version' | 'above' | 'all' | 'unapproved'
   /** Whether the peer loads none of the version's code, even for a rehearsal. */
   readonly keepsCodeOut: boolean
   /** The command that ends the stop. */
   readonly command: string
-  /** Describes the stop and the command that ends it, as a clause. */
+  /** A sentence fragment that describes the stop, and names the command that ends it. */
   readonly reason: string
 }
 
 /**
- * Returns the hold or policy setting with which the operator stops a version of the service or an update of Instar. If several apply, it
- * returns the most specific one.
+ * Returns the hold (`instar halt --local`) or the policy setting with which the operator stops a version of the service or an update of
+ * Instar. If several apply, it returns the most specific one.
  */
 export function findOperatorStop(
   state: Readonly<PeerState>,
@@ -227,14 +228,15 @@ export function findOperatorStop(
   }
 }
 
-/** Whether the policy `ask` stops a version until the operator approves it. A version that brings no code for this peer needs no approval. */
+/** Whether the policy `ask` stops a version until the operator approves it. A version that contains no new code for this peer needs no approval. */
 export function needsOperatorConsent(state: Readonly<PeerState>, version: number): boolean {
   const { log, lineage, running } = state
   if (!effectivePolicy(state).ask || version > log.length) return false
   const isUpdate = findInstarUpdate(log, version) !== undefined
   const progress = (isUpdate ? state.update.versions : state.versions).get(version)
   const { phase = 'known' } = progress ?? {}
-  // A failed version is stopped anyway. The peer asks for approval only after a resume has cleared the failure.
+  // A version that has failed is stopped anyway, so it needs no approval. The peer asks for approval only after the version has been
+  // resumed, which clears the failure.
   if (isCheckWaivedByOperator(progress, 'question') || isFailurePhase(phase)) return false
   if (isUpdate) return progress !== undefined && !isSwitchingOrOnTrial(phase)
   if (lineage === undefined) return !state.isWithoutService
@@ -245,22 +247,22 @@ export function needsOperatorConsent(state: Readonly<PeerState>, version: number
 }
 
 /**
- * Returns the operator's stop that keeps the service from advancing to a version. Unlike `findOperatorStop`, it ignores a hold or a missing
- * approval of an update of Instar, which would otherwise block all later versions.
+ * Returns the operator's stop that keeps the service from advancing to a version. Unlike `findOperatorStop`, this function ignores a hold
+ * or a missing approval if the version is an update of Instar. Such a stop would otherwise block all later versions of the service.
  */
 export function findOperatorStopForService(state: Readonly<PeerState>, version: number): OperatorStop | undefined {
   return findOperatorStop(state, version, findInstarUpdate(state.log, version) !== undefined)
 }
 
-/** Whether the operator has put this specific version on hold. A hold on all versions does not count. */
+/** Whether the operator has put this specific version on hold, which keeps this peer from upgrading to it. A hold on all versions is ignored here. */
 export function isVersionOnHold({ holds, log }: Readonly<PeerState>, version: number): boolean {
   const hold = holds.get(version)
   return hold !== undefined && isSameVersion(hold.chainId, chainIdPrefixOf(log, version))
 }
 
 /**
- * Returns a version on hold among those that the switch to `version` installs. Only holds on individual versions count, because the policy
- * does not stop an upgrade that has begun.
+ * Returns a version that the operator has put on hold, and that the switch to `version` would install. Only holds on individual versions
+ * are considered, because the policy does not stop an upgrade that has begun.
  */
 export function findHeldVersionOnPath(state: Readonly<PeerState>, version: number): number | undefined {
   return [...state.holds.keys()].find(
@@ -272,12 +274,18 @@ export function findHeldVersionOnPath(state: Readonly<PeerState>, version: numbe
   )
 }
 
-/** Compares two chain ids, because two versions can share a number after a fork (§6). An unknown chain id matches any other. */
+/**
+ * Whether two chain ids (hashes of a version and its history) identify the same version. Version numbers are not enough, because two
+ * versions can share a number after a fork (§6). An undefined chain id matches any other.
+ */
 function isSameVersion(a: string | undefined, b: string | undefined): boolean {
   return a === undefined || b === undefined || a === b
 }
 
-/** Applies a journal entry to the holds. The entry may be about a version that the peer does not know, as after a restore. */
+/**
+ * Applies a journal entry to the holds (the versions that the operator has stopped at this peer). The entry may be about a version that the
+ * peer does not know, for example after a restore.
+ */
 export function applyJournalEntryToHolds(holds: Map<number, Hold>, entry: JournalEntry): void {
   if (entry.type !== 'update' && entry.type !== 'operator') return
   const { version, chainId } = entry
@@ -300,17 +308,20 @@ export function holdsToJournalEntries(
   })
 }
 
-/** The stored holds and policy settings with which an operator stops versions. They are in the journal and in the configuration file. */
+/**
+ * The stored settings with which an operator stops versions: holds (`instar halt --local`) and the policy. They are in the journal and in
+ * the configuration file.
+ */
 export interface StoredOperatorStops {
   readonly journal: readonly JournalEntry[]
-  /** The policy of the configuration file. */
+  /** The policy that the configuration file sets. */
   readonly policy: Partial<LocalPolicy>
 }
 
 /**
- * Returns the entries to append to the journal of `next`, so that every version that is stopped in `present` stays stopped after a restore
- * or a reset. A restore also keeps the other policy settings of `present`, because the backup may contain a consent that the operator has
- * since withdrawn.
+ * Carries the operator's stops over a restore or a reset. `present` is the data that the peer has now, and `next` is the data that replaces
+ * it. Returns the entries to append to the journal of `next`, so that every version that is stopped in `present` stays stopped. A restore
+ * also keeps the other policy settings of `present`, because the backup may contain a consent that the operator has since withdrawn.
  */
 export function carryOverOperatorStops(present: StoredOperatorStops, next: StoredOperatorStops): JournalEntry[] {
   const [mine, theirs] = [loadOperatorStops(present), loadOperatorStops(next)]
@@ -321,7 +332,7 @@ export function carryOverOperatorStops(present: StoredOperatorStops, next: Store
     ...(highestVersion < (theirs.policy.highestVersion ?? Infinity) && { highestVersion }),
     ...(keepOut && !theirs.policy.keepOut && { keepOut }),
     ...(ask && !theirs.policy.ask && { ask }),
-    // Keep the current channel. The older setting could move the peer back to a channel that its operator has left.
+    // Keep the current channel. The setting in the restored data could move the peer back to a channel that its operator has left.
     ...(channel !== undefined && channel !== theirs.policy.channel && { channel }),
     ...(mine.overrides.channel === null && { channel: null })
   }

@@ -5,19 +5,22 @@ import type { Reason, StoredReason } from '../reason.js'
 
 /** The launcher's report to this process: which releases of Instar it can start, and whether an update is on trial or has failed. */
 export interface LauncherReport {
-  /** The bundles of the releases that the launcher may start. */
+  /** The bundles (the hashes of the code) of the Instar releases that the launcher may start. */
   readonly bundles: readonly string[]
   /** Set while this process runs a new release of Instar on trial. `previous` is the release to which the peer would roll back. */
   readonly trial?: { readonly version: number; readonly previous: string } | undefined
-  /** Why the launcher has abandoned a new release of Instar, if it has. */
+  /** Set if the launcher has abandoned a new release of Instar. The value is the reason. */
   readonly failure?: Reason | undefined
-  /** The version of a committed update that did not start, if the launcher has started this earlier release instead. */
+  /**
+   * Set if a committed update of Instar failed to start, so that the launcher has fallen back to this earlier release. The value is the
+   * version of the failed update.
+   */
   readonly unstarted?: number | undefined
 }
 
 /**
- * The peer's health under the previous release of Instar. It is the baseline for the trial of an update, so the new release need not do
- * better. Instar 0.2.0 omits the optional fields.
+ * The peer's health under the previous release of Instar. It is the baseline for the trial of an update, so the new release only has to be
+ * as healthy as the previous one. Instar 0.2.0 omits the optional fields.
  */
 export interface UpdateBaseline {
   readonly hadContact: boolean
@@ -42,7 +45,10 @@ export interface UpdateRecord {
   cause?: string | undefined
   reason?: StoredReason | undefined
   readyMs?: number | undefined
-  /** The id of the newest signed resume order, and whether the update had failed here before it. */
+  /**
+   * The id of the newest signed order to resume the roll-out. The next field, `isExcused`, is set if the update had failed at this peer
+   * before that order.
+   */
   afterResume?: string | undefined
   isExcused?: true | undefined
   before?: UpdateBaseline | undefined
@@ -52,9 +58,9 @@ export interface UpdateRecord {
  * One step of an update of Instar. The candidate is the new release.
  * - `rehearse`: let the candidate open a copy of the peer's data.
  * - `restart`: register the candidate with the launcher, and stop this process.
- * - `checkListeners`: send the service's check through each bound listener.
- * - `prove`: test the networking by fetching one of the bundles in `sources`, if there are any, even if it is already stored. Then check
- *   that a rehearsal could begin.
+ * - `checkListeners`: send the service's health check through each of the peer's listeners.
+ * - `prove`: test the networking by downloading one of the bundles in `sources`, even if it is already stored. Skip the download if
+ *   `sources` is empty. Then check that a rehearsal could begin.
  * - `commit`: make the launcher start this release from now on.
  * - `leave`: unregister the candidate from the launcher, and stop this process.
  */

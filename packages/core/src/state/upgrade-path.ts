@@ -17,12 +17,12 @@ export function followedChannel({ config, policy }: State): string {
   return config.fixedChannel ?? (policy.channel === undefined ? config.policy.channel : policy.channel) ?? stableChannel
 }
 
-/** Whether another peer follows this peer's channel. A member without a service watches all channels. */
+/** Whether another peer follows the same channel as this peer. Always true if this peer runs no service, because it then watches all channels. */
 export function followsSameChannel(state: State, other: { readonly channel?: string | undefined }): boolean {
   return state.isWithoutService || channelOf(other) === followedChannel(state)
 }
 
-/** Returns the field `channel` of an announcement or a status. */
+/** Returns the `channel` field for this peer's announcement or status. The field is omitted for the stable channel. */
 export function buildChannelField(state: State): { readonly channel?: string } {
   const channel = followedChannel(state)
   return channel === stableChannel ? {} : { channel }
@@ -62,14 +62,14 @@ export function isOffUpgradePath(state: State, version: number): boolean {
   )
 }
 
-/** Whether this peer skips a version of its channel by its own decision, or has done so (R4). */
+/** Whether this peer has decided on its own to skip a version of its channel. This includes a version that it has already skipped (R4). */
 export function isSkippedLocally({ versions }: State, version: number): boolean {
   return versions.get(version)?.skippedFor !== undefined
 }
 
 /**
- * Returns the versions that a version supersedes at this peer. If the peer skips an earlier repair in favour of this version, the result
- * includes the versions that the skipped repair supersedes.
+ * Returns the versions that `version` supersedes at this peer. The peer may skip an earlier repair (a version that supersedes others) in
+ * favour of `version`. The result then includes the versions that the skipped repair supersedes.
  */
 export function listRepairedVersions({ log, versions }: State, version: number): readonly number[] {
   const skipped = [...versions.values()].filter(each => each.skippedFor === version).map(each => each.version)
@@ -96,7 +96,10 @@ export function isVersionOfOtherChannel(state: State, version: number): boolean 
   return version > state.joinedAt || !isVersionInChannel(log, version, selectChannelToJoin(state))
 }
 
-/** Describes in a clause why this peer cannot upgrade to any release of its channel. Returns undefined if it has an upgrade path. */
+/**
+ * Returns a sentence fragment that explains why this peer cannot upgrade to any release of its channel. Returns undefined if it has an
+ * upgrade path.
+ */
 export function describeChannelWait(state: State): string | undefined {
   const { log, lineage, running } = state
   const channel = followedChannel(state)

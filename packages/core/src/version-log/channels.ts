@@ -19,24 +19,24 @@ import {
 
 /** The channel that a peer follows, and the version that it runs. */
 export interface ChannelPosition {
-  /** Absent for the stable channel. */
+  /** The channel that the peer follows. Absent for the stable channel. */
   readonly channel?: string | undefined
   readonly running: number
 }
 
-/** Returns the channel that an announcement, a status or a lineage names. */
+/** Returns the `channel` field of an announcement, a status or a `ClassLineage`. An absent field means the stable channel. */
 export function channelOf({ channel = stableChannel }: { readonly channel?: string | undefined }): string {
   return channel
 }
 
-/** Whether a version is on the upgrade path of a channel, or was so before a repair superseded it. */
+/** Whether a version is on the upgrade path of a channel, or was on that path until a later version (a repair) superseded it. */
 export function isVersionInChannel(log: VersionLog, version: number, channel: string): boolean {
   return isReleasedForChannel(log, version, channel) || listChannelUpgradePath(log, channel).includes(version)
 }
 
 /**
- * Whether no release of a peer's channel has an upgrade from the peer's running version, so that the peer must wait for one. This can
- * happen after the peer has changed its channel.
+ * Whether a peer is stuck, because no release of its channel has an upgrade from its running version. The peer must then wait for such a
+ * release. This can happen after the peer has changed its channel.
  */
 export function lacksUpgradePathInChannel(log: VersionLog, peer: ChannelPosition): boolean {
   const { running } = peer
@@ -48,14 +48,17 @@ export function lacksUpgradePathInChannel(log: VersionLog, peer: ChannelPosition
   )
 }
 
-/** Whether a peer counts in the roll-out of a version. All peers count for an update of Instar, and in a network without channels. */
+/**
+ * Whether a peer takes part in the roll-out of a version. All peers take part in an update of Instar. In a network without channels, all
+ * peers on the stable channel take part in every roll-out.
+ */
 export function takesPartInRollOut(log: VersionLog, peer: ChannelPosition, version: number): boolean {
   const { running } = peer
   const channel = channelOf(peer)
   if (version > log.length || findInstarUpdate(log, version) !== undefined || version === running) return true
   if (!hasChannels(log)) return channel === stableChannel
   if (!isVersionInChannel(log, version, channel) || lacksUpgradePathInChannel(log, peer)) return false
-  // A peer also counts for a version that a repair has removed from the upgrade path, so that failures of that version are still counted.
+  // If a repair has removed the version from the upgrade path, the peer still takes part, so that failures of the removed version are still counted.
   return (
     version < running ||
     listChannelUpgradePath(log, channel, running).includes(version) ||
@@ -70,8 +73,8 @@ export function missesVersion(log: VersionLog, peer: ChannelPosition, version: n
 }
 
 /**
- * Returns these versions and their ancestors, in ascending order. An ancestor is an earlier version whose changes they contain, which
- * excludes the versions that they supersede.
+ * Returns the given versions and their ancestors, in ascending order. An ancestor of a version is an earlier version whose changes it
+ * contains. A version that it supersedes is not an ancestor.
  */
 export function listVersionsWithAncestors(log: VersionLog, versions: readonly number[]): readonly number[] {
   const found = new Set(versions)
@@ -102,8 +105,9 @@ export function findPromotionSource(log: VersionLog, version: number): number | 
 }
 
 /**
- * Returns the class upgrade that contains a version's own migration, or undefined if the version has none. If only the upgrades from some
- * source versions migrate, they merely catch up on an earlier migration, and do not count.
+ * Returns the class upgrade that contains the migration that a version itself introduces, or undefined if the version introduces none. A
+ * version can have several source versions, from which the upgrade can begin. If only the upgrades from some of them migrate, those
+ * upgrades merely catch up on an earlier version's migration, and the result is undefined.
  */
 export function findOwnMigration(log: VersionLog, lineage: ClassLineage, version: number): ClassUpgrade | undefined {
   const { descriptor } = versionEntryOf(log, version)
@@ -117,7 +121,7 @@ export function findOwnMigration(log: VersionLog, lineage: ClassLineage, version
   return upgrades.every(each => hasOwnMigration(each, version)) ? upgrades[0] : undefined
 }
 
-/** Returns the versions whose migrations the code of `versions` needs, but which have not run on the state of `start`. */
+/** Returns the versions whose migrations still have to run before the code of `versions` can use a state of version `start`. */
 export function listMissingMigrations(
   log: VersionLog,
   lineage: ClassLineage,
@@ -130,7 +134,10 @@ export function listMissingMigrations(
   )
 }
 
-/** Returns the earlier migrations that a class upgrade includes, in order, each with the class upgrade that has its code. */
+/**
+ * Returns the migrations of earlier versions that a class upgrade includes, in order. Each entry has the earlier version, and the class
+ * upgrade that contains the migration's code.
+ */
 export function listIncludedMigrations(
   log: VersionLog,
   lineage: ClassLineage,

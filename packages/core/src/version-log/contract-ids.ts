@@ -21,9 +21,9 @@ export interface CalledClass {
 const versionsByLog = new WeakMap<VersionLog, Map<string, readonly CalledClass[]>>()
 
 /**
- * Returns all versions at which a class has the contract with this {@link findCalledContractId id}, each with the name that the class has there.
- * The newest comes first, so that callers use it, and older versions can retire. Superseded versions come last, because most peers refuse
- * them.
+ * Returns all versions at which a class has the contract with this {@link findCalledContractId id}. Each entry includes the name of the
+ * class at that version. The newest version comes first, so that callers use it and older versions can be retired. Superseded versions come
+ * last, because most peers refuse calls to them.
  */
 export function listVersionsWithContract(
   log: VersionLog,
@@ -53,14 +53,16 @@ function searchVersions(log: VersionLog, name: string, contractId: string | unde
 
 /**
  * Returns the id of the called contract: the first 16 hexadecimal digits of the hash of the bundle in which the contract first appeared.
- * Unlike a version number, the id cannot mean another contract after a fork (§6). Undefined if the version or the class is unknown.
+ * Unlike a version number, the id stays unambiguous after a fork, in which two different upgrades share a number (§6). Undefined if the
+ * version or the class is unknown.
  */
 export function findCalledContractId(log: VersionLog, called: CalledClass): string | undefined {
   const found = findCalledClass(log, called)
   if (found === undefined) return undefined
   const { revision } = classAtVersion(log, found.lineage, found.named)
   const { className, upgrade } = classAtVersion(log, found.lineage, revision)
-  // A repair can keep the contract of a version that it supersedes. The contract has then first appeared in that version.
+  // A repair (a version that supersedes bad ones) can keep the contract of a superseded version. In that case, continue the search at the
+  // superseded version, because the contract is older than the repair.
   const kept = versionEntryOf(log, revision).descriptor.classes.find(
     each => each.newClass === className && each.compatible
   )
@@ -74,8 +76,9 @@ export function findContractIdAtVersion(log: VersionLog, lineage: ClassLineage, 
 }
 
 /**
- * Whether a peer of this class calls a contract from the code that it runs, can roll back to, or will upgrade to. The calls of simulation
- * objects do not count, because two classes could then prevent each other's old versions from ever retiring.
+ * Whether a peer of the class `lineage` calls the given contract. This considers the code that the peer runs, can roll back to, or will
+ * upgrade to. Calls made by simulation objects are ignored. Otherwise two classes could prevent each other's old versions from ever being
+ * retired.
  */
 export function isCallerOfContract(
   log: VersionLog,
@@ -86,7 +89,8 @@ export function isCallerOfContract(
     if (version > running && !listChannelUpgradePath(log, channelOf(lineage), running).includes(version)) return false
     if (version < running && !isVersionInChannel(log, version, channelOf(lineage)) && version !== floor) return false
     const { className, codeVersion } = classAtVersion(log, lineage, version)
-    // A repair has one class upgrade for each source version, and the peer may have used any of them.
+    // A repair (a version that supersedes bad ones) has one class upgrade for each version from which it can be installed. The peer may
+    // have used any of these upgrades.
     return versionEntryOf(log, codeVersion).descriptor.classes.some(
       ({ newClass, calls = [] }) =>
         newClass === className && calls.some(each => findCalledContractId(log, each) === contractId)
@@ -94,7 +98,10 @@ export function isCallerOfContract(
   })
 }
 
-/** Finds the called class, and the last version at which it had the called name. The caller's code may use a former name. */
+/**
+ * Finds the class that a call targets, and the last version at which the class had the name used in the call. The caller's code may use a
+ * former name of the class.
+ */
 function findCalledClass(
   log: VersionLog,
   { className, version }: CalledClass

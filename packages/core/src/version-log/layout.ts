@@ -12,8 +12,9 @@ import {
 } from './version-log.js'
 
 /**
- * Returns the version in which the layout of a class's state first appeared, or undefined if `version` has no such class. Two versions
- * with the same result have the same contract, and each can run on the other's state.
+ * Returns the version that introduced the storage layout that a class's state has at `version`. Returns undefined if the class does not
+ * exist at `version`. If this function returns the same result for two versions, they have the same contract, and each can run on the
+ * other's state.
  */
 export function findStateLayoutVersion(log: VersionLog, className: string, version: number): number | undefined {
   return findOrigin(log, className, version, keepsStateLayout)
@@ -25,7 +26,7 @@ export function haveCompatibleState(log: VersionLog, className: string, a: numbe
   return findOrigin(log, className, a, keepsState) === findOrigin(log, className, b, keepsState)
 }
 
-/** Goes backwards from a version through all upgrades that match the predicate, and returns the version at which that chain begins. */
+/** Walks backwards from a version for as long as the class's upgrades satisfy `canCross`. Returns the version at which the walk stops. */
 function findOrigin(
   log: VersionLog,
   className: string,
@@ -41,7 +42,10 @@ function findOrigin(
   return sourceVersions.length === 0 ? codeVersion : findOrigin(log, className, Math.min(...sourceVersions), canCross)
 }
 
-/** Many programs convert their files when they start. So a program keeps its layout only if its author has declared `--back exact`. */
+/**
+ * Whether an upgrade leaves the storage layout of the state unchanged. Many programs convert their files when they start. So a program is
+ * assumed to keep its layout only if its author has declared `--back exact`.
+ */
 function keepsStateLayout(upgrade: ClassUpgrade): boolean {
   return (
     upgrade.compatible &&
@@ -51,14 +55,17 @@ function keepsStateLayout(upgrade: ClassUpgrade): boolean {
 }
 
 /**
- * Whether an upgrade is an extension that can be rolled back without losing data. A program with snapshots does not qualify, because its
- * rollback can fall back to the snapshot, which loses the writes since the upgrade.
+ * Whether an upgrade is an extension (it only adds to the contract) and can be rolled back without losing data. A program with snapshots
+ * does not qualify, because its rollback can fall back to the snapshot, which loses the writes since the upgrade.
  */
 function isRevertibleExtension(upgrade: ClassUpgrade): boolean {
   return isExtension(upgrade) && upgrade.back === 'exact' && !serviceTraitsOf(upgrade).takesSnapshot
 }
 
-/** Whether an object that runs version `running` needs an upgrade to `repair`, but the repair has none for it (§4). */
+/**
+ * Whether an object at version `running` needs an upgrade to the version `repair`, which supersedes bad versions, although `repair`
+ * contains no upgrade from `running` (§4).
+ */
 export function repairLacksUpgrade(log: VersionLog, lineage: ClassLineage, running: number, repair: number): boolean {
   const { supersedes, withoutUpgradeFrom = [] } = versionEntryOf(log, repair).descriptor
   if (!withoutUpgradeFrom.includes(running)) return false
@@ -68,15 +75,18 @@ export function repairLacksUpgrade(log: VersionLog, lineage: ClassLineage, runni
   return isChangedByRepair || supersedes.includes(classAtVersion(log, own, running).codeVersion)
 }
 
-/** Whether a peer can return to the old layout with its current data even after the commit: by a reverse transform, with a twin, or from an extension. */
+/**
+ * Whether a peer can return to the old storage layout and keep its current data, even after the commit. This is possible if the upgrade has
+ * a reverse transform, is a twin (both classes keep a state), or is a revertible extension (it only adds to the contract).
+ */
 export function isRevertibleWithCurrentData(upgrade: ClassUpgrade): boolean {
   const { back, past } = upgrade
   return back === 'transform' || (back === 'exact' && past === 'twin') || isRevertibleExtension(upgrade)
 }
 
 /**
- * Whether a revert to version `base` can roll back a committed upgrade to `version`. This includes a patch that must be rolled back so that
- * an earlier extension can be rolled back too.
+ * Whether a revert to version `base` can undo the committed upgrade to `version`. This is also true for a patch that has to be undone so
+ * that an earlier extension (an upgrade that only added to the contract) can be undone too.
  */
 export function isRevertibleToVersion(log: VersionLog, upgrade: ClassUpgrade, version: number, base: number): boolean {
   const isExact = upgrade.back === 'exact' && !serviceTraitsOf(upgrade).takesSnapshot

@@ -10,11 +10,11 @@ import { classAtVersion, classNameAtVersion, findLineage, versionEntryOf, type V
 
 /** A class that a program calls. */
 export interface CalledProgram {
-  /** The name under which the calling release knows the class. */
+  /** The name that the calling release uses for the called class. */
   readonly className: string
-  /** The contract that the calling release was built for; see `findCalledContractId`. */
+  /** The id of the contract that the calling release was built for; see `findCalledContractId`. */
   readonly contractId: string
-  /** The endpoints that are open to the caller. */
+  /** The endpoints (named ports) of the called program that the caller may use. */
   readonly endpoints: readonly Endpoint[]
 }
 
@@ -25,8 +25,8 @@ export function isSameClass(log: VersionLog, name: string, other: string): boole
 }
 
 /**
- * Whether the code of one class declares calls to another class, or to its own, at this version. The `calls` of a program are ignored,
- * because they give access only to the endpoints that are open to that program.
+ * Whether the code of `callerClass` declares calls to `calledClass` at this version. Both may be the same class. If the caller is a
+ * program, its `calls` are ignored, because they give access only to the endpoints that are open to that program.
  */
 export function declaresCallsToClass(
   log: VersionLog,
@@ -37,7 +37,8 @@ export function declaresCallsToClass(
   const lineage = findLineage(log, callerClass)
   if (lineage === undefined || classNameAtVersion(log, lineage, version) === undefined) return false
   const { className, codeVersion } = classAtVersion(log, lineage, version)
-  // A repair has one class upgrade for each source version, and the caller may have used any of them.
+  // A repair (a version that supersedes bad ones) has one class upgrade for each version from which it can be installed. The caller may
+  // have used any of these upgrades.
   return versionEntryOf(log, codeVersion)
     .descriptor.classes.filter(each => each.newClass === className)
     .flatMap(each => listCalledContracts(each.program === undefined ? each : { ...each, calls: [] }))
@@ -46,8 +47,8 @@ export function declaresCallsToClass(
 
 /**
  * Returns the endpoints of a release that the members of `callerClass` may call. An endpoint lists the allowed classes in `openTo`. An
- * endpoint without `openTo` is open to the program's own class, if a members placeholder names it and the program declares no `calls`. The
- * placeholder `{members}` names the main endpoint.
+ * endpoint without `openTo` is open to the program's own class under two conditions: a placeholder for the members' addresses refers to the
+ * endpoint, and the program declares no `calls`. The placeholder `{members}` refers to the main endpoint.
  */
 export function listEndpointsOpenToClass(log: VersionLog, upgrade: ClassUpgrade, callerClass: string): Endpoint[] {
   const { program, calls, newClass } = upgrade
@@ -61,8 +62,9 @@ export function listEndpointsOpenToClass(log: VersionLog, upgrade: ClassUpgrade,
 }
 
 /**
- * Returns the classes that the program of a class upgrade calls. These are the classes in its `calls`, plus its own class if it opens an
- * endpoint to that class. A program without a members placeholder, such as `{members}`, calls none.
+ * Returns the classes that the program of a class upgrade calls. These are the classes in the upgrade's `calls`. The program's own class is
+ * included if the program opens an endpoint to its own class. The result is empty if the program has no placeholder for the members'
+ * addresses, such as `{members}`.
  * @param version the version that contains the class upgrade
  */
 export function listCalledPrograms(log: VersionLog, upgrade: ClassUpgrade, version: number): CalledProgram[] {
@@ -73,7 +75,7 @@ export function listCalledPrograms(log: VersionLog, upgrade: ClassUpgrade, versi
     const endpoints = open.filter((each, i) => open.findIndex(({ name }) => name === each.name) === i)
     return { className: called.className, contractId: findCalledContractId(log, called) ?? '', endpoints }
   }
-  // The members of another class may run any release with the called contract.
+  // The members of a called class may run any release that has the called contract, so collect the endpoints of all those releases.
   const declared = calls.map(called => toCalled(called, listReleasesWithContract(log, called)))
   const own = toCalled({ className: newClass, version }, [upgrade])
   const isDeclared = calls.some(each => isSameClass(log, each.className, newClass))
@@ -89,7 +91,7 @@ function listReleasesWithContract(log: VersionLog, called: CalledClass): ClassUp
   )
 }
 
-/** Checks that each program of the newest version can call the members that it names. Returns the first problem, or undefined. */
+/** Checks that each program of the newest version is able to call the members that it declares calls to. Returns the first problem, or undefined. */
 export function validateMemberCalls(log: VersionLog): string | undefined {
   for (const upgrade of log.at(-1)?.descriptor.classes ?? []) {
     const problem = validateCallingProgram(log, upgrade)

@@ -1,5 +1,6 @@
-// A program's data has a record of the migration steps that have run on it. A release declares which steps it needs, and which further
-// steps it can read the results of. These functions compare the record with that declaration, both at a peer and when a release is planned.
+// A program's data has a record of the migration steps that have run on it. A release declares which steps it needs. It also declares which
+// further steps it accepts, because it can read the data that they produce. These functions compare the record with that declaration, both
+// at a peer and when a release is planned.
 //
 // Instar 0.3.0 had no migration steps, so its releases declare none. Its `--migrate` command counts as a step that is named after its
 // version.
@@ -33,9 +34,9 @@ import {
 export interface MigrationStepPlan {
   /** The steps to run, in order, each with the version whose files contain it. */
   readonly run: ReadonlyArray<{ readonly name: string; readonly version: number }>
-  /** The names of all steps that the data will have recorded after the upgrade. */
+  /** The names of all migration steps that will be recorded as applied to the data after the upgrade. */
   readonly record: readonly string[]
-  /** Why the upgrade must not begin, and what the authors can do, as a clause. */
+  /** Set if the upgrade must not begin. A sentence fragment that gives the reason, and says what the authors can do. */
   readonly obstacle?: string
 }
 
@@ -44,7 +45,10 @@ const noSteps: MigrationSteps = { files: {}, gone: [], accepted: [], had: {} }
 /** Caches the migration steps of each class at a version. The history before a log entry never changes, so the results stay valid. */
 const stepsByEntry = new WeakMap<VersionEntry, ReadonlyMap<string, MigrationSteps>>()
 
-/** Returns the migration steps that a class needs or accepts at a version. A class that does not exist at that version has none. */
+/**
+ * Returns the migration steps that a class needs at a version, and the further steps whose results it can read. A class that does not exist
+ * at that version has none.
+ */
 export function migrationStepsAtVersion(log: VersionLog, lineage: ClassLineage, version: number): MigrationSteps {
   if (!stepsByEntry.has(versionEntryOf(log, version)))
     for (const entry of log)
@@ -53,9 +57,9 @@ export function migrationStepsAtVersion(log: VersionLog, lineage: ClassLineage, 
 }
 
 /**
- * Plans the migration steps that bring data with the applied steps in `record` to the release of `version`. If that release no longer
- * contains the file of a needed step, the file comes from the last release that does. Such a step runs before all steps that its release
- * does not know.
+ * Plans the migration steps that the data needs for the release of `version`. `record` lists the steps that have already been applied. If
+ * the release no longer contains the file of a needed step, the file is taken from the last earlier release that contains it. Such a step
+ * runs before all steps that this earlier release does not know.
  */
 export function planMigrationSteps(
   log: VersionLog,
@@ -65,7 +69,8 @@ export function planMigrationSteps(
   halted: { has(version: number): boolean }
 ): MigrationStepPlan {
   const steps = migrationStepsAtVersion(log, lineage, version)
-  // A release that declares no steps runs its own migration commands, as its authors have configured them. So no steps are planned for it.
+  // A release that declares no steps runs its own migration commands, as its authors have configured them. So no missing steps are planned
+  // for such a release.
   const isStated = versionEntryOf(log, version).descriptor.steps?.some(each => each === steps) === true
   const after = sortSteps([...record, ...minimumAppliedSteps(steps)])
   const refuse = (obstacle: string): MigrationStepPlan => ({ run: [], record: after, obstacle })
@@ -96,7 +101,10 @@ export function planMigrationSteps(
   return { run, record: after }
 }
 
-/** Returns the last release before `version` that has the file of a step, and is neither halted nor superseded. Returns 0 if there is none. */
+/**
+ * Returns the last release before `version` that contains the file of the named migration step, and is neither halted nor superseded.
+ * Returns 0 if there is none.
+ */
 export function findLastReleaseWithStep(
   log: VersionLog,
   lineage: ClassLineage,
@@ -120,7 +128,10 @@ function listUnsupportedSteps(steps: MigrationSteps, record: readonly string[]):
   return record.filter(each => !readable.has(each))
 }
 
-/** Orders steps as if the peer installed the releases that have their files one after the other. */
+/**
+ * Sorts migration steps into the order in which they would run if the peer installed, one after the other, the releases that contain the
+ * steps' files.
+ */
 function sortStepsByRelease(
   log: VersionLog,
   lineage: ClassLineage,
@@ -146,8 +157,8 @@ function collectStepsByClass(log: VersionLog, descriptor: Descriptor): ReadonlyM
 }
 
 /**
- * Infers the steps of a release that declares none. It needs the migrations of its parent versions, and accepts those of all versions from
- * which it upgrades.
+ * Infers the migration steps of a release that declares none. The release needs the migrations of its parent versions, whose changes it
+ * contains. It also accepts the migrations of all versions from which it can be installed.
  */
 function inferUndeclaredSteps(log: VersionLog, descriptor: Descriptor, className: string): MigrationSteps {
   const { version, classes } = descriptor
@@ -155,8 +166,8 @@ function inferUndeclaredSteps(log: VersionLog, descriptor: Descriptor, className
   const ofParents = upgrades.filter(each => listParentVersions(descriptor).includes(sourceVersionOf(each, version)))
   const before = (each: ClassUpgrade): MigrationSteps =>
     cachedStepsAtVersion(log, sourceVersionOf(each, version)).get(each.oldClass ?? '') ?? noSteps
-  // A release that is built from a folder reuses the previous version's module, and its `migrate` command counts as a step. If a release
-  // has its own module, the command is a transform instead.
+  // A release that is built from a folder reuses the previous version's module, and its `migrate` command is treated as a migration step.
+  // If a release has its own module, that command is treated as the state transform instead.
   const isMigration = (each: ClassUpgrade): boolean =>
     each.program?.migrate !== undefined &&
     classesAtVersion(log, sourceVersionOf(each, version)).get(className)?.bundle === each.bundle

@@ -66,8 +66,8 @@ export function appendVersion(log: VersionLog, descriptor: Descriptor): VersionL
 
 /**
  * If a descriptor is too new for this release of Instar, the peer keeps only its basic fields, called the outline. A version of the service
- * builds on earlier versions. If one of those is only an outline, this peer would misread the later version too, so it also becomes an
- * outline (§16).
+ * builds on earlier versions. If the peer has only the outline of one of those earlier versions, it would misread the later version too. So
+ * this function then reduces the later descriptor to an outline as well (§16).
  */
 function toOutlineIfAncestorIsOutline(log: VersionLog, descriptor: Descriptor, hash: string): Descriptor {
   const { instar, outlineOf } = descriptor
@@ -83,7 +83,7 @@ function toOutlineIfAncestorIsOutline(log: VersionLog, descriptor: Descriptor, h
 /** Returns the entry of a version. The version must be in the log. */
 export function versionEntryOf(log: VersionLog, version: number): VersionEntry {
   const entry = log[version - 1]
-  // Loops over the whole log call this function, so it builds the message only for a failure.
+  // Build the error message only on failure, because this function is called in loops over the whole log.
   if (entry === undefined) invariant(false, `version ${version} is not in the log of ${log.length}`)
   return entry
 }
@@ -99,17 +99,20 @@ export interface ClassLineage {
   readonly className: string
   /**
    * The superseded versions that this peer's object has run. Absent if there are none. These versions stay in this object's upgrade path,
-   * while other objects skip them (§4). In a network with channels, the list has all versions that the object has run.
+   * while other objects skip them (§4). In a network with channels, the list contains every version that the object has run, whether
+   * superseded or not.
    */
   readonly ran?: readonly number[]
   /** The channel that the peer follows. Absent for the stable channel. */
   readonly channel?: string | undefined
 }
 
-// Objects can take different upgrade paths (§4). If version 4 supersedes versions 2 and 3, an object can reach it directly from version 1,
-// 2 or 3. So a path is computed backwards from its end. Each step leads to the nearest lower version, skipping superseded versions that
-// this object never ran. A version with `channels` lists its source versions explicitly. The step leads to the object's last version if
-// that is a source version, and otherwise to the version's base.
+// Objects can take different upgrade paths (§4). If version 4 supersedes versions 2 and 3, an object can reach version 4 directly from
+// version 1, 2 or 3. So a path is computed backwards from its end. Each step leads to the nearest lower version, skipping superseded
+// versions that this object never ran.
+//
+// A version with `channels` explicitly lists its source versions, from which the upgrade can begin. If the object's last version is one of
+// them, the step leads there. Otherwise the step leads to the version's predecessor in the object's channel.
 
 /** Returns the version before the given one on an object's upgrade path, or 0 if there is none. */
 export function previousVersionOnPath(
@@ -142,8 +145,8 @@ export function listUpgradePathToVersion(log: VersionLog, lineage: ClassLineage,
 }
 
 /**
- * Returns the lowest later version that supersedes this one (§4), or undefined. A version is not superseded while it is on the upgrade path of
- * `channel`, or by default on that of any channel.
+ * Returns the lowest later version that supersedes `version` (§4), or undefined. A version that is still on the upgrade path of `channel`
+ * is not considered superseded. If `channel` is omitted, the same applies to the upgrade path of any channel.
  */
 export function findSupersedingVersion(log: VersionLog, version: number, channel?: string): number | undefined {
   for (let v = version + 1; v <= log.length; v++) {
@@ -156,10 +159,10 @@ export function findSupersedingVersion(log: VersionLog, version: number, channel
 
 /** The cached channel data of one version log. */
 interface ChannelIndex {
-  /** The first version that names channels, or Infinity. */
+  /** The first version whose descriptor has a `channels` field, or Infinity if there is none. */
   readonly since: number
   readonly newest: ReadonlyMap<string, number>
-  /** The results of `listChannelUpgradePath`, by channel and source version. */
+  /** The cached results of `listChannelUpgradePath`, keyed by channel and running version. */
   readonly paths: Map<string, readonly number[]>
 }
 
@@ -178,7 +181,7 @@ function channelIndexOf(log: VersionLog): ChannelIndex {
   return channels
 }
 
-/** Whether any version names channels. */
+/** Whether the descriptor of any version has a `channels` field. */
 export function hasChannels(log: VersionLog): boolean {
   return channelIndexOf(log).since !== Infinity
 }
@@ -193,7 +196,7 @@ export function newestVersionInChannel(log: VersionLog, channel: string): number
   return channelIndexOf(log).newest.get(channel)
 }
 
-/** Whether a version was released for a channel. Once a network has channels, an update of Instar belongs to none of them. */
+/** Whether a version was released for a channel. Once a network has channels, an update of Instar itself belongs to no channel. */
 export function isReleasedForChannel(log: VersionLog, version: number, channel: string): boolean {
   const { descriptor } = versionEntryOf(log, version)
   return (
@@ -232,7 +235,10 @@ export interface ResolvedClass {
   readonly upgrade: ClassUpgrade
 }
 
-/** Finds a class by its name at a version, or by a former name. If several classes have had this name, the newest class is returned. */
+/**
+ * Finds the class that has the given name at `version`, or had that name earlier. If several classes have had this name, the newest class
+ * is returned.
+ */
 export function findLineage(
   log: VersionLog,
   className: string,
@@ -270,14 +276,18 @@ function searchLineage(log: VersionLog, className: string, version: number): Cla
   for (let v = version; v >= 1; v--) {
     const upgrades = versionEntryOf(log, v).descriptor.classes.filter(each => each.newClass === className)
     // Prefer the upgrade that has an `oldClass`, because it leads back to the class's first version. A descriptor can also have an upgrade
-    // that creates the class from scratch. That one is for peers that skipped the superseded version in which the class first appeared.
+    // that creates the class from scratch. The second kind is for peers that skipped the superseded version in which the class first
+    // appeared.
     const upgrade = upgrades.find(each => each.oldClass !== undefined) ?? upgrades[0]
     if (upgrade !== undefined) return findClassOrigin(log, v, upgrade)
   }
   return undefined
 }
 
-/** Returns the first version and the first name of a class. Undefined if the upgrade changes a class that has never existed. */
+/**
+ * Returns the version that created a class, and the class's original name. Returns undefined if the upgrade changes a class that has never
+ * existed.
+ */
 function findClassOrigin(log: VersionLog, version: number, upgrade: ClassUpgrade): ClassLineage | undefined {
   if (upgrade.oldClass === undefined) return { since: version, className: upgrade.newClass }
   return findLineage(log, upgrade.oldClass, sourceVersionOf(upgrade, version))
@@ -340,8 +350,8 @@ function resolveClassAlongPath(
 }
 
 /**
- * Returns the class upgrade in this descriptor that creates the class from scratch. The descriptor must either define the class's first
- * version or supersede that version.
+ * Returns the class upgrade in this descriptor that creates the class from scratch, rather than from an older class. The descriptor must be
+ * that of the version in which the class first appeared, or must supersede that version.
  */
 function findCreatingUpgrade(
   { version, classes }: Descriptor,
@@ -352,7 +362,10 @@ function findCreatingUpgrade(
   return classes.find(each => each.oldClass === undefined && names.includes(each.newClass))
 }
 
-/** Returns all classes of a version by name, each with the upgrade that introduced its code. Superseded versions are skipped. */
+/**
+ * Returns all classes that exist at a version, keyed by name. Each value is the class upgrade that introduced the class's code. Superseded
+ * versions are skipped.
+ */
 export function classesAtVersion(log: VersionLog, version: number): ReadonlyMap<string, ClassUpgrade> {
   const classes = new Map<string, ClassUpgrade>()
   let before = 0
@@ -371,8 +384,8 @@ export function findInstarUpdate(log: VersionLog, version: number): InstarUpdate
 }
 
 /**
- * Whether a release of Instar is too old to run a version (§16). That is always so if the release could read only an outline of the
- * version's descriptor.
+ * Whether a release of Instar is too old to run a version (§16). A release is always too old if it could parse only the basic fields (the
+ * outline) of the version's descriptor.
  */
 export function needsNewerInstar({ descriptor }: VersionEntry, release: string): boolean {
   return descriptor.outlineOf !== undefined || !satisfiesRuntime(descriptor.runtime, release)

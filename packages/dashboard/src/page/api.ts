@@ -29,15 +29,18 @@ const pollMs = 1000
 /** The delay before the next poll grows by this multiple of the last request's latency, so that the page never overloads a peer. */
 const latencyBackoffFactor = 10
 const pollMsMax = 10_000
-/** The minimum polling interval for a list of all members, per member: 30 s for 10,000 members. */
+/** A list of all members is polled at most once in this many milliseconds times the number of members. That is 30 s for 10,000 members. */
 const listPollMsPerPeer = 3
-/** How long the names of members are cached, per member. Names rarely change, so this is longer than for other lists. */
+/**
+ * The list of member names is cached for this many milliseconds times the number of members. Names rarely change, so they are reloaded less
+ * often than other lists.
+ */
 const namesCacheMsPerPeer = 10
 const timeoutMs = 10_000
 
 /**
- * Moves the secret from the page's URL into `localStorage`, so that copied links and screenshots do not contain it. Only pages on the same
- * port can read that storage.
+ * Moves the dashboard's access secret from the page's URL into `localStorage`, so that copied links and screenshots do not contain it. Only
+ * pages on the same port can read that storage.
  */
 export function moveSecretToStorage(): void {
   const secret = /^#secret=([\w-]+)/.exec(location.hash)?.[1]
@@ -105,8 +108,8 @@ export function usePolledMemberList<T>(key: string, load?: (key: string) => Prom
 }
 
 /**
- * Loads a roll-out with all its members, for the views that search them. While the list loads, the newest roll-out shows only the members
- * that most need attention.
+ * Loads a roll-out with all its members, for the views that search the members. Until the full list has loaded, the result for the newest
+ * roll-out contains only the members that most need attention.
  */
 export function useFullRollOut(version: number): PolledValue<RollOut> {
   const { newest } = useNetwork()

@@ -27,8 +27,9 @@ export function buildActionControls(actions: readonly OperatorAction[], { chosen
     // Ignore the second click of a double click, because it would hit the button that has replaced this one.
     onClick: ({ detail }: { detail: number }) => detail < 2 && (action.isRisky ? choose : perform)(action)
   }))
-  // Close the dialog when the peer no longer offers the action. Otherwise a late "Upgrade anyway" would turn off the health checks of a
-  // trial that has begun meanwhile. The dialog also closes if a rehearsal finds a different data loss, which changes the `chainId` (R28).
+  // Close the dialog when the peer no longer offers the action. Otherwise a late click on "Upgrade anyway" would turn off the health checks
+  // of a trial that has begun meanwhile. The dialog also closes if a new rehearsal finds a different loss of data, because the action's
+  // `chainId` then changes (R28).
   const action = actions.find(each => each.label === chosen?.label && each.body.chainId === chosen.body.chainId)
   const question: ConfirmationDialog | undefined = action && {
     action,

@@ -56,17 +56,17 @@ export function PeerLink({ peer }: { peer: string }) {
   return <a href={`#/peers/${peer}`}>{useNetwork().nameOf(peer)}</a>
 }
 
-/** Shows a text that may come from another peer. It gets names in place of ids, and no markup at all. */
+/** Shows a text that may come from another peer. Peer ids in the text are replaced by names, and nothing is interpreted as markup. */
 export function UntrustedText({ text = '' }: { text?: string | undefined }) {
   return <bdi>{useNetwork().withNames(text)}</bdi>
 }
 
-/** Shows a sentence of this peer, and sets its commands off as code. */
+/** Shows a sentence that the local peer has produced, and formats the commands in it as code. */
 export function AdviceText({ text }: { text: string }) {
   return <>{text.split(/`((?:instar |--)[\w …<>=-]+)`/).map((part, i) => (i % 2 === 0 ? part : <code>{part}</code>))}</>
 }
 
-/** Shows how long ago or ahead a time is. The exact time is its tooltip. */
+/** Shows a time relative to now, as "… ago" or "in …". A tooltip shows the exact time. */
 export function RelativeTime({ at }: { at: string }) {
   const aheadMs = Date.parse(at) - useNetwork().nowMs
   return (
@@ -83,20 +83,20 @@ export function formatAge(ageMs: number): string {
 const dateFormat = new Intl.DateTimeFormat(undefined, { dateStyle: 'medium', timeStyle: 'short', hourCycle: 'h23' })
 const clockFormat = new Intl.DateTimeFormat(undefined, { timeStyle: 'medium', hourCycle: 'h23' })
 
-/** Formats a time in the reader's zone. Another peer can name a time that does not exist, which stays as it is. */
+/** Formats a time in the user's time zone. An invalid time, which another peer may have sent, is returned unformatted. */
 export function formatDateTime(at: string | number): string {
   const date = new Date(at)
   return Number.isNaN(date.getTime()) ? String(at) : dateFormat.format(date)
 }
 
-/** Formats a time in the reader's zone, with its date unless that is today. */
+/** Formats a time in the user's time zone. The date is included only if it is not today. */
 export function formatClockTime(at: string | number, nowMs: number): string {
   return new Date(at).toDateString() === new Date(nowMs).toDateString()
     ? clockFormat.format(new Date(at))
     : formatDateTime(at)
 }
 
-/** Lists names with their values. An empty value leaves its name out. */
+/** Shows a list of names with their values. Entries with an empty value are omitted. */
 export function DefinitionList({ of }: { of: Readonly<Record<string, ComponentChildren>> }) {
   return (
     <dl class="facts">
@@ -113,7 +113,7 @@ export function DefinitionList({ of }: { of: Readonly<Record<string, ComponentCh
   )
 }
 
-/** On a phone, each row becomes a block whose cells repeat their headings. */
+/** Shows a table. On a phone, each row becomes a block, and each cell is labelled with its column heading. */
 export function Table(props: { head: readonly string[]; rows: readonly ComponentChildren[][]; empty: string }) {
   if (props.rows.length === 0) return <p class="muted">{props.empty}</p>
   return (
@@ -158,7 +158,7 @@ export function CopyableCommand({ command }: Pick<SuggestedCommand, 'command'>) 
 
 export const compareNames = new Intl.Collator(undefined, { numeric: true }).compare
 
-/** Lets the reader search a list, filter it by kind, and turn its pages. Returns the rows to draw, and the controls. */
+/** A hook that lets the user search a list, filter it by kind, and page through it. Returns the rows to render, and the controls. */
 export function useListFilter<Row>(
   rows: readonly Row[],
   textOf: (row: Row) => string,

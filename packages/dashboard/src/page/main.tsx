@@ -17,7 +17,7 @@ function App() {
     addEventListener('hashchange', () => {
       moveSecretToStorage()
       setAddress(location.hash)
-      // Keyboards and screen readers continue at the top of the new view.
+      // Move the focus, so that keyboard navigation and screen readers continue at the top of the new view.
       main.current?.focus({ preventScroll: true })
       scrollTo(0, 0)
     })

@@ -15,9 +15,9 @@ import { NextSteps } from './next-steps.js'
 
 const tones = { good: 'committed', busy: 'upgrading', bad: 'failed' }
 const stateOrder = ['committed', 'trial', 'upgrading', 'failed', 'stopped', 'waiting'] as const
-/** A larger network gets a bar for each wave, instead of a tile for each peer. */
+/** The maximum number of peers for which the overview shows one tile per peer. For a larger network, it shows one bar per wave. */
 const namedPeersMax = 60
-/** More waves than this share rows. */
+/** The maximum number of rows. If there are more waves than this, several waves share a row. */
 const rowsMax = 16
 /** The overview explains this many failures. The timeline has all of them. */
 const failuresMax = 3
@@ -70,7 +70,7 @@ function ReleaseTitle({ version, title }: RollOut) {
   )
 }
 
-/** The first sentence of a notice says what is wrong, and the rest names the way out. */
+/** Shows a list of notices. The first sentence of each notice states the problem and is shown in bold. The rest explains how to fix it. */
 function Notices({ title, tone, texts }: { title: string; tone: string; texts: readonly string[] }) {
   const { withNames } = useNetwork()
   if (texts.length === 0) return null
@@ -126,7 +126,7 @@ export function RollOutProgress({ rollOut: { states, expectedEnd, createdAt } }:
 
 type WaveCounts = NonNullable<RollOut['waves']>
 
-/** A peer of Instar 0.4.0 sends no counts, but lists all members. */
+/** Counts the members of each wave by state. This is a fallback for a peer of Instar 0.4.0, which lists all members but sends no counts. */
 function countByWave(peers: readonly RollOutPeer[]): WaveCounts {
   const waves: WaveCounts = []
   for (const { wave, state } of peers) waves[wave] = { ...waves[wave], [state]: (waves[wave]?.[state] ?? 0) + 1 }

@@ -17,12 +17,12 @@ import {
   useListFilter
 } from './elements.js'
 
-/** This peer or another one. */
+/** The status fields that the page shows for a peer. They describe either the local peer or another peer. */
 type KnownPeer = Omit<NeighbourStatus, 'versions'>
 
 export function PeersView() {
   const { status, newest, nameOf } = useNetwork()
-  // The status already has the most important peers, so a large network shows these first.
+  // Until the full list has loaded, show the most important peers, which the status already contains. Loading takes a while in a large network.
   const { value: others = status.peers } = usePolledMemberList('/v1/peers?limit=500', loadAllPages)
   const states = useMemberStates()
   const byName = useMemo(
@@ -30,7 +30,7 @@ export function PeersView() {
     [others, nameOf]
   )
   const rank = ({ peer }: KnownPeer): number => (states.get(peer) === 'failed' ? 0 : 1)
-  // The roll-out lists only the peers that get its version.
+  // Describes a peer that is missing from the roll-out. A roll-out lists only the peers whose channel receives the version.
   const outsideWords = ({ channel = 'stable' }: KnownPeer): string =>
     newest?.channels === undefined && channel === 'stable' ? 'unknown' : `in ${channel}`
   const stateOf = (peer: KnownPeer): string =>
@@ -77,7 +77,7 @@ export function PeersView() {
   )
 }
 
-/** Returns the state of the newest version at each member. */
+/** Returns each member's state in the roll-out of the newest version. */
 function useMemberStates() {
   const { newest, status } = useNetwork()
   const { value } = useFullRollOut(newest?.version ?? status.newest)
@@ -114,7 +114,7 @@ export function PeerView({ id }: { id: string }) {
   const { status, overview, nameOf } = useNetwork()
   const states = useMemberStates()
   const { value: why, error = 'Loading…' } = usePolling<WhyReport>(`/v1/why?peer=${id}`)
-  // The list is sorted by id, so the peer comes first after the beginning of its own id.
+  // Fetch only this peer. The list is sorted by id, so this peer is the first entry after its own id without the last character.
   const { value: page } = usePolling<PeerPage>(`/v1/peers?limit=1&after=${id.slice(0, -1)}`)
   const peer = id === status.peer ? ownPeer(status) : page?.peers.find(each => each.peer === id)
   if (why === undefined || peer === undefined) return <Heading title={nameOf(id)}>{error}</Heading>
@@ -240,7 +240,7 @@ interface LogLine {
   readonly time: string
   readonly level: number
   readonly msg: string
-  /** Present if the service has printed the line. */
+  /** Present if the line is output of the service, rather than a log message of the peer. */
   readonly stream?: string
 }
 
@@ -275,7 +275,7 @@ function toLogLine(line: string): LogLine[] {
   try {
     return [JSON.parse(line) as LogLine].filter(({ time }) => Date.parse(time) > 0)
   } catch {
-    // A full disk, or the size limit of the answer, can cut a line.
+    // Skip an incomplete line. A full disk, or the size limit of the response, can truncate a line.
     return []
   }
 }

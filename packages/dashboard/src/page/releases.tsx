@@ -96,7 +96,7 @@ function ReleaseDetails({ rollOut: { notes, signedBy, upgrades } }: { rollOut: R
 
 function History({ rollOut }: { rollOut: RollOut }) {
   const { nameOf, withNames, nowMs } = useNetwork()
-  // Only a failure moves a row, so that rows do not jump under the reader's pointer.
+  // Sort by wave, and move only failed peers to the top. Other changes of state keep the order, so that rows do not jump under the user's pointer.
   const rank = ({ state, wave }: RollOutPeer): number => (state === 'failed' ? -1 : wave)
   const { shown, controls, pager } = useListFilter(
     rollOut.peers.toSorted((a, b) => rank(a) - rank(b) || (nameOf(a.peer) < nameOf(b.peer) ? -1 : 1)),
@@ -141,7 +141,7 @@ function History({ rollOut }: { rollOut: RollOut }) {
   )
 }
 
-/** The span reaches a little beyond the last step, so that this step is visible. */
+/** Returns the time span that the charts of a roll-out cover. The span extends a little beyond the last step, so that this step is visible. */
 function computeTimeSpan({ shares }: RollOutHistory, atLeastToMs: number): TimeSpan | undefined {
   const times = shares.map(each => Date.parse(each.at))
   const [fromMs, lastMs] = [Math.min(...times), Math.max(...times)]
@@ -158,7 +158,8 @@ function Timeline({
   span: TimeSpan | undefined
 }) {
   const { nameOf, nowMs } = useNetwork()
-  // A member of a large network reports the end of its pause only with its commit.
+  // Label the last step "upgrading" rather than "pause". In a large network, a member reports the end of its pause only when it commits, so
+  // the pause may already be over.
   const nameStep = (kind: TimelineStepKind, i: number) =>
     kind === 'upgrading' && i === steps.length - 1 ? kind : stepNames[kind]
   const starts = steps.map(each => Date.parse(each.at))

@@ -22,8 +22,8 @@ export async function copyDatabase(from: string, to: string): Promise<void> {
     for (const name of await listDatabaseFiles(from)) {
       const [source, target] = [join(from, name), join(to, name)]
       const copy = async () => withPinnedEntry(source, file => copyFile(file, target))
-      // Ignoring a missing file is safe: LevelDB changes the manifest before it deletes a file, and a changed manifest causes a retry. Fall
-      // back to copying, because some file systems have no hard links.
+      // Ignoring a missing file is safe: LevelDB changes the manifest before it deletes a file, and a changed manifest causes a retry. If
+      // linking fails, copy the file instead, because some file systems have no hard links.
       await (name.endsWith('.ldb') ? link(source, target).catch(copy) : copy()).catch(ignoreMissingFile)
     }
     if ((await readManifestState(from)) === before) return

@@ -6,8 +6,8 @@ import { withPinnedEntry } from '../symlink-safe-fs.js'
 
 export interface LevelManifest {
   /**
-   * When LevelDB opens the database, it reads the log with this number and all newer ones. If a compaction was interrupted, it also reads
-   * `previousLog`.
+   * The number of the oldest log that LevelDB reads when it opens the database. LevelDB also reads all newer logs, and `previousLog` if a
+   * compaction was interrupted.
    */
   readonly logsFrom: number
   readonly previousLog: number
@@ -16,14 +16,14 @@ export interface LevelManifest {
   /** The size in bytes of each table of the database, by the table's number. */
   readonly tables: ReadonlyMap<number, number>
   /**
-   * The table that LevelDB flushed when it started the log `logsFrom`, so its operations directly precede that log's. Absent if that log
-   * was started when the database was opened.
+   * The table that LevelDB flushed when it started the log `logsFrom`. So the operations in this table directly precede the operations in
+   * that log. Absent if LevelDB started that log while opening the database.
    */
   readonly flushedTable?: number | undefined
   readonly damagedAt?: number
 }
 
-// Field numbers in the records of a manifest (see db/version_edit.cc of LevelDB). `skip` contains the fields that are not needed.
+// Field numbers in the records of a manifest (see db/version_edit.cc of LevelDB). `skip` contains a reader for each field that this parser ignores.
 const logNumber = 2
 const lastSequence = 4
 const deletedFile = 6
@@ -93,7 +93,8 @@ export async function readLevelManifest(
       if (manifest?.damagedAt !== undefined) throw damaged(path, `it is damaged at byte ${manifest.damagedAt}`)
       return manifest
     }
-    // If another process has opened the database in the meantime, it has created a new manifest.
+    // The manifest may be missing because another process has opened the database in the meantime, which creates a new manifest. So read
+    // `CURRENT` again.
     const again = await loadTextIfExists(current)
     if (again === named) throw damaged(current, `it names ${name}, which is missing`)
     named = again

@@ -15,7 +15,7 @@ export interface OpenVerifiedDatabaseInit<K, V> {
   readonly make: () => Level<K, V>
   /** Returns the error for a damaged file. */
   readonly damaged: DamageErrorFactory
-  /** Checks the database files for damage. Omit it if the caller has already checked them. */
+  /** The verifier that checks the database's table files for damage. Omit it if the caller has already checked those files. */
   readonly tables?: TableVerifier | undefined
   /** How long to wait for another process to release the database's lock. By default, a locked database fails immediately. */
   readonly patience?: LockTimeout | undefined
@@ -51,8 +51,8 @@ export async function openVerifiedDatabase<K, V>(init: OpenVerifiedDatabaseInit<
 }
 
 /**
- * Rejects links and special files among the database's files, because LevelDB would write through a link that a host process has left
- * there. One check is enough, because the peer opens a state only while no host process can write to it.
+ * Rejects links and special files among the database's files, because LevelDB would follow a symlink that a host process has planted there,
+ * and write to its target. One check is enough, because the peer opens a state only while no host process can write to it.
  */
 async function assertOrdinaryFiles(directory: string, damaged: DamageErrorFactory): Promise<void> {
   const entries = await readdir(directory, { withFileTypes: true }).catch(ignoreMissingFile)
@@ -110,12 +110,12 @@ export type LevelSnapshot = ReturnType<BinaryLevelDatabase['snapshot']>
 
 /** The writes that are in the logs of a database, but not in its tables. */
 export interface UnflushedWrites {
-  /** The batches up to the first lost one, oldest first. */
+  /** The batches that precede the first lost batch, oldest first. */
   readonly batches: readonly LoggedBatch[]
   /**
    * The paths of the logs that come after a gap, where the end of an earlier log was lost. A power cut causes such a gap if a new log
-   * reaches the disk before the old one. No write in these logs was acknowledged as durable, because {@link syncOlderLevelLogs} would then have
-   * synced the earlier log.
+   * reaches the disk before the old one. No write in these logs was acknowledged as durable. Before such an acknowledgement,
+   * {@link syncOlderLevelLogs} would have synced the earlier log, and there would be no gap.
    */
   readonly afterGap: readonly string[]
 }
@@ -165,8 +165,8 @@ async function readLogs(directory: string, damaged: DamageErrorFactory): Promise
 }
 
 /**
- * Returns the sequence number at which the logs must begin. This tells an empty log that has lost its writes from one that never had any.
- * The manifest's own number is only an upper bound, because it includes writes that were still in the log.
+ * Returns the sequence number at which the logs must begin. This number distinguishes an empty log that has lost its writes from a log that
+ * never had any. The manifest's `lastSequence` gives only an upper bound, because it includes writes that were still in the log.
  */
 async function findFirstLoggedSequence(
   directory: string,
@@ -177,8 +177,9 @@ async function findFirstLoggedSequence(
 }
 
 /**
- * Ensures that an open database contains the batches that were read from its log before it was opened, and replays them if not.
- * @returns whether LevelDB had skipped some of them
+ * Checks that the open database contains `batches`, which were read from its log before it was opened. Replays the batches if any are
+ * missing.
+ * @returns whether LevelDB had skipped some of the batches
  */
 export async function replaySkippedBatches(
   db: BinaryLevelDatabase,
@@ -216,7 +217,8 @@ function listLiveLogs(names: readonly string[], manifest: LevelManifest): readon
 }
 
 /**
- * Makes all writes before a synced write durable too. Call it after that write, if the database also gets writes that are not synced.
+ * Ensures that the writes that preceded a synced write are durable too. Call it after each synced write, if the database also receives
+ * unsynced writes.
  *
  * LevelDB syncs only its newest log, and starts a new log without syncing the old one. A power loss could then keep the synced write, and
  * erase the writes before it. Usually there is only one log, so this function only lists the directory.

@@ -23,7 +23,10 @@ interface VerifyTablesInit {
   /** Returns the error for a damaged table. */
   readonly damaged: DamageErrorFactory
   readonly signal?: AbortSignal | undefined
-  /** Awaited after each slice of the check, with the time that the slice took. Default: wait for the next turn of the event loop. */
+  /**
+   * The check runs in short slices. After each slice, it calls this function with the slice's duration, and awaits the result. Default:
+   * wait for the next turn of the event loop.
+   */
   readonly pause?: (tookMs: number) => Promise<void>
 }
 

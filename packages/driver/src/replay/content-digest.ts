@@ -5,11 +5,14 @@ import { crc32 } from 'node:zlib'
 
 /** The checksums of a response's phrases, which are its lines of text or its JSON values. */
 export interface ContentDigest {
-  /** The checksums of the first phrases. */
+  /** The checksums of the response's phrases. For a long response, only the first phrases are included. */
   readonly phrases: Int32Array
   /** Whether the response may have more phrases than were checksummed. */
   readonly isCut: boolean
-  /** The kind of an HTML page. A `shell` loads its content with scripts, and a `login` page has a password field. */
+  /**
+   * The kind of an HTML page. A `login` page has a password field. A `shell` is almost empty, and loads its content with scripts. Any other
+   * page is `scripted` if it has a script, and `plain` if not.
+   */
   readonly page?: 'plain' | 'scripted' | 'shell' | 'login'
   /** Set for HTML. Whether most texts of the page are links, as in a menu. */
   readonly isMostlyLinks?: boolean
@@ -17,7 +20,10 @@ export interface ContentDigest {
 
 const phrasesMax = 2000
 const depthMax = 16
-/** A page that has a script and fewer characters of text than this counts as a `shell`, which loads its content with scripts. */
+/**
+ * An HTML page is classified as a `shell` if it has a script and fewer than this many characters of text. A shell is an almost empty page
+ * that loads its content with scripts.
+ */
 const shellCharactersMax = 40
 const layoutTags = new Set('title script style noscript template svg nav header footer aside button label'.split(' '))
 const emptyMountPoint = /\bid=["']?(app|root|__next|__nuxt)\b[^<>]{0,200}>\s*<\/|<app-root/

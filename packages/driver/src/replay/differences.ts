@@ -17,8 +17,8 @@ export interface ReadBaseline {
   /** The running release's response to the same request without its credentials. */
   readonly stranger?: ResponseSummary | undefined
   /**
-   * Whether the request's `Authorization` header is accepted without any cookie. The header alone is not enough, because a login at a proxy
-   * also leaves such a header.
+   * Whether the running release accepts the request with only its `Authorization` header, without any cookie. The mere presence of the
+   * header proves nothing, because a login at a proxy also leaves such a header.
    */
   readonly isAuthorized?: boolean
 }
@@ -47,7 +47,8 @@ const caughtKinds = new Set<ReplayDifferenceKind>([
 
 /**
  * Lists the differences between the two releases' responses in a replay, the worst first.
- * @param hasNewContract if true, the release is also caught if a translator's response has lost a field or changed its type (R10)
+ * @param hasNewContract if true, the release also fails the replay if a field is missing or has another type in a response that was
+ *   translated to the old contract (R10)
  */
 export function listReplayDifferences(all: readonly ComparedRead[], hasNewContract: boolean): ReplayDifference[] {
   const loggedOut = all.filter(each => isLoggedOut(each, all))
@@ -83,7 +84,10 @@ export function sortDifferences(differences: readonly ReplayDifference[]): Repla
   return differences.toSorted((a, b) => rank(a) - rank(b))
 }
 
-/** Returns the worst way in which a response differs from all the `old` responses, which were successful. */
+/**
+ * Returns the most serious difference between the response `next` and the successful `old` responses. A difference is reported only if
+ * `next` differs from all the `old` responses.
+ */
 export function findWorstDifference(old: readonly ResponseSummary[], next: ResponseSummary): Finding | undefined {
   const { status, missingAsset, elapsedMs } = next
   if (status === 0) return ['error', 'gets no answer']
@@ -152,8 +156,8 @@ function describeField(path: string): string {
 }
 
 /**
- * Whether a response differs only because the caller has lost its session. Applications then redirect, return 404, or show a login form
- * with status 200. So this function compares the response with what an anonymous caller got from the running release.
+ * Whether a response differs only because the caller has lost its session. Without a session, applications redirect, return 404, or show a
+ * login form with status 200. So this function compares the response with what an anonymous caller got from the running release.
  */
 function isLoggedOut(compared: ComparedRead, all: readonly ComparedRead[]): boolean {
   if (!isPrivateRead(compared) || !looksLikeStranger(compared)) return false
@@ -167,8 +171,8 @@ function isLoggedOut(compared: ComparedRead, all: readonly ComparedRead[]): bool
 }
 
 /**
- * Returns the rejected requests if the new release no longer accepts any `Authorization` header. An upgrade may end sessions, but passwords
- * must keep working.
+ * Detects a lock-out, in which the new release no longer accepts any `Authorization` header. Returns the rejected requests, or an empty
+ * list if there is no lock-out. An upgrade may end sessions, but passwords must keep working.
  */
 function findLockedOut(all: readonly ComparedRead[], loggedOut: readonly ComparedRead[]): ComparedRead[] {
   const authorized = all.filter(each => each.isAuthorized === true)
@@ -178,7 +182,8 @@ function findLockedOut(all: readonly ComparedRead[], loggedOut: readonly Compare
   )
   const accepted = authorized.filter(each => hasSuccessStatus(each.next) && !refused.includes(each))
   if (accepted.length === 0) return refused
-  // Clients also send the header to public routes, which ignore it. If only such routes succeed, report a lock-out only if some request gets a 401.
+  // Clients also send the `Authorization` header to public routes, which ignore it. So a success there does not prove that the header still
+  // works. If only public routes succeed, report a lock-out, provided that at least one request was rejected with status 401.
   const arePublic = accepted.every(each => !isPrivateRead(each) && each.stranger?.bytes === each.old[0]?.bytes)
   return arePublic && refused.some(each => each.next.status === 401) ? refused : []
 }
@@ -196,7 +201,7 @@ export function isPrivateRead({ old, stranger }: ReadBaseline): boolean {
 function looksLikeStranger({ stranger, next }: ComparedRead): boolean {
   if (isAuthErrorOrRedirect(next)) return true
   if (next.status !== stranger?.status) return false
-  // A class rejects an anonymous caller with `Failed`, which has the status 422.
+  // Accept 422 too, because a class rejects an anonymous caller with the error `Failed`, which maps to that HTTP status.
   return hasSuccessStatus(next)
     ? findLostContent([stranger], next) === undefined
     : isNotFound(next) || next.status === 422

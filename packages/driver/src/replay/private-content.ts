@@ -7,17 +7,20 @@ import { checksumHasDigitFlag } from './content-digest.js'
 import { isPrivateRead, type ReadBaseline } from './differences.js'
 
 /**
- * The private phrases of one request. The running release returned them to the original caller both times, and never to an anonymous caller
- * on any route.
+ * The private phrases (pieces of text) in the response to one request. The running release returned them in both responses to the original
+ * caller, and never to an anonymous caller on any route.
  */
 export interface PrivateContent {
   readonly baseline: ReadBaseline
   readonly phrases: readonly number[]
-  /** The private phrases that belong to this page, and not to the layout that all pages of the site share. */
+  /** The private phrases (pieces of text) that belong to this page, rather than to the layout that all pages of the site share. */
   readonly own: readonly number[]
 }
 
-/** Matches routes of an application's shell or its monitoring. They never count as private, because good releases may make them public. */
+/**
+ * Matches the routes of an application's generic assets (such as translations and manifests) and of its monitoring. These routes are never
+ * treated as private, because a good release may make them public.
+ */
 const harmlessRoute = /\/(locales?|i18n|lang)\/|\/(manifest\.json|robots\.txt|version|healthz?|ping)$|\.webmanifest$/
 
 /** Returns the private content of each read that has some. */
@@ -29,7 +32,8 @@ export function findPrivateContent(baselines: readonly ReadBaseline[]): PrivateC
   }
   const found = baselines.filter(mayBePrivate).flatMap(baseline => {
     const phrases = intersect(baseline.old.map(each => each.content?.phrases ?? [])).filter(each => !open.has(each))
-    // If the page looks public, require a private phrase without digits. A time or a counter can differ from the anonymous response by chance.
+    // If the page looks public, treat it as private only if one of its private phrases contains no digit. A phrase with digits may be a
+    // time or a counter, which can differ from the anonymous response by chance.
     return phrases.some(each => !checksumHasDigitFlag(each)) || (phrases.length > 0 && isPrivateRead(baseline))
       ? { baseline, phrases }
       : []
@@ -40,7 +44,8 @@ export function findPrivateContent(baselines: readonly ReadBaseline[]): PrivateC
   return found.flatMap(({ baseline, phrases }) => {
     const own = phrases.filter(each => !layout.has(each))
     if (own.length > 0) return { baseline, phrases, own }
-    // This page has only the shared layout. If it has scripts, skip it, because a single-page application serves the same shell on all routes.
+    // All private phrases of this page belong to the site's shared layout. Skip the page if it has scripts, because a single-page
+    // application serves the same shell on all routes.
     return pageKindOf(baseline) === 'scripted' ? [] : { baseline, phrases, own: phrases }
   })
 }
@@ -54,8 +59,8 @@ export function isPrivateContentExposed(
   if (!hasSuccessStatus(stranger) || content === undefined || content.page === 'login') return false
   const shown = new Set(content.phrases)
   const shareShown = (list: readonly number[]): number => list.filter(each => shown.has(each)).length / list.length
-  // Require all phrases if the page is mostly links and its layout is unknown. The links may be a public menu, and a single missing phrase
-  // may be all the private content.
+  // If the page consists mostly of links and the site's shared layout is unknown, report an exposure only if all phrases are shown. The
+  // links may be a public menu, so a single missing phrase may be the page's entire private content.
   const isLayoutUnknown = baseline.old[0]?.content?.isMostlyLinks === true && own.length === phrases.length
   return shareShown(own) >= (isLayoutUnknown ? 1 : 0.9) && shareShown(phrases) > 0.5
 }

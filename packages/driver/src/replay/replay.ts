@@ -37,7 +37,7 @@ export interface ReplayTiming {
   readonly passMs: number
   /** A request counts as hanging if the running release takes longer than this to respond. */
   readonly hangMs: number
-  /** The longest wait for a response before the next request is sent, so that long polls do not use up a pass. */
+  /** How long to wait for a response before sending the next request anyway. This keeps long polls from using up the time limit of a pass. */
   readonly headStartMs: number
   /** The delay before a request with a differing response is retried. Only a difference that persists counts. */
   readonly settleMs: number
@@ -45,18 +45,24 @@ export interface ReplayTiming {
 
 export const defaultReplayTiming = { passMs: 7000, hangMs: 3000, headStartMs: 250, settleMs: 10_000 }
 
-/** Runs the currently deployed release on the rehearsal's copy of the data while `work` runs. With `isFresh`, it first makes a new copy. */
+/**
+ * A function that starts the currently deployed release on the rehearsal's copy of the data, and keeps it running until `work` ends. If
+ * `isFresh` is true, the function first makes a new copy of the data.
+ */
 type WithRunningRelease = <T>(work: (target: ReplayTarget) => Promise<T>, isFresh: boolean) => Promise<T>
 
-/** Called with the cause for each request that does not succeed at the running release. A later call for the same request overrides the cause. */
+/**
+ * A callback for each request that is left out of the replay because it does not succeed at the running release. If it is called again for
+ * the same request, the later cause replaces the earlier one.
+ */
 type OnLeftOut = (read: SampledRead, cause: RouteOmissionCause) => void
 
 const attemptsMax = 3
 const leftOutRoutesMax = 10
 
 /**
- * Records the running release's responses to the sampled requests. If a request has blocked the program or ended a session, it starts over
- * without that request.
+ * Records the running release's responses to the sampled requests. If a request has blocked the program or ended a session, the recording
+ * starts over without that request.
  */
 export async function recordReplayBaselines(
   sample: readonly SampledRead[],
@@ -105,7 +111,8 @@ async function queryRunningRelease(
   const strangers = await runReplayPass(listSuccessful(second), pace, (read, signal) =>
     ask(read.withoutCredentials(), signal)
   )
-  // Keep a request with credentials only if its anonymous response is known. Without that response, a logout could look like data loss.
+  // Keep a request with credentials only if the response to the same request without credentials is known. Otherwise a logout could be
+  // mistaken for data loss.
   const known = listSuccessful(second).filter(read => strangers.has(read) || read.withoutCredentials() === undefined)
   const withoutCookies = await runReplayPass(known, pace, async (read, signal) => {
     const bare = read.withAuthorizationOnly?.()
@@ -120,8 +127,9 @@ async function queryRunningRelease(
 }
 
 /**
- * Finds the requests that may have logged their caller out, if a session worked in the first pass but not in the second. The cause is the
- * last request that needed the session, or a later request of the same caller.
+ * Finds the requests that may have logged their caller out. It applies when a session worked in the first pass over the sampled requests,
+ * but not in the second. The suspects are the caller's requests that follow the last request that needed the session. If none follows, that
+ * last request is the suspect.
  */
 function findSuspectedLogouts(
   reads: readonly SampledRead[],
@@ -145,7 +153,7 @@ export async function replayReads(
   const served = new Set<string>()
   const ask = async (baseline: ReadBaseline, signal: AbortSignal): Promise<ComparedRead> => {
     const slowMs = 10 * Math.min(...baseline.old.map(each => each.elapsedMs))
-    // Cap the timeout at twice `hangMs`, because a longer wait would not fit into a pass.
+    // Cap the timeout at twice `hangMs`, because a longer wait would not fit into the time limit of one pass over the sampled requests.
     const timeoutMs = Math.min(2 * pace.hangMs, Math.max(pace.hangMs, slowMs))
     return {
       ...baseline,
@@ -155,7 +163,8 @@ export async function replayReads(
   const first = [...(await runReplayPass(baselines, pace, ask)).values()]
   const differing = first.filter(each => findWorstDifference(each.old, each.next) !== undefined)
   if (differing.length > 0) await delay(pace.settleMs, undefined, { signal: pace.signal })
-  // Retry the differing requests strictly sequentially. A slow request gets a second attempt with warm caches, as it had at the running release.
+  // Retry the differing requests strictly sequentially. A slow request is sent once more, so that it meets warm caches. The running release
+  // also received each request twice.
   const again = await runReplayPass(differing, { ...pace, headStartMs: pace.passMs }, async (each, signal) => {
     const compared = await ask(each, signal)
     return findWorstDifference(each.old, compared.next)?.[0] === 'slow' ? ask(each, signal) : compared
@@ -174,8 +183,8 @@ export async function replayReads(
 }
 
 /**
- * Returns the requests whose private content the new release shows to an anonymous caller in two attempts. This runs last, because a
- * program may ban a caller after rejected requests.
+ * Sends the requests with private content to the new release without credentials. Returns those for which the release exposes that content
+ * in both of two attempts. This check runs last, because a program may ban a caller after rejected requests.
  */
 async function findExposedReads(
   baselines: readonly ReadBaseline[],
@@ -194,8 +203,9 @@ async function findExposedReads(
 }
 
 /**
- * Reclassifies a lock-out as a harmless logout if the running release now rejects those callers too, which means that their tokens have
- * expired. Call it after the new release has stopped.
+ * A lock-out means that the new release rejects callers' `Authorization` headers. If the running release now rejects those callers too,
+ * their tokens have merely expired, so this function reclassifies the lock-out as a harmless logout. Call it after the new release has
+ * stopped.
  */
 export async function reclassifyExpiredTokens(
   replay: ReplayResult,
@@ -229,8 +239,8 @@ export async function reclassifyExpiredTokens(
 }
 
 /**
- * Adds to a replay's result the sampled routes for which no request was compared, grouped by cause. A request without an entry in `causes`
- * did not fit into a pass's time limit.
+ * Adds the omitted routes to a replay's result, grouped by the cause of the omission. A sampled route is omitted if none of its requests
+ * was compared. If a request has no entry in `causes`, the replay ran out of time for it.
  */
 export function addLeftOutRoutes(
   replay: ReplayResult,

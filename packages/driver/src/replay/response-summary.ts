@@ -12,7 +12,10 @@ import { digestHtmlPage, digestResponseValue, digestXml, type ContentDigest } fr
 export interface ReplayTarget {
   /** Connects to an endpoint in the rehearsal's network. Undefined if the release has no such endpoint. */
   readonly connect: (endpoint: string) => Promise<Socket> | undefined
-  /** The host process that runs the release's translators, if a request may need one. */
+  /**
+   * The host process that runs the release's translators, which convert HTTP or gRPC requests between versions. Set if a request may need
+   * such a conversion.
+   */
   readonly host?: IsolatedHost | undefined
 }
 
@@ -22,23 +25,26 @@ export interface ReplayTarget {
  */
 export interface SampledRead {
   readonly route: string
-  /** The revision of the contract at which the request was served. */
+  /** The revision that served the request: the version that introduced the called contract. */
   readonly revision: number
-  /** Whether the peer has verified the caller's certificate or token. If so, the response does not show what an anonymous caller may see. */
+  /** Whether the peer has verified the caller's certificate or token. If so, the response is no evidence of what an anonymous caller may see. */
   readonly isAuthenticated?: boolean
   /** Whether another read has the same credentials. */
   hasSameCaller(other: SampledRead): boolean
   /** Returns the same request without its credentials, as an anonymous caller would send it. Returns undefined if it has none. */
   withoutCredentials(): SampledRead | undefined
-  /** Returns the request without its cookies, or itself if it has none. Undefined if it has no `Authorization` header. */
+  /**
+   * Returns the same request without its cookies. If it has no cookies, returns the request itself. Returns undefined if the request has no
+   * `Authorization` header.
+   */
   withAuthorizationOnly?(): SampledRead | undefined
-  /** Returns the request with which a browser loads a link of this page. Undefined for a link to another site. */
+  /** Returns the request that a browser would send to load a link found in this request's response. Returns undefined for a link to another site. */
   follow(link: string, base: string | undefined): SampledRead | undefined
   /** Sends the request to a release. Rejects if the release does not respond before `signal` aborts. */
   send(target: ReplayTarget, signal: AbortSignal): Promise<ReplayResponse>
 }
 
-/** The response to a replayed request. A gRPC status appears as the nearest HTTP status, and `body` is then the message. */
+/** The response to a replayed request. For gRPC, `status` is the closest equivalent HTTP status, and `body` is the gRPC message. */
 export interface ReplayResponse {
   readonly status: number
   readonly contentType: string
@@ -94,7 +100,8 @@ export async function sendAndSummarise(
   if (response === undefined) return { status: 0, elapsedMs, bytes: 0, fields }
   const { status, body, isTranslated } = response
   const value = parseResponseBody(response)
-  // A WebDAV response (207) has one status per result. Treat it as a list that is empty unless some result has a 2xx status.
+  // A WebDAV Multi-Status response (207) has one status per result. Summarise the response as a list: non-empty if some result has a 2xx
+  // status, and empty otherwise.
   const isWebDav = value === undefined && status === 207
   addFields(fields, isWebDav ? [...(/HTTP\/1\.\d 2/.exec(body.toString()) ?? [])] : value, '', 0)
   const content = digestResponse(response, value)

@@ -44,7 +44,10 @@ export abstract class Board<Task> extends Accounts {
     }
   }
 
-  /** Returns all edits, for a new member. It is a command so that it waits for a running `update`, which may not send its edit to that member. */
+  /**
+   * Returns all edits, so that a new member can catch up. This method is a command rather than a query, so that it waits for a running
+   * `update`. That `update` might not send its edit to the new member.
+   */
   dump(): Promise<Array<Edit<Task>>> {
     this.#assertPeer()
     return this.#edits().values().all()

@@ -19,7 +19,7 @@ export function createContract<Task>(task: z.ZodType<Task, Task>) {
   const edits = z.array(createEditType(task))
   const rows = z.array(z.object({ id, task, editor: name }))
   return defineContract('Board', {
-    // For browsers:
+    // The methods that browsers call:
     signUp: command(z.tuple([name, password]), z.void()),
     logIn: command(z.tuple([name, password]), z.void()),
     logOut: command(z.tuple([]), z.void()),
@@ -27,7 +27,7 @@ export function createContract<Task>(task: z.ZodType<Task, Task>) {
     add: command(z.tuple([task]), id),
     update: command(z.tuple([id, task]), z.void()),
     remove: command(z.tuple([id]), z.void()),
-    // For peers:
+    // The methods that peers call on each other:
     merge: command(z.tuple([edits]), z.void()),
     dump: command(z.tuple([]), edits),
     catchUp: flow(z.tuple([]), z.void())

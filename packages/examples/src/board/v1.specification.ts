@@ -7,7 +7,7 @@ export default defineCalls(contract, {
     await board.signUp('Ada', 'correct horse')
     await board.add({ text: 'Book a room', active: true, done: false })
   },
-  // Random calls can log out, so they must also be able to log in again.
+  // Use fixed credentials. The random calls can log out, so they must also be able to log in again.
   arguments: {
     signUp: fc => fc.tuple(fc.constantFrom('Ada', 'Ben'), fc.constant('correct horse')),
     logIn: fc => fc.tuple(fc.constantFrom('Ada', 'Ben'), fc.constant('correct horse'))

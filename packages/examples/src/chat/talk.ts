@@ -1,6 +1,6 @@
-// A demo client in which three users post messages. The faulty patch rejects messages with a percent sign, and the users stop once the
-// service accepts such a message. The program then checks that no acknowledged message was lost. Its only argument is a file with a ticket for
-// connecting to the network.
+// A demo client in which three users post messages. A faulty patch makes the service reject messages with a percent sign. The users keep
+// posting until the service accepts such a message. The program then checks that no acknowledged message was lost. Its only argument is a
+// file with a ticket for connecting to the network.
 import { randomUUID } from 'node:crypto'
 import { setTimeout } from 'node:timers/promises'
 import { readFile } from 'node:fs/promises'

@@ -8,7 +8,7 @@ export interface StoreClient {
   readonly name: string
   /** Returns all values of a key. More than one value is a conflict. */
   read(key: string): Promise<readonly string[]>
-  /** Replaces the values that `read` has returned last for this key. */
+  /** Writes a value. It replaces the values that the last `read` of this key returned. */
   write(key: string, value: string): Promise<void>
 }
 

@@ -19,7 +19,7 @@ export function storeModulePath(name: string): string {
   return join(import.meta.dirname, `../../src/store/${name}.ts`)
 }
 
-/** The modules of version 1. */
+/** The paths of version 1's two modules: the gateway and the store. */
 export const storeClassPaths = [storeModulePath('gateway'), storeModulePath('store')]
 
 /** The example store on real peers, with clients that check every response. The demo and the tests both use it. */
@@ -40,7 +40,8 @@ export class StoreNetwork {
 
   /**
    * Adds the gateway peer to the network, without starting it.
-   * @param network a network of {@link storeClassPaths} without peers. The caller stops it
+   * @param network a network that was created from the modules in {@link storeClassPaths}, and has no peers yet. The caller must stop the
+   *   network
    */
   constructor(network: LocalNetwork, signal: AbortSignal) {
     this.network = network
@@ -92,7 +93,7 @@ export class StoreNetwork {
     }
   }
 
-  /** Returns a client that calls a random store with version vectors. */
+  /** Returns a client that calls a random store through the contract of version 2, which uses version vectors. */
   async createNewVersionClient(version = 2): Promise<StoreClient> {
     const client = await this.#connect()
     const stub = () => client.object(causalStore, this.#pickRandomStore(), { version, deadlineMs })
@@ -172,7 +173,7 @@ export class StoreNetwork {
         this.onStatus(peer, event.status)
       }
     } catch {
-      // The stream breaks when the peer is killed. The peer then has no status, which shows it as down.
+      // The event stream breaks when the peer is killed. The peer's status is then deleted, so that the demo shows the peer as down.
     }
     this.statuses.delete(peer)
   }

@@ -18,14 +18,17 @@ class FutureFileAccess extends FileAccess {
 
   /**
    * Removes the file and its whole access control list. If version 1 later creates a file with the same name, the new file must not inherit
-   * the old list (step B3 of the reference example).
+   * the old list (step B3 of reference example B in docs/internals/rules.md).
    */
   async $remove({ args }: Shadowed<typeof filePermissions, 'remove'>) {
     await this.remove(...args)
     return [v2.remove(...args)]
   }
 
-  /** Changes the access rights of the owner and of `everyone`. Other users keep their rights (step B1 of the reference example). */
+  /**
+   * Changes the access rights of the owner and of `everyone`. Other users keep their rights (step B1 of reference example B in
+   * docs/internals/rules.md).
+   */
   async $chmod({ args: [file, mode] }: Shadowed<typeof filePermissions, 'chmod'>) {
     const { owner, acl } = await this.getAcl(file)
     const changed = toAcl(owner, mode, acl)
@@ -36,7 +39,7 @@ class FutureFileAccess extends FileAccess {
 
 /**
  * Serves version 1 after the upgrade. If permission bits cannot express an access right, version 1 denies the access (steps B2 and B5 of
- * the reference example).
+ * reference example B in docs/internals/rules.md).
  */
 class PastFilePermissions extends FilePermissions {
   async $create({ args }: Shadowed<typeof fileAccess, 'create'>) {

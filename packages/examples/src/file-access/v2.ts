@@ -81,7 +81,8 @@ export class FileAccess implements ObjectOf<typeof fileAccess> {
 
 /**
  * Turns the error `Failed` (the file is missing) into undefined, and rethrows other errors. Access to a missing file is simply denied (step
- * B5 of the reference example). `instanceof` would not work here, because each bundle has its own copy of `Failed`.
+ * B5 of reference example B in docs/internals/rules.md). `instanceof` would not work here, because each bundle has its own copy of
+ * `Failed`.
  */
 function ignoreMissingFileError(error: unknown): undefined {
   if ((error as { instar?: unknown }).instar !== 'failed') throw error
@@ -137,14 +138,17 @@ class FutureFileAccess implements ObjectOf<typeof fileAccess> {
 
   /**
    * Removes the file's access control entries. If version 1 later creates a file with the same name, the new file must not inherit them
-   * (step B3 of the reference example).
+   * (step B3 of reference example B in docs/internals/rules.md).
    */
   async $remove({ args: [file] }: Shadowed<typeof filePermissions, 'remove'>) {
     await this.ctx.state.del(file)
     return [v2.remove(file)]
   }
 
-  /** Changes the access rights of the owner and of `everyone`. Other users keep their rights (step B1 of the reference example). */
+  /**
+   * Changes the access rights of the owner and of `everyone`. Other users keep their rights (step B1 of reference example B in
+   * docs/internals/rules.md).
+   */
   async $chmod({ args: [file, mode], after }: Shadowed<typeof filePermissions, 'chmod'>) {
     const { owner } = await after.mode(file)
     return [v2.setAcl(file, toAcl(owner, mode, await this.#named(file)))]
@@ -162,7 +166,7 @@ class FutureFileAccess implements ObjectOf<typeof fileAccess> {
 
 /**
  * Serves version 1 after the upgrade. If permission bits cannot express an access right, this class denies the access (steps B2 and B5 of
- * the reference example). It stores nothing, because the object of version 2 has all the data.
+ * reference example B in docs/internals/rules.md). It stores nothing, because the object of version 2 has all the data.
  */
 class PastFilePermissions implements ObjectOf<typeof filePermissions> {
   private readonly ctx: SimulationContext<typeof fileAccess>

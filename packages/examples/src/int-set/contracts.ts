@@ -14,7 +14,7 @@ export const intSet = defineContract('IntSet', {
   size: query(z.tuple([]), z.int())
 })
 
-/** Version 2 of reference example A: every element has one colour. Inserting an element again changes its colour. */
+/** Version 2 of reference example A in docs/internals/rules.md: every element has one colour. Inserting an element again changes its colour. */
 export const colorSet = defineContract('ColorSet', {
   insertColor: command(z.tuple([element, colour]), z.void()),
   delete: command(z.tuple([element]), z.void()),
@@ -23,7 +23,7 @@ export const colorSet = defineContract('ColorSet', {
   contains: query(z.tuple([element]), z.boolean())
 })
 
-/** Version 3 of reference example A: it also counts the elements of each colour. */
+/** Version 3 of reference example A in docs/internals/rules.md: it also counts the elements of each colour. */
 export const countingColorSet = defineContract('ColorSet', {
   ...colorSet.methods,
   /** Returns the number of elements of each colour. It leaves out colours without elements. */

@@ -48,8 +48,8 @@ export const colorSetSpecificationInit: Init = {
 }
 
 /**
- * Specifies which calls a direct simulation object may refuse. Such an object does not see calls to the other version, so it cannot serve
- * every call correctly.
+ * Specifies which calls a direct simulation object may refuse. A direct simulation object does not see the calls to the other version, so
+ * it cannot serve every call correctly.
  */
 export default defineSpecification(upgrade, {
   ...colorSetSpecificationInit,

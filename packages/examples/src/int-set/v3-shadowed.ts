@@ -2,8 +2,8 @@ import { callsOf, defineUpgrade, type Shadowed } from '@instar/simulator-runtime
 import { colorSet, countingColorSet } from './contracts.ts'
 import direct, { ForwardingColorSet } from './v3.ts'
 
-// Both classes forward all calls to the other version. They still need `$…` methods, although they have no state to update. These methods
-// pass each command on to any third version that the peer serves.
+// The two classes below forward all calls to the other version. They still need `$…` methods, although they have no state to update. These
+// methods pass each command on to any third version that the peer serves.
 
 class PastColorSet extends ForwardingColorSet {
   $insertColor({ args }: Shadowed<typeof countingColorSet, 'insertColor'>) {

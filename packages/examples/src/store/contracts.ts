@@ -23,7 +23,7 @@ const sibling = z.object({ value, time, writer: name, seen: vector })
 /** One write of a key that no later write has replaced. Version 2 stores a list of these siblings for each key. */
 export type Sibling = z.infer<typeof sibling>
 
-/** The contract methods with which the stores restore three copies of each key. Both versions have them. */
+/** The contract methods with which the stores repair missing replicas, so that each key has three copies again. Both versions have these methods. */
 export const repairMethods = {
   startRepair: command(z.tuple([]), z.void()),
   repair: flow(z.tuple([]), z.void()),

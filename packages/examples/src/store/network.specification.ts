@@ -46,7 +46,7 @@ interface Write extends ClientCall {
   /** A write of version 1 has no writer. */
   readonly writer?: string
   readonly seen?: VersionVector
-  /** The values that the writer had read. */
+  /** The values that the writer had read, and that this write therefore replaces. */
   readonly replaces?: readonly string[] | undefined
 }
 
@@ -79,7 +79,8 @@ function flawOfRead(read: ClientCall, history: NetworkHistory): string | undefin
   if (missed !== undefined) return `the read misses "${missed.value}", which was confirmed before it began`
   if (read.method === 'get') return undefined
 
-  // Version 1's writes and repairs keep only the latest value of a key. So check conflicts only for writes that began after the last of those.
+  // Version 1 keeps only the latest value of a key when it writes or repairs. So check conflicts only for writes that began after the last
+  // write or repair of version 1.
   const oldMs = Math.max(
     history.lastRanMs(store),
     ...writes.filter(each => each.writer === undefined).map(each => each.startMs)

@@ -29,7 +29,10 @@ export function majority<T>(calls: readonly Promise<T>[]): Promise<T[]> {
 
 type Digests = [key: string, hash: number][]
 
-/** The base class of a store, which restores three copies of each key. It does not depend on how values are stored, so both versions extend it. */
+/**
+ * The base class of a store. It repairs missing replicas, so that each key has three copies again. It does not depend on how values are
+ * stored, so both versions extend it.
+ */
 export abstract class Replica {
   protected readonly ctx: ObjectContext
   protected abstract readonly contract: Contract<string, typeof repairMethods>
@@ -39,14 +42,14 @@ export abstract class Replica {
   }
 
   /**
-   * Starts the periodic repair. Instar calls it at the first start, and when the members have changed. The timer also repairs a store that
-   * has missed writes.
+   * Starts the timer that periodically repairs missing replicas. Instar calls this method when the store starts for the first time, and
+   * whenever the members change. Because the repair repeats, it also updates a store that has missed writes.
    */
   startRepair(): void {
     this.ctx.setTimer('repair', this.contract, { afterMs: 0, everyMs: 5000, anyVersion: true }).repair()
   }
 
-  /** Sends each store the keys that it lacks. Then drops the keys that this store no longer owns. */
+  /** Sends each other store the keys that it should have but lacks. Then deletes the local keys that this store no longer owns. */
   async repair(): Promise<void> {
     const { ctx, contract } = this
     const digests = await ctx.self(contract).digests()
@@ -68,7 +71,7 @@ export abstract class Replica {
     return entries.map(([key, stored]) => [key, digestOf(stored)])
   }
 
-  /** Returns the keys that are missing or different here. */
+  /** Returns the keys from `digests` that this store lacks, or for which it has different data. */
   async lacks(ringId: number, digests: Digests): Promise<string[]> {
     this.assertRing(ringId)
     const stored = await this.ctx.state.getMany(digests.map(([key]) => key))

@@ -30,8 +30,8 @@ function replaces({ seen }: Sibling, { writer, time }: Sibling): boolean {
 }
 
 /**
- * Sorts named writers before the anonymous one. Version 1's repair copies a write without its writer's name, and the original must win over
- * that copy.
+ * Sorts named writers before the anonymous writer. When version 1 repairs a replica, it copies a write without the writer's name. The
+ * original write must win over that anonymous copy.
  */
 function compareNamedWritersFirst(a: string, b: string): number {
   return Number(a === anonymousWriter) - Number(b === anonymousWriter) || Number(a > b) - Number(a < b)

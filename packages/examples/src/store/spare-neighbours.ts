@@ -11,7 +11,7 @@ export default defineSchedule(({ self, peers, inputs: { members } }) => {
   const neighbours = members.filter(({ peer }) => ring.areNeighbours(self.peer, peer))
   if (neighbours.some(each => !each.reachable || standingOf(each) === 'upgrading'))
     return wait('a neighbour on the ring is upgrading or down', { kind: 'peers' })
-  // Two neighbours can become ready at the same moment, so the lower id goes first.
+  // Two neighbours can become ready at the same moment. To break the tie, the peer with the lower id upgrades first.
   if (neighbours.some(each => each.peer < self.peer && standingOf(each) !== 'committed'))
     return wait('a neighbour on the ring goes first', { kind: 'peers' })
   return go()

@@ -4,8 +4,8 @@ import { causalStore, type Sibling } from './contracts.ts'
 import { majority, ringOf } from './replica.ts'
 
 /**
- * A patch with a deliberate mistake: the third copy of a write has an empty writer name, so its store rejects it. Clients do not notice,
- * because the other two copies are a majority.
+ * A patch with a deliberate mistake: the third copy of a write has an empty writer name, so the receiving store rejects that copy. Clients
+ * do not notice, because the other two copies are a majority.
  */
 class ThinCopies extends CausalStore {
   protected override async replicate(key: string, write: Sibling): Promise<void> {

@@ -17,7 +17,7 @@ import { effectiveAdmissionRules, latestAdmissionRules, type TrustState } from '
 // lists the tokens and the revocations, so every peer comes to the same decision. `scope.ts` decides what a token may call.
 
 export interface CallerAuthenticatorInit {
-  /** Returns the same object until a trust document changes. */
+  /** Returns the current trust state. The result is the same object until a trust document changes. */
   readonly trusted: () => TrustState
   readonly verifyAdmission: (announcer: AdmissionSubject) => PeerAdmission
   /** Whether the operator admits callers that have no credential. */
@@ -29,7 +29,10 @@ export interface CallerAuthenticatorInit {
 
 /** A caller that has passed the access check. */
 export interface AuthenticatedCaller {
-  /** The name under which the host stores the caller's sessions. Clients that share a token have different names. */
+  /**
+   * The name under which the host process stores the caller's sessions, which deduplicate retried commands. Clients that share a token
+   * still have different names.
+   */
   readonly caller: string
   readonly kind: CallerIdentity['kind']
   readonly token?: Token
@@ -41,7 +44,7 @@ interface AccessDecision {
   readonly untilMs: number
 }
 
-/** The rule for members depends on the versions that this peer serves, so its result is cached only briefly. */
+/** How long the result of `memberRule` is cached. The time is short, because the result depends on the versions that this peer serves. */
 const memberRuleCacheMs = 200
 const ownTokenLifetimeMs = 86_400_000
 
@@ -51,7 +54,7 @@ export class CallerAuthenticator {
   #tokenIndex:
     | { trusted: TrustState; byKey: Map<string, TokenEntry>; bySecretHash: Map<string, TokenEntry> }
     | undefined
-  /** The tokens with which this process checks its own listeners, by key. */
+  /** The temporary tokens that this process uses to test its own listeners, indexed by the token's key. */
   readonly #ownTokens = new Map<string, TokenEntry>()
 
   constructor(init: CallerAuthenticatorInit) {
@@ -59,8 +62,9 @@ export class CallerAuthenticator {
   }
 
   /**
-   * Returns the check for all calls on one channel. It verifies a credential once, and again only if the hello or the trust documents have
-   * changed, the credential has expired, or the clock was set back.
+   * Returns a function that checks access for every call on one RPC channel. The function verifies a credential once and caches the result.
+   * It checks again only if the caller's `RpcHello` message or the trust documents have changed, the credential has expired, or the clock
+   * was set back.
    *
    * @param peer the authenticated id of the other end
    */
@@ -138,10 +142,11 @@ export class CallerAuthenticator {
         untilMs: Date.parse(token.expires)
       }
     }
-    // A member that was declared gone has not been revoked, so it may still call. `epoch: Infinity` accepts it in any epoch.
+    // A member that was declared gone is only ignored until its next restart (its next epoch). It has not been revoked, so it may still
+    // call. Passing `epoch: Infinity` makes the check accept such a member.
     const admission = this.#init.verifyAdmission({ peer, epoch: Infinity, certificate })
-    // Only the expiry is checked, because a certificate is valid as soon as it is signed. A check of its start time would only lock members
-    // out of a peer whose clock is behind.
+    // Only the expiry is checked, because a certificate is valid as soon as it is signed. Checking its start time would gain nothing, and
+    // would make a peer whose clock is behind reject valid members.
     if (admission.by === 'certificate' && nowMs < admission.untilMs) {
       const rule = this.#init.isPublic ? undefined : this.#init.memberRule?.()
       return {

@@ -11,9 +11,10 @@ import {
 import type { RpcHello } from '@instar/rpc'
 
 /**
- * Returns an error if a member of a private network may not call this peer, or undefined if it may. A release on this peer's upgrade path
- * must declare that the caller's class calls this peer's class. That release must be neither stopped nor failed here. The declaration stays
- * valid until this peer has retired that release, because the caller may still run it.
+ * Checks whether a member of a private network may call this peer. Returns undefined if it may, and an error otherwise. A release on this
+ * peer's upgrade path must declare that the caller's class calls this peer's class. The declaring release must not have been stopped or
+ * have failed at this peer. The declaration stays valid until this peer has retired the declaring release, because the caller may still run
+ * that release.
  */
 export function rejectUndeclaredCall(
   state: Readonly<PeerState>,
@@ -26,7 +27,8 @@ export function rejectUndeclaredCall(
     .map(each => each.version)
     .filter(version => version === running || !isOffUpgradePath(state, version))
   const first = lineage && path.find(version => declaresCallsToClass(log, callerClass, lineage.className, version))
-  // The caller's outbox drops a call that is rejected. So return the retryable `NotYet` if the declaring release may still arrive.
+  // The caller's outbox (its queue of outgoing calls) drops a call that is rejected. So return the retryable error `NotYet` if a release
+  // that declares the call may still arrive.
   const notYet = (message: string) => new CallError('NotYet', { message, retryAfterMs: 200 })
   if (first !== undefined)
     return first > running && !mayInstallVersion(state, first)

@@ -13,7 +13,7 @@ export class CallerQuota {
     this.#max = max
   }
 
-  /** Returns an error if the caller's share or the total is over its limit. */
+  /** Returns an error if the caller uses more than half of the resource, or if all callers together exceed the limit. */
   errorIfExceeded(caller: string): CallError | undefined {
     if (this.#total <= this.#max && (this.#used.get(caller) ?? 0) <= this.#max / 2) return undefined
     const message = `This peer has too many ${this.#resourceName}. Send fewer requests at once.`

@@ -56,7 +56,7 @@ export function assertRequestInScope(
 /**
  * Checks that a token allows a call over libp2p.
  *
- * @param facade the description of the called version, or undefined if no host has served it yet
+ * @param facade describes the methods of the called version. Undefined if no host process has served that version yet
  * @throws CallError NotAdmitted, InvalidInput, Upgrading
  */
 export function assertCallInScope(
@@ -72,7 +72,7 @@ export function assertCallInScope(
   const contract = ContractRoutes.of(facade)
   const method = contract.methods.find(({ name }) => name === header.method)
   if (!tokenAllowsMethod(token, header.method, method?.kind === 'query')) throw createOutOfScopeError(token)
-  // The arguments of a route become a URL, so they could select another route of the program.
+  // The arguments of the call are inserted into the route's URL, so crafted arguments could reach another route of the program.
   if (method?.http !== undefined) assertUnambiguousRoute(token, buildRouteRequest(method.http, args), contract, method)
 }
 

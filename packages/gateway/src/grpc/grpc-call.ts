@@ -91,7 +91,10 @@ export class GrpcCall extends AdmittedRequest {
     return splitRepeatedHeaders({ ...onward, te: 'trailers' }, this.#rawHeaders)
   }
 
-  /** Sends the request to `sink`, from its first byte. The call can be retried until the request exceeds `retryBufferBytesMax`. */
+  /**
+   * Sends the request to `sink`, starting from its first byte. The request is also buffered for a retry. Once it exceeds
+   * `retryBufferBytesMax`, the call can no longer be retried.
+   */
   forward(sink: RequestSink, retryBufferBytesMax: number): void {
     this.#sink = sink
     this.#retryBufferBytesMax = retryBufferBytesMax
@@ -106,7 +109,7 @@ export class GrpcCall extends AdmittedRequest {
     if (!this.aborted) this.stream.pause()
   }
 
-  /** Returns the whole request. @throws Refusal TooLarge, CallError Busy, DeadlineExceeded */
+  /** Returns the whole request. @throws HttpRejection TooLarge, CallError Busy, DeadlineExceeded */
   async readAll(bytesMax: number): Promise<Buffer> {
     await new Promise<void>(end => {
       this.addEventListener('abort', end)
@@ -124,7 +127,7 @@ export class GrpcCall extends AdmittedRequest {
     )
   }
 
-  /** Returns the request message of a call whose response has begun, if the request was a single small message. */
+  /** Returns the request message if the request was a single small message. Call it only after the response has begun. */
   smallRequestMessage(): Buffer | undefined {
     const message = readGrpcMessage(Buffer.concat(this.#smallRequest), this.head.headers['grpc-encoding']?.toString())
     return message !== undefined && message.byteLength <= smallMessageBytesMax ? message : undefined
@@ -148,8 +151,9 @@ export class GrpcCall extends AdmittedRequest {
     const { stream } = this
     if (!this.#isOpen()) return
     if (!stream.headersSent) respondTrailersOnly(stream, trailers)
-    // The response has stopped in the middle of a message, where a client would report trailers as an internal error. So reset the stream
-    // with REFUSED_STREAM. The client reports that as UNAVAILABLE, and does not retry a call whose response has begun.
+    // The response has stopped in the middle of a message. A client would report trailers at this point as an internal error, so reset the
+    // stream with REFUSED_STREAM instead. The client reports that as UNAVAILABLE. It does not retry the call, because the response has
+    // already begun.
     else if (!this.responses.isAtMessageBoundary) stream.close(loadHttp2Module().constants.NGHTTP2_REFUSED_STREAM)
     else stream.once('wantTrailers', () => sendTrailers(stream, trailers)).end()
     this.#abort()

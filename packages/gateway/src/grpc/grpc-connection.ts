@@ -63,7 +63,7 @@ export class GrpcConnection implements Http2Connection {
   }
 }
 
-/** Responds to the first calls on a connection with an error, and then closes the connection. */
+/** Responds with an error to the first calls that arrive on a connection, and then closes the connection. */
 export function rejectGrpcConnection(socket: Socket, error: CallError): void {
   const session = startSession(socket, 100, stream => {
     respondTrailersOnly(stream, toErrorTrailers(error))

@@ -24,9 +24,11 @@ import { GrpcPipe } from './grpc-pipe.js'
 import { classifyGrpcStatus, toGrpcMetadata } from './status.js'
 
 /**
- * Dispatches the gRPC calls of one connection. A call is piped to the program if no translator changes it. Any other call goes to the host.
- * Each connection of a caller has its own upstream connection to the program. So the program's limit of streams per connection applies to
- * each caller separately, as it would without the peer.
+ * Dispatches the gRPC calls of one connection. A call is piped to the program if no translator (a program's simulation object) changes it.
+ * Any other call goes to the host process.
+ *
+ * For each connection of a caller, the peer opens a separate connection to the program. So the program's limit of streams per connection
+ * applies to each caller separately, as it would without the peer.
  */
 export class GrpcDispatcher {
   readonly #init: DispatcherInit
@@ -36,7 +38,7 @@ export class GrpcDispatcher {
     this.#init = init
   }
 
-  /** Routes a call, and sends its response. @throws CallError, Refusal */
+  /** Routes a call, and sends its response. @throws CallError, HttpRejection */
   dispatch(call: GrpcCall): Promise<void> {
     let isRead = false
     const attempt = (): Promise<void> | 'wait' => {
@@ -129,7 +131,10 @@ export class GrpcDispatcher {
   }
 }
 
-/** Returns the method's description in each simulation object that lies between the called version and the running program. */
+/**
+ * Returns the method's description from each simulation object that a call passes through on its way from the called version to the running
+ * program.
+ */
 function listMethodAlongChain(
   { facades }: ServedVersionsSnapshot,
   { revision }: RequestTarget,
@@ -142,7 +147,10 @@ function listMethodAlongChain(
     .map(each => ContractRoutes.of(each).find('POST', path))
 }
 
-/** Returns the running program's revision if all simulation objects would forward the call unchanged. Otherwise returns the called revision. */
+/**
+ * Returns the revision (contract version) to which a call is sent. If all simulation objects would forward the call unchanged, this is the
+ * running program's revision, so that the call bypasses them. Otherwise it is the revision that the caller requested.
+ */
 function resolvePipedRevision(served: ServedVersionsSnapshot, target: RequestTarget): number {
   const { method, isRunning, revision } = target
   if (isRunning || method === undefined) return revision

@@ -13,8 +13,8 @@ export interface GrpcPipeInit {
   /** A call whose request is no larger than this can be retried. */
   readonly repeatableBytesMax: number
   /**
-   * Receives the call's status, or undefined if the call failed without one. A long-lived stream reports OK while it is open, and reports
-   * again if it ends with another status.
+   * Receives the call's gRPC status, or undefined if the call failed without one. For a long-lived stream, it receives OK while the stream
+   * is still open. It runs a second time if the stream then ends with another status.
    */
   readonly onStatus: (status: GrpcStatus | undefined) => void
   /** Runs instead of `onStatus` if the caller cancels or times out before a response arrives. */
@@ -24,11 +24,11 @@ export interface GrpcPipeInit {
 }
 
 /**
- * How often a call is polled to detect a stream. A unary call closes each direction right after its one message. A call that has not done
- * so after two polls is a stream.
+ * How often the pipe polls a call to detect whether it is a stream. A unary call closes each direction right after its single message. So a
+ * call that has kept a direction open for two polls counts as a stream.
  */
 const streamPollIntervalMs = 250
-/** A call without a deadline also counts as a stream after ten seconds without a response, so that it does not delay a switch. */
+/** After this many polls (ten seconds) without a response, a call that has no deadline counts as a stream. It then no longer delays a switch. */
 const silentPollsMax = 40
 /**
  * If the program returns DEADLINE_EXCEEDED this close to the caller's deadline, the timeout is attributed to that deadline, and not to the
@@ -73,7 +73,8 @@ export class GrpcPipe {
     }
     call.forward({ write, end: () => upstream.end() }, init.repeatableBytesMax)
     if (init.isStream !== false) this.#pollTimer = setInterval(() => this.#detectStream(), streamPollIntervalMs)
-    // Defer this until the constructor has returned. The program gate may call `cut` on a stream immediately, and needs the finished pipe for that.
+    // Defer this until the constructor has returned. Once the call is marked as a stream, the program gate may call `cut` immediately,
+    // which needs a fully constructed pipe.
     if (init.isStream === true) queueMicrotask(() => this.#markAsStream())
   }
 
@@ -96,8 +97,8 @@ export class GrpcPipe {
     upstream.on('end', () => this.#onUpstreamFailure('it sent no gRPC status'))
     upstream.on('trailers', (trailers: IncomingHttpHeaders, _flags: number, rawTrailers: string[]) =>
       this.#guard(() => {
-        // Flush the buffered chunks: each `read` emits one as `data`. The buffer is small, so backpressure is ignored here, and a slow
-        // caller does not occupy the program.
+        // Flush the buffered chunks: each call of `read` emits one chunk as a `data` event. Backpressure is ignored here. That is safe
+        // because the buffer is small, and it keeps a slow caller from occupying the program.
         while (upstream.read() !== null);
         this.#finish(trailers, splitRepeatedHeaders(trailers, rawTrailers))
       })
@@ -142,7 +143,7 @@ export class GrpcPipe {
     this.#init.onStream()
   }
 
-  /** Records the outcome of a call that has no status. A stream that has delivered a message counts as a success. */
+  /** Records the outcome of a call that has no gRPC status yet. If the program has sent at least one message, the call counts as a success. */
   #countUnfinished(): void {
     const { call, onStatus, onAbandoned } = this.#init
     if (this.#isCounted) return

@@ -35,7 +35,8 @@ export function toErrorTrailers(error: CallError | HttpRejection): OutgoingHttpH
 
 /** Classifies a program's gRPC status for the error rate of the calling member. Returns undefined if the call does not count. */
 export function classifyGrpcStatus(status: GrpcStatus): CallOutcome | undefined {
-  // An unavailable, busy or slow receiver is no evidence of a fault in the caller. Calls between classes follow the same rule.
+  // An unavailable, busy or slow receiver is no evidence of a fault in the caller. So these statuses are not counted, just as in calls
+  // between classes.
   if (['UNAVAILABLE', 'RESOURCE_EXHAUSTED', 'DEADLINE_EXCEEDED', 'CANCELLED'].includes(status)) return undefined
   if (status === 'INVALID_ARGUMENT') return 'InvalidInput'
   if (status === 'UNIMPLEMENTED') return 'UnknownMethod'

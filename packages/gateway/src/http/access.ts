@@ -9,7 +9,7 @@ import type { CallerAuthenticator } from '../access/access.js'
 
 const ownPathPrefix = '/.instar/'
 
-/** Returns the caller's token, or undefined for a caller that needs no token. @throws Refusal, CallError NotYet */
+/** Returns the caller's token, or undefined for a caller that needs no token. @throws HttpRejection, CallError NotYet */
 export function authenticateHttpRequest(
   { secret, headers, path }: RequestHead,
   address: string | undefined,
@@ -24,7 +24,7 @@ export function authenticateHttpRequest(
   const isOwnPath = path.startsWith(ownPathPrefix)
   if (settings.public === true && !isOwnPath) return undefined
   const otherWay = isOwnPath ? '' : ' If the service has its own logins, restart the peer with --http-public.'
-  // Require a token for forwarded requests: a local reverse proxy connects from loopback, but its callers can be anywhere.
+  // Require a token for a request that a proxy has forwarded. A local reverse proxy connects from loopback, but its callers can be anywhere.
   const isForwarded = (headers.forwarded ?? headers['x-forwarded-for'] ?? headers['x-real-ip']) !== undefined
   if (settings.requireToken === true || !isLoopback(address) || isForwarded)
     throw createUnauthorizedError(
@@ -38,7 +38,7 @@ export function authenticateHttpRequest(
   return undefined
 }
 
-/** Rejects a cross-site request, which a page of another site has made the browser send. @throws Refusal Forbidden */
+/** Prevents CSRF: rejects a request that a page of another site has made the browser send. @throws HttpRejection Forbidden */
 export function assertNotCrossSite(headers: IncomingHttpHeaders, settings: HttpSettings, advice: string): void {
   const foreign =
     findAllowedOrigin(headers, settings) === undefined

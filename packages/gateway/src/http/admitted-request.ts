@@ -20,7 +20,7 @@ export interface AdmittedRequestInit {
   readonly member?: MemberConnection | undefined
 }
 
-/** Headers in which a proxy describes its caller. CGI and WSGI treat `_` like `-`. */
+/** Matches the headers in which a proxy describes its caller. The pattern accepts any separator, because CGI and WSGI treat `_` like `-`. */
 const proxyHeader = /^(forwarded$|x.forwarded.|x.real.ip$)/
 
 /** The base class of an authorized HTTP request and a gRPC call. It holds the caller, the headers and the request's share of the memory quota. */
@@ -28,16 +28,19 @@ export abstract class AdmittedRequest implements Cancellation {
   readonly head: RequestHead
   readonly token: Token | undefined
   readonly caller: string
-  /** Present if the request comes from a program that runs at a member. */
+  /** The tunnelled connection, if the request comes from the program of a member of the network. */
   readonly member: MemberConnection | undefined
   /** Whether the request has no token and came through a public listener. */
   readonly isPublic: boolean
-  /** The key under which quotas count the request. Public callers are counted per IP address, so that one caller cannot lock out the others. */
+  /**
+   * The account under which quotas count this request. Each IP address of a public caller has its own account, so that one caller cannot
+   * lock out the others.
+   */
   readonly account: string
   readonly isWebSocket: boolean
-  /** Whether the request can be retried. Becomes false once part of its body or of the response has been forwarded. */
+  /** Whether the request can be retried. Becomes false once part of the request body or part of the response has been forwarded. */
   canRepeat = true
-  /** The bytes that this request has in memory. */
+  /** The number of this request's bytes that are buffered in memory. */
   protected heldBytes = 0
   protected readonly init: AdmittedRequestInit
 
@@ -66,7 +69,10 @@ export abstract class AdmittedRequest implements Cancellation {
     return this.head.headers['instar-check'] === selfCheckHeaderValue
   }
 
-  /** Whether a page of another origin has sent the request, without a token or the operator's permission. */
+  /**
+   * Whether the request is cross-origin and not authorized: a page of another origin has sent it, it has no token, and the operator has not
+   * allowed that origin.
+   */
   get isForeign(): boolean {
     const { headers } = this.head
     return (
@@ -111,8 +117,8 @@ export abstract class AdmittedRequest implements Cancellation {
   }
 
   /**
-   * Services trust the `X-Forwarded-*` and similar headers of a local proxy. So they are dropped from remote callers, who could otherwise
-   * spoof their address or scheme.
+   * Returns the headers of a public request. Services trust `X-Forwarded-*` and similar headers, because a local proxy sets them. So these
+   * headers are dropped if the caller is remote. Otherwise the caller could spoof its address or scheme.
    */
   #publicHeaders(): IncomingHttpHeaders {
     const { headers } = this.head

@@ -1,6 +1,6 @@
-// Decides which requests are served a static asset, and from which release. A page loads its files by pinned URLs, which contain the id of
-// their release. All other URLs belong to the running release. The path of a request is only a key in the signed index, and never reaches
-// the file system.
+// Decides which requests get a static asset as their response, and from which release. A page loads its files by *pinned URLs*, which
+// contain the id of the file's release. All other URLs refer to the running release. Path traversal is impossible: a request's path is only
+// a key in the signed index of assets, and never reaches the file system.
 
 import { unescape } from 'node:querystring'
 import { CallError, pinnedAssetUrlPrefix, toUrlPath } from '@instar/core'
@@ -13,7 +13,7 @@ import type { Asset } from './send-asset.js'
 
 /** The assets of one release. */
 export interface AssetSet {
-  /** The id that identifies this set of assets in pinned URLs. */
+  /** The id of this set of assets in pinned URLs, which always refer to one release. */
   readonly id: string
   readonly className: string
   /** The assets by their paths, such as `/index.html`. */
@@ -24,7 +24,7 @@ export interface AssetSet {
 export interface ServedAssets {
   /** Returns the assets of a served version, by default of the running one. Undefined if it has none. */
   forVersion(version: number | undefined): AssetSet | undefined
-  /** Returns the assets that have the id from a pinned URL. */
+  /** Returns the assets with the given id. The id comes from a pinned URL, which always refers to one release. */
   findById(id: string): AssetSet | undefined
   /** Returns the assets of the releases that the peer has run lately, the latest first. */
   recent(): readonly AssetSet[]
@@ -49,7 +49,8 @@ export function maybeServeAsset(
   if (exchange.isWebSocket || exchange.member !== undefined || head.path.startsWith('/.instar/')) return undefined
   const isPinned = head.path.startsWith(pinnedAssetUrlPrefix)
   const choice = isPinned ? choosePinnedAsset(head, assets) : chooseUnpinnedAsset(head, assets, served)
-  // The same URL can return an HTML page or the result of a query. Without `Vary`, the browser's back button could show the cached query result.
+  // The same URL can return an HTML page or the result of a query, depending on `Accept`. Without `Vary`, the browser's back button could
+  // show the cached query result instead of the page.
   if (!isPinned) exchange.response.setHeader('vary', 'Accept')
   if (choice === undefined) return undefined
   if (token !== undefined) assertMayReadAssets(token, choice.set.className)
@@ -68,7 +69,8 @@ function choosePinnedAsset(head: RequestHead, assets: ServedAssets): AssetChoice
     throw new CallError('UnknownMethod', {
       message: `This peer does not serve ${head.path.slice(0, 200)}. Its release may be halted or too old: reload the page.`
     })
-  // Redirect a navigation to the current page. Otherwise a link could open an old page with bugs that a patch has fixed.
+  // If a browser navigates to an HTML page under a release-specific URL, redirect it to the running release's page. Otherwise a link could
+  // open an old page with bugs that a patch has fixed.
   return htmlPath.test(path) && acceptsHtml(head) ? { set, location: path } : { set, asset }
 }
 
@@ -77,13 +79,14 @@ function chooseUnpinnedAsset(
   assets: ServedAssets,
   { facades }: ServedVersionsSnapshot
 ): AssetChoice | undefined {
-  // Until the first host has started, the routes are unknown. So the request is treated as a call, and waits.
+  // Until the first host process has started, the service's routes are unknown. So treat the request as a call, which waits for the host.
   if (facades.length === 0) return undefined
   const path = unescape(head.path)
   const methods = facades.flatMap(facade => ContractRoutes.of(facade).find(head.verb, head.path) ?? [])
   const declared = methods.filter(method => method.http !== undefined)
   const isPage = isNavigation(head)
-  // A route without parameters takes precedence over a file. A route with parameters does not, because `/{name}` would hide all files.
+  // A route without parameters takes precedence over a file with the same path. A route with parameters does not, because a route such as
+  // `/{name}` would hide all files.
   if ((isPage ? declared : methods).some(method => !method.path.includes('{'))) return undefined
   const set = assets.forVersion(head.version)
   const file = path.endsWith('/') ? `${path}index.html` : path
@@ -93,8 +96,8 @@ function chooseUnpinnedAsset(
     return { set: referring, location: pinnedAssetUrlPrefix + referring.id + path }
   const current = findAsset(set, file)
   if (current !== undefined || methods.length > 0 || htmlPath.test(file) || acceptsHtml(head)) return current
-  // Bundlers load some files by absolute URLs that they compute at run time. Such file names contain a hash, so it is safe to look for them
-  // in earlier releases.
+  // Bundlers load some files by absolute URLs that they compute at run time, so an old page may request a file of an earlier release. Such
+  // file names contain a hash, so it is safe to look for them there.
   const earlier = assets.recent().find(each => each.files.has(path))
   return findAsset(earlier, path)
 }
@@ -112,8 +115,8 @@ function findAsset(set: AssetSet | undefined, path: string): AssetChoice | undef
 }
 
 /**
- * Returns the assets of the release whose stylesheet or worker has sent a request, according to `Referer`. The page's import map does not
- * rewrite absolute URLs in such files.
+ * If the `Referer` header shows that a release's stylesheet or worker has sent the request, returns the assets of that release. This is
+ * needed because the page's import map does not rewrite absolute URLs inside such files.
  */
 function findRefererAssetSet({ headers: { referer = '' } }: RequestHead, assets: ServedAssets): AssetSet | undefined {
   const [, id] = pinnedPath.exec(URL.parse(referer)?.pathname ?? '') ?? []

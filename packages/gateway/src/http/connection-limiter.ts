@@ -4,7 +4,7 @@ import { isLoopback } from './listen-address.js'
 
 /** Tracks the connections that count towards a server's connection limit. */
 export interface ServerConnectionLimiter {
-  /** Records that the connection is in use. With `account`, it counts under that name from now on. */
+  /** Records that the connection is in use. If `account` is given, the connection counts towards that account's share of the limit from now on. */
   use(socket: Socket, account?: string): void
   /** Exempts the connection from the limit. */
   delete(socket: Socket): void
@@ -72,7 +72,7 @@ export function resolveQuotaAccount(remoteAddress = '', forwardedFor = ''): stri
   const trusted = isLoopback(remoteAddress) && isIP(forwarded) !== 0 ? forwarded : remoteAddress
   const address = trusted.replace(/^::ffff:(?=\d+\.)/i, '')
   if (!isIPv6(address)) return address
-  // One machine can use all addresses of its /64 network, so they share one account.
+  // One machine can use all addresses of its IPv6 /64 network, so all those addresses share one quota account.
   const [head = [], tail = []] = address.split('::').map(half => half.split(':').filter(group => group !== ''))
   const groups = [...head, ...Array.from({ length: 8 - head.length - tail.length }, () => '0'), ...tail]
   return `${groups.slice(0, 4).join(':')}::/64`

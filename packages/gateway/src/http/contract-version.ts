@@ -9,7 +9,7 @@ export interface ServedVersionsSnapshot {
   readonly facades: readonly FacadeDescription[]
   /** The version that the peer's object runs. */
   readonly running: number
-  /** Returns the id that all versions with one contract share. */
+  /** Returns the id of the contract of a route's version. All versions with the same contract have the same id. */
   readonly contractIdOf: (route: VersionRoute) => string | undefined
 }
 
@@ -60,8 +60,9 @@ function findByFingerprint(served: ServedVersionsSnapshot, fingerprint: string):
 }
 
 /**
- * Maps each contract to one version. It prefers the served version that is nearest to the running one, so that the peer can retire the
- * others. If none is served, it prefers a version that may be served later, because callers retry such a version.
+ * Maps each contract to one version. Among served versions, it chooses the one nearest to the running version, so that the peer can retire
+ * the others. If no version with the contract is served, it prefers one that may be served later, because callers then retry instead of
+ * giving up.
  */
 function indexContracts({ routes, running, contractIdOf }: ServedVersionsSnapshot): ContractIndex {
   let index = indexes.get(routes)

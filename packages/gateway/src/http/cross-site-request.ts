@@ -6,8 +6,8 @@ const localHostPattern = /^(?:localhost|[\d.]+|\[[\da-f:.]+\])(?::\d+)?$/i
 /**
  * Detects cross-site requests from a browser. Returns the reason for refusing the request, or undefined if it is allowed.
  *
- * Checking `CommandOrigin` is not enough. In a DNS rebinding attack, the attacker's host name resolves to this machine, so the request looks
- * same-origin. The `Host` header is checked too, because it still contains the attacker's host name.
+ * Checking the `Origin` header is not enough. In a DNS rebinding attack, the attacker's host name resolves to this machine, so the request
+ * looks same-origin. The `Host` header is checked too, because it still contains the attacker's host name.
  */
 export function detectCrossSiteRequest({ host = '', origin }: IncomingHttpHeaders): string | undefined {
   if (!localHostPattern.test(host)) return `the Host "${host.slice(0, 100)}" is neither localhost nor an IP address`
@@ -17,8 +17,9 @@ export function detectCrossSiteRequest({ host = '', origin }: IncomingHttpHeader
 }
 
 /**
- * Whether a page of another origin has sent a request, by the algorithm of Go's `CrossOriginProtection`. Browsers send `Sec-Fetch-Site`
- * only over HTTPS and to localhost, so `CommandOrigin` decides otherwise. A request with neither header does not come from a page.
+ * Whether a web page of another origin has sent the request. Uses the CSRF algorithm of Go's `CrossOriginProtection`. The header
+ * `Sec-Fetch-Site` decides if it is present, but browsers send it only over HTTPS and to localhost. Without it, the `Origin` header
+ * decides. A request with neither header does not come from a page.
  */
 export function isCrossOrigin(headers: IncomingHttpHeaders): boolean {
   const { origin, 'sec-fetch-site': site } = headers

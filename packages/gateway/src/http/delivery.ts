@@ -25,13 +25,16 @@ import type { HttpSettings } from './settings.js'
 
 export interface DispatcherInit {
   readonly settings: HttpSettings
-  /** Set for a program's endpoint other than the main one. All its requests go to the running program, whatever the contract says. */
+  /**
+   * The name of the program's endpoint (named port), or undefined for the main endpoint. All requests for another endpoint go directly to
+   * the running program, whatever the contract says.
+   */
   readonly endpoint?: string
   readonly limits: HttpLimits
   /** How long a request may wait while the service is being replaced or restarted. */
   readonly holdMs: number
   readonly served: () => ServedVersionsSnapshot
-  /** Returns undefined if no release has assets to serve. */
+  /** Returns the static assets to serve, or undefined if no release has any. */
   readonly assets?: () => ServedAssets | undefined
   readonly isProgram: () => boolean
   /** Whether the listener's endpoint has the kind `grpc` in the running version. */
@@ -44,7 +47,7 @@ export interface DispatcherInit {
   /** Collects a program's successful read requests, which the next rehearsal replays. */
   readonly sample?: { add(request: AdmittedRequest, read: SuccessfulRead): void } | undefined
   readonly refuseCommands: () => CallError | undefined
-  /** The store of Idempotency-Keys. Without it, the peer leaves the header Idempotency-Key to the program. */
+  /** The store of Idempotency-Keys. If it is absent, the peer ignores the Idempotency-Key header, and lets the program handle it. */
   readonly keys?: IdempotencyKeyStore
   /** Returns monotonic milliseconds. */
   readonly now: () => number
@@ -55,9 +58,9 @@ export interface DispatcherInit {
 export interface SuccessfulRead {
   readonly route: string
   readonly revision: number
-  /** Undefined for the main endpoint. */
+  /** The name of the program's endpoint. Undefined for the main endpoint. */
   readonly endpoint: string | undefined
-  /** The request of a gRPC call. */
+  /** The request message of a gRPC call. */
   readonly message?: Uint8Array | undefined
   /** The body of an HTTP request whose verb is not GET. */
   readonly body?: Uint8Array | undefined
@@ -68,7 +71,7 @@ interface DeliveryAttempts<T> {
   readonly attempt: (mayHaveRun: boolean) => Promise<T> | 'wait'
   /** Whether the request is idempotent, so that it may run twice. */
   readonly isRepeatable: () => boolean
-  /** Whether the request may have run before the first attempt. */
+  /** Whether the request is a caller's retry, and so may have run even before the first attempt here. */
   readonly isRepeat?: boolean | undefined
 }
 
@@ -102,7 +105,7 @@ export async function deliverWithRetries<T>(
   }
 }
 
-/** Chooses the version and the method of a request, and checks its token. @throws CallError, Refusal */
+/** Chooses the version and the method of a request, and checks its token. @throws CallError, HttpRejection */
 export function resolveRequestTarget(
   init: DispatcherInit,
   exchange: AdmittedRequest,
@@ -112,7 +115,7 @@ export function resolveRequestTarget(
   const { token, caller, isWebSocket } = exchange
   let { head } = exchange
   try {
-    // A member's request uses the version of the release that sent it. Its version header is ignored.
+    // Route a member's request to the version that serves the contract of the member's own release. Ignore the request's version header.
     if (exchange.member !== undefined && endpoint === undefined) head = { ...head, version: exchange.member.version() }
     if (head.contract !== undefined) assertServiceIsClass(init.isProgram())
     const target =
@@ -136,8 +139,8 @@ export function resolveRequestTarget(
 }
 
 /**
- * Rejects an HTTP request to a gRPC endpoint, and the reverse. The program would drop such a request, which counts as a program error, so
- * any caller could make a trial fail.
+ * Rejects an HTTP request to a gRPC endpoint, and a gRPC call to an HTTP endpoint. The program would drop such a request, and that would
+ * count as an error of the program. Without this check, any caller could therefore make a trial fail.
  */
 function assertProtocol({ isGrpc }: DispatcherInit, { method }: RequestTarget, protocol: 'http' | 'grpc'): void {
   const needsGrpc = method === undefined ? isGrpc?.() === true : method.grpc !== undefined
@@ -155,15 +158,15 @@ function formatRouteName(
   { method }: RequestTarget
 ): string {
   if (method !== undefined) return method.name
-  // The path of a gRPC call is only its method name, so it needs no pattern.
+  // The path of a gRPC call contains only the method name and no parameters, so it is not converted to a route pattern.
   const route =
     isGrpc?.() === true ? head.path.replace(/[^\w./]/g, '').slice(0, 200) : `${head.verb} ${toRoutePattern(head.path)}`
   return endpoint === undefined ? route : `${endpoint}: ${route}`
 }
 
 /**
- * Starts to track a request that is piped to the program, for metrics and health. Returns the callbacks through which the pipe reports.
- * `onStatus` takes the HTTP status, and the outcome for the error rate of a calling member.
+ * Starts to track a request that is piped to the program, for metrics and health. Returns the callbacks through which the pipe reports what
+ * happens. `onStatus` takes the HTTP status, and the outcome to record in the error rate of a calling member.
  * @throws CallError if the request is not a read, and the peer refuses commands
  */
 export function trackPipedRequest(
@@ -181,10 +184,12 @@ export function trackPipedRequest(
     rpc.received.add(caller, header, rejection.code)
     throw rejection
   }
-  // The name may reach other peers in a failure report, so it leaves out the request's path.
+  // For an undeclared route, use only the HTTP verb as the method name, and not the request's path. The name may reach other peers in a
+  // failure report.
   const method = target.method?.name ?? head.verb
   const call = { revision: target.revision, method, caller, route: formatRouteName(init, exchange, target) }
-  // Leave the peer's own listener checks out of the health statistics. A program may reject all of them, which must not make a trial inconclusive.
+  // Leave out of the health statistics the requests with which the peer tests its own listeners. A program may reject all of these
+  // requests, and that must not make a trial inconclusive.
   const window = exchange.isOwnCheck ? undefined : health.selectWindow(call)
   const sentMs = now()
   return {
@@ -223,8 +228,8 @@ export function createProgramNotRunningError(): CallError {
 }
 
 /**
- * Whether a retry may succeed. An `Upgrading` error with a `reason` is not transient: it means that committed code has failed. Each retry
- * would repeat the command's external side effects, and fail again.
+ * Whether a retry may succeed. An `Upgrading` error normally is transient. But if it has a `reason`, the code of a committed version has
+ * failed. Each retry would then repeat the command's external side effects, and fail again.
  */
 function isTransient(thrown: unknown): thrown is CallError {
   if (!(thrown instanceof CallError)) return false

@@ -50,7 +50,7 @@ export class HttpDispatcher {
     this.#idempotency = init.keys && new IdempotencyHandler(init.keys, init.limits, init.log)
   }
 
-  /** Routes a request, and sends its response. @throws CallError, Refusal */
+  /** Routes a request, and sends its response. @throws CallError, HttpRejection */
   async dispatch(exchange: AdmittedHttpExchange): Promise<void> {
     const { verb, path, headers } = exchange.head
     if (path === openApiPath && safeVerbs.has(verb) && this.#init.endpoint === undefined)
@@ -77,8 +77,8 @@ export class HttpDispatcher {
   }
 
   /**
-   * Whether the peer ignores the Idempotency-Key of a public request, because the program may have its own meaning for it. For public
-   * callers, the peer handles the header only on routes that a contract declares.
+   * Whether the peer leaves the Idempotency-Key header of a public request to the program, which may give the header its own meaning. For
+   * public callers, the peer handles the header itself only on routes that a contract declares.
    */
   #leavesKeyToProgram({ isPublic, head: { verb, path } }: AdmittedHttpExchange): boolean {
     const { isProgram, served } = this.#init
@@ -110,7 +110,8 @@ export class HttpDispatcher {
     keyed: IdempotentSendOptions | undefined
   ): Promise<BufferedResponse | undefined> | 'wait' {
     const target = resolveRequestTarget(this.#init, exchange, 'http')
-    // If a request has a session, always send it to the host process. Only the host knows whether it has already run.
+    // If a request belongs to a session, which deduplicates retries, always send it to the host process. Only the host knows whether the
+    // request has already run.
     if (keyed?.session !== undefined) return this.#callHost(exchange, target, keyed)
     let pipe: HttpPipe | undefined
     const isRead = exchange.head.verb === 'GET' || exchange.head.verb === 'HEAD'
@@ -155,7 +156,10 @@ export class HttpDispatcher {
     })
   }
 
-  /** Records a successful read for the replay. Redirects are left out, because a GET that redirects often has side effects, such as a login link. */
+  /**
+   * Records a successful read for a later replay. Redirects are left out, because a GET that redirects often has side effects, as a login
+   * link does.
+   */
   #maybeSample(exchange: AdmittedHttpExchange, { method, revision }: RequestTarget, route: string, status = 0): void {
     const { sample, endpoint } = this.#init
     const { verb } = exchange.head
@@ -187,7 +191,8 @@ export class HttpDispatcher {
     const header = keyed?.session === undefined ? plain : { ...plain, ...keyed, seq: 1, doneBelow: 1 }
     const contractId = exchange.head.contract && servedContractId(this.#init.served(), version)
     const response = await awaitHttpResponse(callHost(rpc.router, exchange, header, args), method, version, contractId)
-    // Status 422 is the peer's own response to a translator's `Failed` error, so it does not count as an error of the caller.
+    // The peer itself responds with status 422 if a translator (a program's simulation object) throws `Failed`. So that status does not
+    // count as an error of the caller.
     exchange.reportOutcome(response.status === 422 ? 'ok' : classifyHttpStatus(response.status, target), method.name)
     if (isProgram()) this.#maybeSample(exchange, target, method.name, response.status)
     exchange.reply(response)
@@ -195,8 +200,8 @@ export class HttpDispatcher {
   }
 
   /**
-   * Opens a session, in which the host stores each command's result atomically with its effects (§12). Returns undefined if the service is
-   * a program, because a program cannot do that.
+   * Opens a session, in which the host stores each command's result atomically with the command's effects, so that retries are deduplicated
+   * (§12). Returns undefined if the service is a program, because a program cannot store results that way.
    */
   async #openSession(exchange: AdmittedHttpExchange): Promise<string | undefined> {
     const { rpc, limits, isProgram } = this.#init

@@ -69,7 +69,7 @@ export class AdmittedHttpExchange extends AdmittedRequest {
     this.body = Buffer.concat(this.#chunks.splice(0))
   }
 
-  /** Returns the whole body. @throws Refusal TooLarge, and the errors of {@link read} */
+  /** Returns the whole body. @throws HttpRejection TooLarge, and the errors of {@link read} */
   async readAll(bytesMax: number): Promise<Buffer> {
     await this.read(bytesMax)
     if (this.body !== undefined) return this.body

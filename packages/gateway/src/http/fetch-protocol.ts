@@ -1,4 +1,5 @@
-// The HTTP protocol of `@instar/client/fetch`. Its requests name a contract instead of a version. Requests and responses use tagged JSON.
+// The HTTP protocol of `@instar/client/fetch`. Its requests name a contract instead of a version. Requests and responses use tagged JSON,
+// in which type tags mark values such as dates, bytes and bigints.
 
 import { CallError } from '@instar/core'
 import { parseTaggedJson, watchesPerStreamMax, type WatchedQuery } from '@instar/simulator-runtime/web'
@@ -26,7 +27,8 @@ export function parseWatchedQueries(body: string): WatchedQuery[] {
 }
 
 /**
- * Rejects a request of `@instar/client/fetch` if the service is a program, because a program cannot read tagged JSON.
+ * Rejects a request of `@instar/client/fetch` if the service is a program, because a program cannot read that client's tagged JSON (JSON
+ * with type tags for dates, bytes and bigints).
  * @throws CallError Disallowed
  */
 export function assertServiceIsClass(isProgram: boolean): void {
@@ -46,8 +48,8 @@ export function assertIntendedMethod({ headers, path }: RequestHead, { method }:
 }
 
 /**
- * Adds the response headers that `@instar/client/fetch` needs. `instar-sets-cookies` is among them, because a page cannot read `Set-Cookie`
- * itself.
+ * Adds the response headers that `@instar/client/fetch` needs. One of them, `instar-sets-cookies`, tells the client that the response sets
+ * cookies, because a page cannot read `Set-Cookie` itself.
  */
 export function addFetchClientHeaders(response: BufferedResponse, contractId: string): BufferedResponse {
   const cookies = findHeaderValue(response.headers, 'set-cookie') === undefined ? [] : ['instar-sets-cookies', 'true']

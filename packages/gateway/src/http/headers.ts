@@ -19,7 +19,7 @@ export const neverForwardedHeaders: ReadonlySet<string> = new Set([
   'instar-version',
   'instar-caller',
   'instar-check',
-  // CGI, WSGI and PHP treat other punctuation like `-`, so a caller could use these spellings to forge `instar-caller`.
+  // CGI, WSGI and PHP treat any punctuation in a header name like `-`. So a caller could use these spellings to forge `instar-caller`.
   ...Array.from("!#$%&'*+.^_`|~", mark => `instar${mark}caller`)
 ])
 

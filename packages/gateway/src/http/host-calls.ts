@@ -15,20 +15,20 @@ import type { RequestHead } from './request-head.js'
 
 const neverAborted = new AbortController().signal
 /**
- * The headers to drop from queries. They include conditional headers: a simulation object needs the program's data, and cannot translate
- * "304 Not Modified".
+ * The headers to drop from queries. Conditional headers are dropped too, because a simulation object needs the program's data, and cannot
+ * translate "304 Not Modified".
  */
 export const headersDroppedFromQueries = new Set([...bodyHeaders, 'if-none-match', 'if-modified-since'])
 const headersDroppedFromFailures = new Set([...bodyHeaders].filter(name => name !== 'content-type'))
 
 interface HostResult {
   readonly value: unknown
-  /** The status and headers that a program or a class has chosen. */
+  /** The HTTP status that the program or the class has chosen, if any. The same goes for `headers`. */
   readonly status: number | undefined
   readonly headers: readonly string[]
 }
 
-/** Calls a method in the host process. If the call has a session, it keeps running after its caller disconnects. @throws CallError, Refusal */
+/** Calls a method in the host process. If the call has a session, it keeps running after its caller disconnects. @throws CallError, HttpRejection */
 export async function callHost(
   router: Router,
   exchange: AdmittedRequest,
@@ -50,8 +50,8 @@ export async function callHost(
 }
 
 /**
- * If a class uses headers, the host rejects commands and flows from a cross-origin page. This rethrows that rejection as `Forbidden`, with
- * advice.
+ * If a class reads HTTP headers, the host protects it against CSRF: it rejects a cross-origin page's calls that can change the state. This
+ * function rethrows that rejection as `Forbidden`, and explains how to allow the page.
  */
 function rethrowCrossOriginError(thrown: unknown): never {
   if (!(thrown instanceof CallError) || thrown.code !== 'NotAdmitted' || thrown.detail.executed !== 'no') throw thrown
@@ -96,7 +96,10 @@ export async function awaitHttpResponse(
   return contractId === undefined ? response : addFetchClientHeaders(response, contractId)
 }
 
-/** The status is always 200, because a page cannot read the result from a redirect or from status 204. */
+/**
+ * Builds the success response for `@instar/client/fetch`. The status is always 200, because a page cannot read the result from a redirect
+ * or from status 204.
+ */
 function toTaggedSuccessResponse({ value, headers }: HostResult): BufferedResponse {
   const body = Buffer.from(toTaggedJson(value))
   return { status: 200, headers: [...omitHeaders(headers, bodyHeaders), 'content-type', 'application/json'], body }
@@ -131,15 +134,15 @@ function areHeadersValid(headers: readonly string[]): boolean {
   }
 }
 
-/** Converts a request into the arguments of its method. @throws CallError InvalidInput, Refusal NotJson */
+/** Converts a request into the arguments of its method. @throws CallError InvalidInput, HttpRejection NotJson */
 export function extractMethodArguments(head: RequestHead, method: RoutedMethod, body: Buffer): unknown[] {
   const { verb, url, path, headers } = head
   const parse = head.contract === undefined ? JSON.parse : parseTaggedJson
   const isJson = /^application\/([\w.-]+\+)?json\s*(;|$)/i.test(headers['content-type'] ?? '')
   if ((headers['content-encoding'] ?? 'identity') !== 'identity')
     throw new HttpRejection('NotJson', 'This route takes JSON without compression: remove Content-Encoding.')
-  // Require JSON from web pages, because any site can submit a form. The service cannot detect a form itself, because a simulation object
-  // replaces the content type.
+  // Prevent CSRF by requiring JSON from web pages, because any site can submit a form. The service cannot detect a form itself, because a
+  // simulation object replaces the content type.
   if (!isJson && body.byteLength > 0 && headers.origin !== undefined)
     throw new HttpRejection('NotJson', 'A web page must send the header "Content-Type: application/json".')
   if (method.http !== undefined) {

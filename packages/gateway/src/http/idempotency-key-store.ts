@@ -9,15 +9,18 @@ export interface IdempotencyKeyRecord {
   readonly fingerprint: string
   /** The position of the key in the ring buffer of the caller's keys. */
   readonly slot: number
-  /** The wall clock time of the first attempt. Instar 0.4.0 does not write it. */
+  /** The wall clock time of the first attempt. It is missing in records that Instar 0.4.0 has written. */
   readonly atMs?: number
-  /** The session in which the host ran the request. The host may know the outcome even if the peer does not. */
+  /** The session in which the host ran the request. The host stores results per session, so it may know the outcome even if the peer does not. */
   readonly session?: string | undefined
-  /** The stored response. `version` is the version that was running then, and `backs` counts this peer's earlier rollbacks. */
+  /**
+   * The stored response. `version` is the version that was running when the response was stored. `backs` is the number of rollbacks that
+   * this peer had made by then.
+   */
   readonly outcome?: { readonly answer: BufferedResponse; readonly version: number; readonly backs: number }
 }
 
-/** `running` is the running version. `backs` lists the versions that this peer has rolled back to, oldest first. */
+/** This peer's history of rollbacks. `running` is the running version. `backs` lists the versions that the peer has rolled back to, oldest first. */
 interface RollbackRecord {
   readonly running: number
   readonly backs: readonly number[]
@@ -100,7 +103,7 @@ export class IdempotencyKeyStore {
     await this.#write(answer === undefined ? [...changes, [slot, undefined]] : changes, false)
   }
 
-  /** Marks a response with the running version, for `hasRolledBack`. */
+  /** Attaches the running version and the number of rollbacks so far to a response, so that `hasRolledBack` can later detect a rollback. */
   toOutcome(answer: BufferedResponse): NonNullable<IdempotencyKeyRecord['outcome']> {
     const { running: version, backs } = this.#refreshHistory()
     return { answer, version, backs: backs.length }

@@ -8,9 +8,9 @@ import { HttpRejection, type BufferedResponse } from './problem.js'
 
 /** How to send a request that has an Idempotency-Key. */
 export interface IdempotentSendOptions {
-  /** The session in which the host process runs the request. Undefined if the service is a program. */
+  /** The session in which the host process runs the request, so that it can deduplicate retries. Undefined if the service is a program. */
   readonly session: string | undefined
-  /** Whether the request may have run before in this session. */
+  /** Whether the request is a retry, which may already have run in this session. */
   readonly isRepeat: boolean
 }
 
@@ -30,7 +30,7 @@ export class IdempotencyHandler {
   readonly #limits: HttpLimits
   readonly #log: Pick<Logger, 'warn'>
   readonly #running = new InFlightMap<string, Promise<void>>()
-  /** The newest responses that are too large for the store, by session. */
+  /** An in-memory cache of the newest responses that are too large for the key store. The map's key is the request's session. */
   readonly #recent = new Map<string, NonNullable<IdempotencyKeyRecord['outcome']>>()
   #recentBytes = 0
 
@@ -40,7 +40,7 @@ export class IdempotencyHandler {
     this.#log = log
   }
 
-  /** Handles a request with an Idempotency-Key. A retry waits until the first request has finished. @throws CallError, Refusal */
+  /** Handles a request with an Idempotency-Key. A retry waits until the first request has finished. @throws CallError, HttpRejection */
   async handle(exchange: AdmittedHttpExchange, givenKey: string, request: IdempotentRequest): Promise<void> {
     if (givenKey === '') throw new CallError('InvalidInput', { message: 'The Idempotency-Key is empty: send a UUID.' })
     const fingerprint = fingerprintRequest(exchange, givenKey, await exchange.readAll(this.#limits.jsonBytesMax))
@@ -146,8 +146,8 @@ function fingerprintRequest(
   key: string,
   body: Buffer
 ): string {
-  // For `@instar/client/fetch`, leave out the credentials, because cookies can change between two attempts, as in a login. That client's
-  // random key cannot be guessed, so it serves as a credential.
+  // For `@instar/client/fetch`, leave the credentials out of the hash, because cookies can change between two attempts, as in a login. This
+  // is safe because that client's Idempotency-Key is random and cannot be guessed, so the key itself acts as a credential.
   const owner =
     contract && randomKeyPattern.test(key) ? [contract.fingerprint] : [headers.authorization, headers.cookie]
   const head = JSON.stringify([verb, url, version, ...owner])

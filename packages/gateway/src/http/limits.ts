@@ -8,7 +8,7 @@ export const defaultHttpLimits = {
   repeatableBytesMax: mebibyte,
   /** The maximum total size of all buffered bodies. One caller can use at most half. */
   memoryBytesMax: 256 * mebibyte,
-  /** The maximum number of open requests, including a program's streams but no subscriptions. One caller can use at most half. */
+  /** The maximum number of open requests. A program's streams count as requests, but subscriptions do not. One caller can use at most half. */
   requestsMax: 8192,
   /** The maximum total size of the arguments and unread events of subscriptions. One caller can use at most half. */
   streamBytesMax: 256 * mebibyte,
@@ -35,7 +35,10 @@ export const defaultHttpLimits = {
   keysMax: 50_000,
   /** The maximum size of a response body that is stored for an Idempotency-Key. */
   keptBytesMax: 8 * 1024,
-  /** The maximum total size of the responses above `keptBytesMax` that the peer caches in memory for retries of `@instar/client/fetch`. */
+  /**
+   * A response larger than `keptBytesMax` is not stored, but cached in memory for retries of `@instar/client/fetch`. This is the maximum
+   * total size of that cache.
+   */
   recentBytesMax: 16 * mebibyte
 }
 

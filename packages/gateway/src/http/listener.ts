@@ -29,7 +29,7 @@ export interface HttpListenerInit extends DispatcherInit {
 
 /** Applies a listener's authorization and limits to the requests of one connection. */
 export interface RequestAdmitter {
-  /** Checks the credentials of a request. @throws Refusal, CallError NotYet */
+  /** Checks the credentials of a request. @throws HttpRejection, CallError NotYet */
   authorize(head: RequestHead): AdmittedRequestInit
   /** Counts a request as open. Call `leave` when the request ends, even if this method throws. @throws CallError Busy */
   enter(request: AdmittedRequest): void
@@ -89,7 +89,8 @@ export class HttpListener {
       // Allow only the WebSocket protocol upgrade. Others, such as h2c, could tunnel further requests that bypass the token's scope.
       shouldUpgradeCallback: ({ method, headers }) => method === 'GET' && headers.upgrade?.toLowerCase() === 'websocket'
     }))
-    // Node's HTTP/1.1 server starts to read as soon as it gets a connection. So detach its handler, and pass it only connections that are not HTTP/2.
+    // Node's HTTP/1.1 server starts to read as soon as it receives a connection. So detach the server's connection handler, and call that
+    // handler only for connections that are not HTTP/2.
     const [serveHttp1] = server.listeners('connection') as [(socket: Socket) => void]
     server
       .off('connection', serveHttp1)
@@ -166,7 +167,7 @@ export class HttpListener {
         serveHttp1()
         return void socket.resume()
       }
-      // A gRPC client keeps an idle connection for hours. TCP keepalive detects a client that has vanished.
+      // A gRPC client keeps an idle connection open for hours. So rely on TCP keepalive to detect a client that has vanished.
       socket.setKeepAlive(true, limits.stallMs)
       connection.http2 = http2.serve(socket, this.#createAdmitter(socket, connection), this.#init)
     })
@@ -185,8 +186,8 @@ export class HttpListener {
     const connection = this.#connections.get(socket)
     if (connection === undefined) return
     if (response.socket !== null) return void this.#handleRequest(connection, response, false)
-    // Start a pipelined request only once Node assigns it the socket. Before that, Node does not notify the request if the connection
-    // closes.
+    // Start a pipelined request only after Node has assigned the socket to it. Before that, the request would not be notified if the
+    // connection closed.
     if (++connection.pipelined > this.#init.limits.pipelinedMax) socket.destroy()
     response.once('socket', () => {
       connection.pipelined--
@@ -203,7 +204,7 @@ export class HttpListener {
     try {
       response.assignSocket(socket)
     } catch {
-      // The response to an earlier request still uses the connection.
+      // `assignSocket` has failed, because the response to an earlier request still uses the connection.
       socket.destroy()
     }
     if (connection === undefined || socket.destroyed) return
@@ -277,8 +278,8 @@ export class HttpListener {
   #authorize(socket: Socket, head: RequestHead, member: MemberConnection | undefined): AdmittedRequestInit {
     const { settings, access } = this.#init
     const { remoteAddress } = socket
-    // A member needs no token. But a browser on the member's machine can reach the same loopback address as its program, so reject
-    // cross-site requests.
+    // A member needs no token. But a browser on the member's machine can reach the same loopback address that the member's program calls.
+    // So reject cross-site requests, to prevent CSRF.
     if (member !== undefined)
       assertNotCrossSite(head.headers, settings, ' The addresses of members are only for programs.')
     const token = member === undefined ? authenticateHttpRequest(head, remoteAddress, settings, access) : undefined

@@ -10,12 +10,13 @@ import type { RequestTarget } from './route-request.js'
 const invalidRequestStatuses = new Set([400, 405, 411, 415, 422])
 
 /**
- * Classifies a program's HTTP status for the error rate of the calling member. Returns undefined if the call does not count. 404 can also
- * mean that a record is missing. So it is an error only if the contract declares routes and the request matches none of them.
+ * Classifies a program's HTTP status for the error rate of the calling member. Returns undefined if the call does not count. Status 404 can
+ * mean an unknown route or just a missing record. So it counts as an error only if the contract declares routes and the request matches
+ * none of them.
  */
 export function classifyHttpStatus(status: number, { contract, method }: RequestTarget): CallOutcome | undefined {
-  // A receiver that is unavailable or busy, or that disallows the call, is no evidence of a fault in the caller. Calls between classes
-  // follow the same rule.
+  // An unavailable or busy receiver is no evidence of a fault in the caller, and neither is a disallowed call. So these statuses are not
+  // counted, just as in calls between classes.
   if (status === 429 || status > 500) return undefined
   if (invalidRequestStatuses.has(status)) return 'InvalidInput'
   if (status === 404 && method === undefined && contract.methods.length > 0) return 'UnknownMethod'

@@ -12,7 +12,10 @@ export interface HttpPipeInit {
   readonly exchange: AdmittedHttpExchange
   readonly connections: ProgramConnectionPool
   readonly version: number
-  /** If set, a small response is stored for retries, and the request keeps running for `callMs` after its caller disconnects. */
+  /**
+   * Set for a request with an Idempotency-Key. A response of up to `keptBytesMax` is then stored for retries, and the request keeps running
+   * for `callMs` after its caller disconnects.
+   */
   readonly keeping: Pick<HttpLimits, 'keptBytesMax' | 'callMs'> | undefined
   /** Runs once, with the program's status, or with undefined if the program closed the connection without a response. */
   readonly onStatus: (status: number | undefined) => void
@@ -78,14 +81,16 @@ export class HttpPipe {
   }
 
   /**
-   * Returns how long the upload or download has made no progress, measured from the first call of this method. Returns Infinity if the
-   * request is neither an upload nor a download. A response that is not a file may never end, so it counts as a download only after the
-   * caller has caused backpressure.
+   * Returns how long an upload or download has made no progress. The measurement begins with the first call of this method. Returns
+   * Infinity if the request is neither an upload nor a download.
+   *
+   * A response counts as a download if its headers describe a file. Any other response may be an endless stream, so it counts as a download
+   * only once the caller has caused backpressure.
    */
   measureStallMs(): number {
     const { request, response, body } = this.#init.exchange
-    // Backpressure counts as progress, because the kernel accepts bytes for a slow caller only in large bursts. The listener closes the
-    // connection if the caller stops reading.
+    // Treat backpressure as progress, because the kernel accepts bytes for a slow caller only in large bursts. A caller that stops reading
+    // altogether is handled by the listener, which closes the connection.
     if (response.writableNeedDrain) return 0
     const { 'content-length': length, 'content-disposition': disposition } = this.#upstreamResponse?.headers ?? {}
     const isDownload = (length ?? disposition) !== undefined || this.#hadBackpressure
@@ -138,7 +143,7 @@ export class HttpPipe {
       else response.write(chunk)
     })
     upstreamResponse.on('end', () => {
-      // If the connection breaks, Node still emits `end` for a body without a length. The pipe has then already failed.
+      // If the connection breaks, Node still emits `end` for a body without a length. Ignore that event, because the pipe has already failed.
       if (this.#isOver) return
       if (!response.writableEnded) response.end()
       this.#end(
@@ -181,7 +186,7 @@ export class HttpPipe {
     caller.write(first)
     program.on('error', () => caller.destroy()).on('close', () => caller.destroySoon())
     caller.on('close', () => program.destroy())
-    // Close the program's connection from here, because the program may never close its side.
+    // When the caller has finished sending, close the connection to the program, because the program may never close its side.
     caller.on('end', () => program.destroySoon())
     caller.pipe(program).pipe(caller)
     onStream()

@@ -13,8 +13,8 @@ const idleTimeoutMs = 750
 const readBuffer = Buffer.allocUnsafeSlow(1024 * 1024)
 const smallReadBuffer = readBuffer.subarray(0, 64 * 1024)
 /**
- * Above this number of open connections, the small read buffer is used. Large reads save CPU time, but each slow caller holds two reads in
- * memory.
+ * With more open connections than this, the pool uses the small read buffer. Large reads save CPU time, but each slow caller keeps the data
+ * of two reads in memory.
  */
 const largeReadersMax = 32
 
@@ -68,8 +68,8 @@ export class ProgramConnectionPool {
       if (at >= 0) this.#idle.splice(at, 1)[0]?.destroy()
     }
     const timer = setTimeout(closeIfIdle, idleTimeoutMs).unref()
-    // Turn an `end` that was really a reset into an error. This listener runs before that of Node's client, which would treat a body
-    // without a length as complete.
+    // If an `end` event was really caused by a TCP reset, turn it into an error. This listener runs before the listener of Node's HTTP
+    // client, which would treat a body without a length as complete.
     socket.on('end', () => isEndedByReset(socket) && socket.emit('error', new Error('read ECONNRESET')))
     socket.on('free', () => {
       this.#idle.push(socket)

@@ -1,7 +1,10 @@
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http'
 import { CallError, tokenPrefix } from '@instar/core'
 
-/** The request line and headers of an HTTP request. The version and the token are separate fields, because only the peer uses them. */
+/**
+ * The request line and headers of an HTTP request. The requested version and the token are extracted into separate fields, because they are
+ * meant for the peer and not for the service.
+ */
 export interface RequestHead {
   readonly verb: string
   /** The path and query string that the service receives. */
@@ -9,15 +12,18 @@ export interface RequestHead {
   readonly path: string
   readonly headers: IncomingHttpHeaders
   readonly version: number | undefined
-  /** Present in the requests of `@instar/client/fetch`. `id` comes from an earlier response. */
+  /**
+   * The called contract. Present only in requests of `@instar/client/fetch`. The client computes `fingerprint` from its contract, and
+   * copies `id` from an earlier response.
+   */
   readonly contract?: { readonly fingerprint: string; readonly id: string | undefined } | undefined
   /** The secret of the caller's token. */
   readonly secret: string | undefined
 }
 
 /**
- * Matches an Instar-Version header that names a contract. An older peer rejects such a value, whereas it would ignore a new header and
- * choose its default version.
+ * Matches an Instar-Version header that names a contract. The existing header is reused on purpose: a peer with an older Instar rejects
+ * this value, whereas it would ignore a new header and silently choose its default version.
  */
 const contractVersionPattern = /^contract=([\da-f]{32})(?:; id=([\da-f]{16})|; version=(.*))?$/
 const bearerPattern = new RegExp(`^Bearer +(${tokenPrefix}.*)$`, 'i')

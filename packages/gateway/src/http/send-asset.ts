@@ -71,8 +71,8 @@ function uncompressedFolder({ bundleFolder }: Asset): string {
 }
 
 /**
- * Verifies a file's hash, because browsers would cache a damaged file for a year. Then writes a compressed copy if that is useful, and
- * returns whether it did.
+ * Verifies a file's hash, because browsers would cache a damaged file for a year. Then writes a compressed copy if that is useful. Returns
+ * whether a compressed copy was written.
  */
 async function verifyAndCompress(asset: Asset, type: string): Promise<boolean> {
   const bytes = await readFile(join(uncompressedFolder(asset), asset.sha256))
@@ -80,7 +80,8 @@ async function verifyAndCompress(asset: Asset, type: string): Promise<boolean> {
   if (bytes.byteLength < compressedBytesMin || !compressibleType.test(type)) return false
   const folder = join(asset.bundleFolder, gzipFolder)
   try {
-    // Ignore errors, because the folder usually exists. A recursive `mkdir` could recreate the folder of a bundle that was just removed.
+    // Ignore errors, because the folder usually exists already. Do not use a recursive `mkdir` instead: it could recreate the folder of a
+    // bundle that was just removed.
     await mkdir(folder, 0o700).catch(() => undefined)
     await replaceFileAtomically(join(folder, asset.sha256), await promisify(gzip)(bytes), 0o600)
     return true

@@ -20,7 +20,10 @@ export interface SubscriptionStreamInit {
   readonly requests: readonly WatchRequest[]
   /** Present if the caller is `@instar/client/fetch`. Each event then carries the index of its subscription, and errors are sent as events. */
   readonly contractId: string | undefined
-  /** Returns the version to which the subscriptions must move, or the given version if they stay. */
+  /**
+   * Returns the version that the stream should call now, given its current `version`. If the result differs, the stream resubscribes at the
+   * new version.
+   */
   readonly follow: (version: number) => number
 }
 
@@ -31,7 +34,7 @@ interface Feed {
   readonly suffix: string
   subscription?: Subscription
   sent?: WatchResult
-  /** Whether the feed has just moved to another version. Its next result may then be a duplicate of `sent`. */
+  /** Whether this query has just been resubscribed at another version. Its next result may then be a duplicate of `sent`. */
   hasMoved?: boolean
 }
 
@@ -56,7 +59,7 @@ const copiedBytesMax = 4000
 export class SubscriptionStream {
   readonly #init: SubscriptionStreamInit
   readonly #feeds = new Set<Feed>()
-  /** The feeds that have a result ready and wait for the socket to drain, oldest first. */
+  /** The feeds (watched queries) that have a result ready and wait for the socket to drain, oldest first. */
   readonly #waiting = new Set<Feed>()
   readonly #isShared: boolean
   #version: number
@@ -73,12 +76,15 @@ export class SubscriptionStream {
     for (const feed of this.#feeds) this.#subscribe(feed)
   }
 
-  /** The size of the response's write buffer, if nothing was written since the last `tick`. Otherwise 0. */
+  /** The number of bytes that are stuck in the response's write buffer. It is 0 if anything was written since the last `tick`. */
   get stalledBytes(): number {
     return this.#idleMs > 0 ? this.#init.exchange.response.writableLength : 0
   }
 
-  /** Moves the subscriptions if another version now serves their contract, and sends a heartbeat if one is due. */
+  /**
+   * Runs periodically. If another version now serves the contract of the subscriptions, it resubscribes at that version. It also sends a
+   * heartbeat if one is due.
+   */
   tick(elapsedMs: number, heartbeatMs: number): void {
     this.#idleMs += elapsedMs
     if (this.#feeds.size === 0) return
@@ -86,7 +92,7 @@ export class SubscriptionStream {
     if (this.#idleMs >= heartbeatMs && !this.#isBlocked && this.#init.exchange.response.headersSent) this.#write(':\n')
   }
 
-  /** Ends the stream cleanly. The caller gets the error only if the response has not begun. */
+  /** Ends the stream cleanly. If the response has not begun yet, `error` is sent to the caller. Otherwise the stream just ends. */
   end(error: CallError): void {
     const { exchange } = this.#init
     this.#unsubscribe()
@@ -145,7 +151,8 @@ export class SubscriptionStream {
     const event = encodeEvent(result, this.#isShared)
     if (event instanceof CallError) return this.#fail(feed, event)
     if (!this.#init.exchange.response.headersSent) this.#begin()
-    // A reset event has no id. So if the caller disconnects before the next result, it gets the reset again when it reconnects.
+    // A reset event tells the caller that the state was reverted. The event has no id, so if the caller disconnects before the next result,
+    // it receives the reset again when it reconnects.
     if (isReset) this.#write(`event: reset${feed.suffix}\ndata: null\n\n`)
     if (!this.#isShared) return this.#write(event)
     const name = Buffer.from(`event: message${feed.suffix}\n`)
@@ -195,14 +202,14 @@ function toProblemData(error: CallError): string {
 }
 
 function isTemporary({ code, detail }: CallError): boolean {
-  // Do not let the caller retry a banned query. It would crash the host again whenever the ban expires.
+  // Do not let the caller retry a query that was banned for crashing the host. The query would crash the host again whenever the ban expires.
   if (code === 'MethodBanned') return false
   return isRetryable(code) || code === 'DeadlineExceeded' || detail.retryAfterMs !== undefined
 }
 
 /**
- * Formats the `retry` field with random jitter, because an EventSource adds none. No empty line follows the field, because some clients
- * would then lose their last event id.
+ * Formats the `retry` field of an event stream, and adds random jitter, because an EventSource adds none. No empty line follows the field,
+ * because an empty line would make some clients lose their last event id.
  */
 function toRetryField(afterMs = 0): string {
   return `retry: ${Math.round(Math.max(afterMs, 1000) + 1000 * Math.random())}\n`

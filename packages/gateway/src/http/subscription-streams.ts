@@ -43,7 +43,7 @@ export class SubscriptionStreams {
     return this.#open.has(exchange)
   }
 
-  /** Starts the stream of a request. Returns false if the request is not for a query of a class. @throws CallError, Refusal */
+  /** Starts the stream of a request. Returns false if the request is not for a query of a class. @throws CallError, HttpRejection */
   async maybeStart(exchange: AdmittedHttpExchange): Promise<boolean> {
     const init = this.#init
     const { head } = exchange
@@ -52,8 +52,8 @@ export class SubscriptionStreams {
       const queries = parseWatchedQueries((await exchange.readAll(init.limits.jsonBytesMax)).toString())
       const served = init.served()
       const at = chooseServedVersion(served, findRequestedVersion(served, head))
-      // This request goes to `/`, so it bypasses any rules that a reverse proxy has for the paths of queries. So only a class that is made
-      // for browsers accepts it.
+      // This request goes to `/`, so it bypasses any rules that a reverse proxy applies to the paths of individual queries. For that
+      // reason, accept it only if the class is made for browsers: it has assets, or reads HTTP headers.
       const isForBrowsers = init.assets?.() !== undefined || served.facades.some(each => each.usesHeaders)
       if (!isForBrowsers || exchange.member !== undefined)
         throw new CallError('UnknownMethod', {

@@ -1,9 +1,10 @@
-// Each endpoint of a member has a loopback address, which programs may store and send to each other. So the address is a hash of the
-// member's id and the endpoint's name, and all peers derive the same address without coordination.
+// The local program reaches each endpoint of each member at a loopback address. Programs may store these addresses and send them to each
+// other, so all peers must use the same ones. Each address is therefore a hash of the member's id and the endpoint's name, which needs no
+// coordination.
 //
 // Two peers of one network on one machine cannot both listen at these addresses. So the first peer claims them by listening at one extra
-// address, and the others add their own id to the hash. If an address is in use when it is first assigned, the peer hashes again. A file
-// records every assigned address, so that an address never changes or moves to another member.
+// address, which acts as a lock. The other peers add their own id to the hash. If an address is in use when it is first assigned, the peer
+// hashes again. A file records every assigned address, so that an address never changes or moves to another member.
 
 import { hash } from 'node:crypto'
 import { once } from 'node:events'
@@ -37,7 +38,10 @@ export interface MemberAddressesInit {
 }
 
 const fileSchema = z.strictObject({
-  /** Whether this peer uses the shared addresses, which are the same at every member. */
+  /**
+   * Whether this peer uses the standard loopback addresses, which all members derive alike. False if another peer on this machine has
+   * claimed them.
+   */
   isShared: z.boolean(),
   addresses: z.record(z.string(), z.string().regex(/^127(\.\d{1,3}){3}:\d{1,5}$/))
 })
@@ -197,9 +201,11 @@ function keyOf({ peer, endpoint }: MemberEndpoint): string {
 }
 
 /**
- * Derives one of four billion loopback addresses from a seed. The hosts avoid 127.0.0.0/16, which operating systems use themselves. The
- * ports lie above the ephemeral range of Linux, where hardly any server listens. If only 127.0.0.1 is available, they lie below the ports
- * of programs. Never change this function, because all peers must derive the same addresses.
+ * Derives one of four billion loopback addresses (IP address and port) from a seed. The IP addresses avoid 127.0.0.0/16, which operating
+ * systems use themselves. The ports lie above Linux's ephemeral range, because hardly any server listens there. If only 127.0.0.1 is
+ * available, the ports instead lie below the range that programs use.
+ *
+ * Never change this function, because all peers must derive the same addresses.
  */
 function deriveAddress(seed: string, hasManyHosts: boolean): ListenAddress {
   const bytes = hash('sha256', seed, 'buffer')

@@ -1,7 +1,7 @@
 import { parseBoundedJson, type Endpoint } from '@instar/core'
 import * as z from 'zod'
 
-/** Unknown fields are dropped, so that a later release can add some (§16). */
+/** The schema drops unknown fields, so that a later release of Instar can add fields (§16). */
 const connectionLabelSchema = z.object({
   endpoint: z.string().regex(/^\w{1,32}$/),
   /** The name under which the caller knows the receiver's class. */

@@ -85,8 +85,9 @@ export class IncomingConnections {
   }
 
   /**
-   * Returns the running program's endpoint if the caller's class may call it, or else an error. The permission can also come from a newer
-   * release that this peer serves and may install. Otherwise the first member that installs such a release could not call any other member.
+   * Returns the running program's endpoint if the caller's class may call it, or else an error. The call is also allowed if only a newer
+   * release permits it, provided that this peer serves that release and may install it. Otherwise the first member to install such a
+   * release could not call any other member.
    */
   #findOpenEndpoint(peer: string, { endpoint: name }: ConnectionLabel): Endpoint | CallError {
     const state = this.#init.state()
@@ -117,8 +118,8 @@ export class IncomingConnections {
   }
 
   /**
-   * Selects the version by the same rule as the caller of a class (R2). If this peer will serve the contract soon, it throws `Upgrading`,
-   * so that the call waits.
+   * Selects a served version with the caller's contract, by the same rule as for calls between classes (R2). If this peer will serve the
+   * contract soon, it throws `Upgrading`, so that the call waits.
    */
   #selectVersion({ className, contractId }: ConnectionLabel): number {
     const { log, lineage, versions: progress } = this.#init.state()
@@ -131,7 +132,8 @@ export class IncomingConnections {
     if (served !== undefined) return served.version
     const isComing = (each: CalledClass): boolean =>
       stateOf(each) === 'notYet' && !isFailurePhase(progress.get(each.version)?.phase ?? 'known')
-    // Return a version that is not served. The router then rejects the call with the exact reason.
+    // No version with this contract is served or will be served soon. Return the first one anyway, so that the router rejects the call with
+    // the exact reason.
     if (versions[0] !== undefined && !versions.some(isComing)) return versions[0].version
     throw new CallError('Upgrading', { message: 'This peer does not serve the called contract yet.', retryAfterMs })
   }

@@ -3,7 +3,8 @@
 //   program ─▶ address on loopback ─▶ tunnel with a label ─▶ listener of the receiving peer ─▶ its program or translator
 //              addresses.ts           outgoing.ts            incoming.ts
 //
-// This file keeps the addresses and the file `{members}` up to date with the list of members and the running release.
+// This file keeps the addresses and the members file (the placeholder `{members}`) up to date with the list of members and the running
+// release.
 
 import { mkdir, rename, writeFile } from 'node:fs/promises'
 import type { Socket } from 'node:net'
@@ -38,12 +39,12 @@ export interface MemberCallsInit extends Omit<IncomingConnectionsInit, 'self'> {
   /** Returns the admitted members. Call `membersChanged` when the result changes. */
   readonly members: () => readonly AdmittedMember[]
   readonly health: Pick<CallHealthMonitor, 'recordOutgoingCalls'>
-  /** Runs when `problem` has changed. */
+  /** Runs when the error in `MemberCalls.problem` has changed. */
   readonly onChange: () => void
   readonly log: Pick<Logger, 'warn'>
 }
 
-/** A member, together with the description of the program that the local program calls there. */
+/** A member, together with the description of its program, which the local program calls. */
 type CalledMember = AdmittedMember & { readonly called: CalledProgram }
 
 const retryMs = 5000
@@ -53,14 +54,14 @@ const tunnelsPerConnectionMax = 4
 /** Proxies the incoming and outgoing calls between the programs of members. */
 export class MemberCalls implements MemberSource {
   readonly folder: string
-  /** The error that keeps a member from getting its address or its entry in the members file, if any. */
+  /** The current error, if any, that prevents the peer from opening a member's loopback address or from writing the members file. */
   problem: string | undefined
   readonly #init: MemberCallsInit
   readonly #addresses: MemberAddresses
   readonly #incoming: IncomingConnections
   readonly #outgoing: OutgoingConnections
   readonly #serialize = pLimit(1)
-  /** The version whose code was started last. Its program makes the calls. */
+  /** The version that this peer has started last. The program of that version makes the outgoing calls. */
   #version: number | undefined
   #calledMembers = new Map<string, CalledMember>()
   #list: readonly ProgramMember[] = []
@@ -110,7 +111,7 @@ export class MemberCalls implements MemberSource {
     await Promise.all([this.#incoming.stop(), this.#outgoing.stop()])
   }
 
-  /** Returns the addresses that are open now. */
+  /** Returns the loopback addresses at which the peer now listens for calls to members. */
   addresses(): readonly ListenAddress[] {
     return this.#addresses.listAddresses()
   }
@@ -176,15 +177,15 @@ export class MemberCalls implements MemberSource {
     return listCalledPrograms(log, upgrade, codeVersion)
   }
 
-  /** Returns the members that the program of a version calls, sorted by id. */
+  /** Returns the members that the local program can call at the given version, sorted by id. */
   #listCalledMembers(version: number): CalledMember[] {
     const programs = this.#listCalledPrograms(version)
     if (programs.length === 0) return []
     const { log, lineage, config } = this.#init.state()
     // Always list this peer. A new member's program can start before its certificate arrives, and must still find itself.
     const self = { id: config.peer, labels: config.labels, groups: [], isReachable: true }
-    // Programs exchange their names, so all members must use the same name for this peer. A private network hides the operator's name, so
-    // the name is then derived from the id.
+    // Programs send member names to each other, so all members must use the same name for this peer. A private network hides the name that
+    // the operator has chosen, so there the name is derived from the peer's id.
     const name = this.#init.overlay.privacy.isPrivate() ? undefined : config.name
     const others = this.#init.members().filter(each => each.member.id !== self.id)
     return [{ className: lineage?.className ?? '', name, member: self }, ...others]

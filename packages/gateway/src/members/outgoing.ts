@@ -17,12 +17,15 @@ export interface MemberDestination {
   readonly peer: string
   readonly kind: ProxiedKind
   readonly label: Uint8Array
-  /** False if the network knows that the member is silent. */
+  /** False if the member is known to be silent: it has announced its stop, or a search of the network has not found it. */
   readonly isReachable: boolean
   readonly onOutcome: TunnelSocket['onOutcome']
 }
 
-/** A connection is rejected if its member has sent nothing for this long. The dial continues, so a later connection can succeed. */
+/**
+ * A connection is rejected if the target member has sent nothing for this long. The timeout is shorter for a member that is known to be
+ * silent (down). The dial continues after the timeout, so a later connection can succeed.
+ */
 const connectTimeoutMs = { live: 3000, silent: 500 }
 /** After a failed dial, connections are rejected for this time, so that a busy program cannot flood the network with dials. */
 const redialDelayMs = 250

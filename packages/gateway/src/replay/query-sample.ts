@@ -13,12 +13,15 @@ import { createCallHeader } from '../http/route-request.js'
 import { sampleAgeMsMax, sampledRoutesMax, sampleRefreshMs } from './read-sample.js'
 import { credentialHeaderPattern, replayHostCallTimeoutMs } from './recorded-read.js'
 
-/** One method is called with many kinds of arguments, so the sample keeps more calls per method than it does per route of a program. */
+/**
+ * The number of sampled calls per method. It is higher than the number per route of a program, because one method is called with many kinds
+ * of arguments.
+ */
 const callsPerMethodMax = 4
 const argumentBytesMax = 16 * 1024
 const noBytes = Buffer.alloc(0)
 
-/** Keeps the newest successful queries of up to 200 methods, with four different calls each. */
+/** Keeps the newest successful queries for up to 200 methods. For each method, it keeps up to four different calls. */
 export class QuerySample {
   readonly #methods = new RouteTable<RecordedQuery[]>(sampledRoutesMax)
   readonly #now: () => number
@@ -33,7 +36,10 @@ export class QuerySample {
     this.#onFirst = onFirst
   }
 
-  /** Records a call that has succeeded at a host with these facades. Ignores commands, probes and queries with large arguments. */
+  /**
+   * Records a successful call. `facades` describes the methods that the host serves. Commands, health probes, and queries with large
+   * arguments are not recorded.
+   */
   add(header: HostCallHeader, body: Uint8Array, facades: readonly FacadeDescription[]): void {
     const { revision, method } = header
     if (header.isProbe || body.byteLength > argumentBytesMax || !isQueryOffered(facades, revision, method)) return
@@ -67,7 +73,7 @@ class RecordedQuery implements SampledRead {
   readonly atMs: number
   readonly #header: HostCallHeader
   readonly #body: Uint8Array
-  /** The headers with credentials that the class can read, as alternating names and values. */
+  /** The credential headers that the class can read, as alternating names and values. */
   readonly #credentials: readonly string[]
 
   constructor(
@@ -103,7 +109,10 @@ class RecordedQuery implements SampledRead {
     )
   }
 
-  /** Removes only the credential headers. The caller's name stays, because the peer checks tokens and certificates itself. */
+  /**
+   * Returns a copy of the query without its credential headers, or undefined if it has none. The copy keeps the caller's name, because the
+   * peer, and not the service, checks tokens and certificates.
+   */
   withoutCredentials(): SampledRead | undefined {
     return this.#credentials.length === 0 ? undefined : this.#withoutHeaders(credentialHeaderPattern)
   }

@@ -42,7 +42,7 @@ const unsampledHeaders = new Set([
   'grpc-accept-encoding'
 ])
 
-/** Keeps the newest successful reads of up to 200 routes, from two callers each. */
+/** Keeps the newest successful read requests for up to 200 routes. For each route, it keeps the requests of up to two callers. */
 export class ReadSample {
   readonly #routes = new RouteTable<SampleEntry[]>(sampledRoutesMax)
   readonly #now: () => number
@@ -78,8 +78,8 @@ export class ReadSample {
 }
 
 /**
- * Returns the headers to remove from a sampled request. Signed headers stay: S3 clients sign headers such as `accept-encoding`, and a
- * server rejects the request without them.
+ * Returns the headers to remove from a sampled request. Headers that the request's signature covers are not removed: S3 clients sign
+ * headers such as `accept-encoding`, and a server rejects the request without them.
  */
 function selectDroppedHeaders(signature: string): ReadonlySet<string> {
   const signed = /SignedHeaders=([^,&]+)/.exec(signature)?.[1]?.split(/;|%3B/i)

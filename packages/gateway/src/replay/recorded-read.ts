@@ -33,7 +33,10 @@ const grpcType = 'application/grpc'
 const droppedTranslatorHeaders = new Set([...bodyHeaders].filter(name => name !== 'instar-caller'))
 const noBytes = Buffer.alloc(0)
 
-/** A sampled read that can be replayed. It reaches a rehearsed release as it would reach the real one: directly, or through a past translator. */
+/**
+ * A sampled read request that can be replayed. It takes the same path to a rehearsed release as it would to the real one: either directly,
+ * or through a translator that serves the request's older version.
+ */
 export class RecordedRead implements SampledRead {
   readonly route: string
   readonly revision: number
@@ -100,13 +103,14 @@ async function sendHttpRead(
   signal: AbortSignal
 ): Promise<ReadAnswer> {
   const all = findHeaderValue(headers, 'host') === undefined ? [...headers, 'host', 'localhost'] : [...headers]
-  // Many WebDAV servers cannot read a chunked body.
+  // Set `content-length`, because many WebDAV servers cannot read a chunked body.
   if (body !== undefined && findHeaderValue(headers, 'content-length') === undefined)
     all.push('content-length', `${body.byteLength}`)
   const request = startRequest({ method: verb, path: url, headers: all, signal, createConnection: () => socket }).end(
     body
   )
-  // This listener only prevents an unhandled error. `once` throws the errors before the response, and the loop below throws those after it.
+  // This listener only prevents an unhandled `error` event. Errors are still thrown: by `once` until the response arrives, and by the loop
+  // below afterwards.
   request.on('error', () => undefined)
   const [response] = (await once(request, 'response', { signal })) as [IncomingMessage]
   const { 'content-type': contentType = '' } = response.headers

@@ -47,7 +47,10 @@ const methodNameLimits = { methodsPerVersion: 256, versions: 256 }
 const callersMax = 64
 const useReportIntervalMs = 1000
 
-/** These outcomes prove that the method ran. Other calls do not count as use, so they cannot keep an old version in service (§14). */
+/**
+ * These outcomes prove that the method ran. A call with any other outcome does not count as use of its version, so it cannot keep an old
+ * version from being retired (§14).
+ */
 const executedOutcomes: ReadonlySet<CallOutcome> = new Set([
   'ok',
   'Failed',
@@ -86,7 +89,7 @@ export class CallStatistics {
       this.#addUse(version, record, caller, 1)
   }
 
-  /** Records that a caller uses a version without a call, as an open subscription does. */
+  /** Records that a caller uses a version even though it makes no call, for example because it has an open subscription. */
   addUse(caller: string, version: number): void {
     this.#addUse(version, this.#ensureVersionRecord(version), caller, 0)
   }
@@ -98,7 +101,7 @@ export class CallStatistics {
         for (const [outcome, count] of outcomes) yield { version, method, outcome, count }
   }
 
-  /** Returns the sums for each known version. */
+  /** Returns the total numbers of calls, disallowed calls and errors for each known version. */
   countPerVersion(): Readonly<Record<string, VersionCounts>> {
     const sums: Record<string, VersionCounts> = {}
     for (const { version, outcome, count } of this.entries()) {

@@ -22,8 +22,8 @@ export function isSubscriptionMethod(method: string): boolean {
 }
 
 /**
- * The server side of all subscriptions of one channel. It takes their results only when the caller sends a `$pull`. So a slow channel needs
- * no queue, and all idle subscriptions together count as one running call.
+ * The server side of all subscriptions on one RPC channel. The caller fetches results by long polling: they are taken only when it sends a
+ * `$pull` call. So a slow channel needs no queue, and all idle subscriptions together count as one running call.
  */
 export class ChannelSubscriptions {
   readonly #subscribe: Subscribe
@@ -31,7 +31,10 @@ export class ChannelSubscriptions {
   readonly #open = new Map<number, Subscription>()
   /** The subscriptions that have a result or an error ready, oldest first. */
   readonly #ready = new Set<number>()
-  /** The functions that wake the waiting calls: the `$pull`, and each `$watch` under its subscription number. */
+  /**
+   * The functions that wake the pending long-poll calls. The key is `pull` for the `$pull` call, and the subscription number for each
+   * `$watch` call.
+   */
   readonly #waiting = new Map<number | 'pull', () => void>()
   /** The update that did not fit into the last reply. */
   #leftOver: Uint8Array | undefined
@@ -102,8 +105,8 @@ export class ChannelSubscriptions {
   }
 
   /**
-   * Checks that the channel still belongs to the caller that subscribed. Otherwise a new hello with another credential could keep the
-   * subscriptions of a revoked credential alive.
+   * Checks that the channel still belongs to the caller that subscribed. Otherwise a caller whose credential was revoked could keep its
+   * subscriptions alive by sending another credential in a new hello (handshake message).
    */
   #authorize({ caller }: AuthenticatedCaller): AuthenticatedCaller['token'] | CallError {
     const identity = this.#identify()
@@ -172,12 +175,12 @@ export class ChannelSubscriptions {
 }
 
 /**
- * Returns the key under which quotas count a caller. A client can create any number of peer ids, so all clients of a token share one
- * account, and so do all clients without a token.
+ * Returns the account under which quotas count a caller. A client can create any number of peer ids, so its id cannot be the account.
+ * Instead, all clients with the same token share one account, and all clients without a token share another.
  */
 function toQuotaAccount({ caller, kind, token }: AuthenticatedCaller): string {
   if (kind === 'member') return caller
-  // Use the token's HTTP account name, so that one limit applies to both HTTP and libp2p.
+  // Use the account name that the token also has over HTTP, so that one limit covers the token's HTTP and libp2p subscriptions together.
   return token === undefined ? 'public' : toCallerName({ kind: 'http', token: token.name })
 }
 

@@ -24,9 +24,12 @@ import { ChannelSubscriptions } from './channel-subscriptions.js'
 import type { Router } from './router.js'
 
 export interface OutgoingRpcCall extends Omit<OutgoingCall, 'kind'>, Pick<RpcCall, 'kind'> {
-  /** The contract that an object calls. An operator's call has none, and goes to its `version`. */
+  /**
+   * The id of the called contract, if the service makes the call. An operator's call has no contract id, and goes to the version in its
+   * `version` field.
+   */
   readonly contractId?: string
-  /** Chooses the class and version again for each attempt. @throws CallError */
+  /** Returns the class and version to call. It runs again for each attempt. @throws CallError */
   readonly at?: () => CalledClass
 }
 
@@ -39,7 +42,7 @@ export interface OutgoingRpcInit {
   readonly versionLog: () => VersionLog
   /** Returns the versions that a peer serves, according to its last announcement. */
   readonly servedBy?: (peer: string) => readonly [number, number] | undefined
-  /** Runs if the called peer has a different descriptor for the same version number (§6). */
+  /** Runs on a fork: the called peer has a different signed upgrade under the same version number (§6). */
   readonly onOtherHistory?: (peer: string) => void
 }
 
@@ -120,7 +123,7 @@ interface ContractCall {
   /** The versions that the receiver has last announced. They may have changed since. */
   readonly served: RoutingTable['served']
   readonly isQueued: boolean
-  /** Returns the sender's own routes. */
+  /** Returns the routing table of the sending peer. */
   readonly routes: () => RoutingTable
 }
 
@@ -146,7 +149,8 @@ async function sendToContract(log: VersionLog, call: ContractCall, send: Send): 
       remaining = remaining.toSpliced(remaining.indexOf(at), 1)
       at = findFirstServed(remaining, thrown.detail.served)
       if (at !== undefined) continue
-      // After a fork error, only a call from the outbox is retried. Other calls cannot wait until the root role has resolved the fork.
+      // After an error that indicates a fork, retry only a call from the outbox (the persistent queue of calls). Other calls cannot wait
+      // until the holders of the root keys have resolved the fork.
       const shouldWait = forkCodes.includes(thrown.code) ? call.isQueued : mayServeLater(log, versions, thrown)
       throw shouldWait || shouldAwaitOwnRollback(call, versions, thrown)
         ? new CallError('NotYet', thrown.detail)
@@ -167,8 +171,8 @@ function isVersionRejection(thrown: unknown): thrown is CallError {
 }
 
 /**
- * Whether a queued call that got `Superseded` should wait. Peers revert at different times, so this peer may still roll back too. That
- * rollback can convert the call to the old contract.
+ * Whether a queued call should wait after the receiver has rejected it with `Superseded`. Peers revert a release at different times, so
+ * this peer may soon roll back too. Its rollback can then convert the call to the old contract.
  */
 function shouldAwaitOwnRollback(
   { isQueued, routes }: ContractCall,
@@ -182,7 +186,10 @@ function shouldAwaitOwnRollback(
   )
 }
 
-/** Whether the receiver is starting, knows a version that is still unknown here, or has yet to load a version with the contract. */
+/**
+ * Whether the receiver may serve the called contract later. It may if it is still starting, if it knows a version that this peer does not
+ * know yet, or if it has yet to load a version with the contract.
+ */
 function mayServeLater(
   log: VersionLog,
   versions: readonly CalledClass[],

@@ -21,7 +21,7 @@ export interface RouterInit {
   /** Returns the routing table for all versions. Runs on every call, so it must be fast. */
   readonly routes: () => RoutingTable
   readonly host: Pick<CallPort, 'call'>
-  /** Returns the description of a revision's methods, which is needed to check a token's scope. */
+  /** Returns the description of the methods of a revision (contract version). The router needs it to check a token's scope. */
   readonly facadeOf?: (revision: number) => FacadeDescription | undefined
   /** Receives the outcome of every call, even if the router has refused the call. */
   readonly record: CallStatistics
@@ -68,13 +68,15 @@ export function createRouter(init: RouterInit): Router {
     if ((header.hops ?? 0) > hopsMax) throw recordFailure(caller, header, createTooManyHopsError(header))
     const routing = routeCall(header, init.routes(), notYetRetryAfterMs)
     if ('refusal' in routing) {
-      // Notify only if the caller is a member, because a client has no trust documents that this peer could fetch.
+      // Call `onHigherVersion` only if the caller is a member. A client has no trust documents (the signed lists of versions) that this
+      // peer could fetch.
       if (routing.news && call.from === 'member' && isNotificationDue(caller)) init.onHigherVersion?.(caller, version)
       throw recordFailure(caller, header, routing.refusal)
     }
     if (call.token !== undefined) assertCallInScope(call.token, header, body, init.facadeOf?.(routing.revision))
     const isFromObject = (header.hops ?? 0) > 0
-    // A `$committed` call is sent through the host as a trivial call, so that it waits until a running switch has ended.
+    // The built-in method `$committed` checks whether committed code serves a version. Send a trivial call through the host first, so that
+    // the response waits until any running switch has ended.
     const asksIfCommitted = isFromObject && header.method === committedMethodName
     const method = asksIfCommitted ? contractMethodName : header.method
     try {
@@ -86,7 +88,8 @@ export function createRouter(init: RouterInit): Router {
       return asksIfCommitted ? encodeValue(!isProvisional(version)) : result
     } catch (thrown) {
       const error = toCallError(thrown, 'the host failed: ')
-      // Look at the route again, because a switch may have begun since the call arrived.
+      // Check again whether the route is provisional (other code may serve this version soon), because a switch may have begun since the
+      // call arrived.
       const mayEnd = isFromObject && (routing.isProvisional ?? isProvisional(version))
       throw recordFailure(caller, header, mayEnd ? toProvisionalError(error) : error)
     }
@@ -99,8 +102,8 @@ function createTooManyHopsError({ className, method, hops, trail }: CallHeader):
 }
 
 /**
- * The revision that serves a call, or the error that rejects it. If `news` is true, the caller seems to have trust documents that this peer
- * does not have yet.
+ * The result of routing a call: the revision (contract version) that serves it, or the error that rejects it. If `news` is true, the caller
+ * seems to know signed versions that this peer has not fetched yet.
  */
 export type RoutingDecision =
   | { readonly revision: number; readonly isProvisional?: true }
@@ -125,8 +128,8 @@ export function routeCall(
   const route = routes.entries.find(each => each.version === version)
   if (route === undefined) return routeUnknownVersion(version, routes, retryAfterMs)
   if (header.chainId !== undefined && header.chainId !== route.chainId) {
-    // The caller has a different descriptor for the same version number (R20). Both peers exchange descriptors as evidence of the fork, and
-    // refuse each other's calls.
+    // This is a fork: the caller has a different descriptor (signed upgrade) for the same version number (R20). The two peers exchange
+    // their descriptors as evidence, and refuse each other's calls.
     const message = `the caller expects a different version ${version} (chain id ${header.chainId}, here ${route.chainId}), so no call to that version or a later one is served`
     return { refusal: new CallError('Diverged', buildErrorDetail(routes, message)), news: true }
   }
@@ -175,7 +178,7 @@ function routeUnknownVersion(version: number, routes: RoutingTable, retryAfterMs
     const message = `version ${version} is not known here yet; the newest known is ${routes.newest}`
     return { refusal: createNotYetError(message, routes, retryAfterMs), news: version > routes.newest }
   }
-  // A version older than every entry in the routing table went out of service before this peer joined.
+  // If the version is older than every entry in the routing table, it was retired before this peer joined.
   const message = `version ${version} is not served here: ${describeServedVersions(routes)}`
   const code = version < (routes.entries[0] as VersionRoute).version ? 'Retired' : 'UnknownVersion'
   return { refusal: new CallError(code, buildErrorDetail(routes, message)), news: false }

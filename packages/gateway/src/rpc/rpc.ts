@@ -141,7 +141,10 @@ export class Rpc {
     this.#helloTimer ??= setTimeout(() => this.sendHello(), helloDebounceMs).unref()
   }
 
-  /** Resends the hello to all connected peers. Call it when the hello's list of other peers' addresses has a new entry. */
+  /**
+   * Resends this peer's hello (handshake message) to all connected peers. The hello lists addresses of other peers, so call this method
+   * when that list has a new entry.
+   */
   addressesChanged(): void {
     this.#sentHello = ''
     this.helloChanged()
@@ -175,7 +178,8 @@ export class Rpc {
     { signal, isAsked }: { signal?: AbortSignal; isAsked?: true }
   ): Promise<HelloExchangeResult> {
     let hello = this.#buildHello(peer, undefined)
-    // In a private network, the remote credential decides how much of this peer's hello is sent. So wait for the remote hello first.
+    // In a private network, the remote end's credential decides how much of this peer's hello (handshake message) it may see. The
+    // credential arrives in the remote hello, so wait for that first.
     const waits = isAsked && this.#init.helloFilter?.() !== undefined
     const identify = this.#init.access.createChannelGuard(peer)
     let theirHello: RpcHello
@@ -227,13 +231,17 @@ export class Rpc {
     const own = this.#init.hello()
     const filter = this.#init.helloFilter?.()
     if (filter === undefined) return own
-    // Always send at least a minimal hello. Without one, the remote end could not make a call, and so would not learn why it is rejected.
+    // Always send at least a minimal hello (handshake message). Without one, the remote end could not make a call, and so would never
+    // receive the error that explains its rejection.
     return (
       filter(own, peer, theirs) ?? { format: own.format, network: own.network, role: 'peer', versions: [], instar: '' }
     )
   }
 
-  /** Returns the addresses of a member. A caller gets them only if it may also see the addresses in this peer's hello. */
+  /**
+   * Returns the addresses of the requested member. The result is empty if the caller may not see the addresses in this peer's hello
+   * (handshake message) either.
+   */
   async #locate(caller: string, theirs: RpcHello, body: Uint8Array): Promise<Uint8Array> {
     const mayKnow = this.#buildHello(caller, theirs).addresses !== undefined
     const addresses = mayKnow ? await this.#init.locate?.(new TextDecoder().decode(body)) : undefined
@@ -256,7 +264,8 @@ export class Rpc {
     try {
       this.#pool.add(peer, await this.#handshake(new Libp2pTransport(stream), peer, { isAsked: true }))
     } catch (thrown) {
-      // The remote end has already received the error. Tell the local operator only if the remote peer belongs to another network.
+      // The remote end has already received the error. Log it at level `info`, which the operator sees, only if the remote peer belongs to
+      // another network.
       const level = thrown instanceof InstarError && thrown.code === 'WrongNetwork' ? 'info' : 'debug'
       this.#init.log[level]({ peer, cause: messageOf(thrown) }, 'refused a connection for calls')
     }

@@ -96,7 +96,7 @@ async function load(request: HostLoadRequest): Promise<readonly FacadeDescriptio
   loaded = request
   if (Object.keys(request.config).length > 0) redact = createRedactor(request.config)
   if (scratch === 'copy') {
-    // The signal never aborts, because the peer kills this process to end a rehearsal.
+    // Pass a signal that never aborts. The peer cancels a rehearsal by killing this process instead.
     rehearsal = new TransformRehearsal({
       signal: new AbortController().signal,
       ...buildRuntimeOptions(request, hooks),
@@ -234,12 +234,13 @@ function openCallChannel(): void {
 }
 
 function outgoing({ args, signal, request, contractId, ...call }: OutgoingCall): Promise<Uint8Array> {
-  // In a replay, a query that calls another peer then ends with `Failed`. That error does not stop the release (R23).
+  // A replay cannot call other peers. A query that tries to do so ends with `Failed`, and that error does not stop the release (R23).
   if (loaded?.replayAtMs !== undefined)
     return Promise.reject(new CallError('Unreachable', { message: 'a replay reaches no peer', executed: 'no' }))
   if (channel === undefined || loaded?.scratch === true)
     return Promise.reject(new InstarError('HostFailed', 'A rehearsal cannot call other peers.'))
-  // The contract id travels in the header field `chainId`, which is unused on this channel. The peer sets the real chain id later.
+  // Send the contract id in the header field `chainId`, which is otherwise unused between the host and its peer. The peer later replaces it
+  // with the real chain id.
   return channel.request({ ...call, chainId: contractId, seq: 0, doneBelow: 0, ...request }, args, { signal })
 }
 

@@ -1,8 +1,8 @@
 import { messageOf } from '@instar/core'
 
 /**
- * Lets a debugger attach to this process, on loopback. Only the host that has the state open listens, so a peer keeps one port across its
- * switches. Returns a function that frees the port.
+ * Lets a debugger attach to this process, on loopback. Only the host process that has the state open listens, so successive hosts of a peer
+ * can use the same port. Returns a function that frees the port.
  */
 export function listenForDebugger(port: number): () => void {
   const { close, open } = process.getBuiltinModule('node:inspector')
@@ -11,7 +11,7 @@ export function listenForDebugger(port: number): () => void {
   } catch (thrown) {
     process.stderr.write(`no debugger can attach: ${messageOf(thrown)}\n`)
   }
-  // Node would not exit while a debugger is attached.
+  // Close the inspector on exit, because Node would not exit while a debugger is attached.
   process.once('exit', close)
   return () => {
     process.off('exit', close)

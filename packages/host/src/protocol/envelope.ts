@@ -4,8 +4,8 @@ import type { EncodedCallResult, HttpExchange } from '@instar/simulator-runtime/
 import { withCacheHeaders } from './cache-headers.js'
 
 // When the peer passes an HTTP call to its host process, it wraps the call in an envelope that carries the HTTP headers. The arguments are
-// sent as `[verb, headers, arguments, isForeign]`, and the result as `[status, headers, result]`. The host recognizes such a call by the
-// caller's name, which only the peer can set.
+// sent as `[verb, headers, arguments, isForeign]`, and the result as `[status, headers, result]`. The host recognizes a wrapped call by the
+// name of the caller. Only the peer can set that name.
 
 type Request = readonly [verb: string, headers: readonly string[], args: Uint8Array, isForeign?: boolean | undefined]
 type Result = readonly [status: number | undefined, headers: readonly string[], result: Uint8Array]
@@ -24,9 +24,11 @@ export function fromResultEnvelope(bytes: Uint8Array): Result {
 }
 
 /**
- * Unwraps an HTTP call in the host process, runs it, and wraps the result. The call may send several requests to the program. The result
- * carries the cookies from all responses. The status and other headers come from the last request that used the same HTTP verb as the
- * caller. A class sets its status and headers itself.
+ * Unwraps an HTTP call in the host process, runs it, and wraps the result.
+ *
+ * If the service is a program, one call may send several requests to that program. The result then carries the cookies from all responses.
+ * Its status and other headers come from the response to the last request that used the caller's HTTP verb. If the service is a class, it
+ * sets the status and headers itself.
  */
 export async function serveEnvelopedCall(
   envelope: Uint8Array,

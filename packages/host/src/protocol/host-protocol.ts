@@ -42,8 +42,8 @@ export interface HostRequests {
   /** Imports all modules and native code. None of the service's code runs before this request. */
   load: Request<HostLoadRequest, readonly FacadeDescription[]>
   /**
-   * Opens the state, runs the transforms that are due, and then serves calls. Cancelling makes the request fail, unless the state has
-   * already been upgraded.
+   * Opens the state, runs the transforms that are due, and then serves calls. If the request is cancelled before the state has been
+   * upgraded, it fails. A later cancellation has no effect.
    */
   open: Request<void, StateMeta, SwitchStageReport>
   /** Changes the served versions without restarting the process. The response is undefined if the change needs a new process. */
@@ -60,20 +60,23 @@ export interface HostRequests {
   copyState: Request<{ readonly to: string; readonly sample?: StateSampleLimits }, CopiedState, StateCopyProgress>
   /** Runs all transforms on a copy of the state. */
   rehearse: Request<DataCountRequest | undefined, TransformRehearsalResult, SwitchStageReport>
-  /** Passes the entries of a copy to the new `readEntry`, for at most this many milliseconds. */
+  /**
+   * Passes the entries of a copy of the state to the new version's `readEntry`, the author's check of a stored entry. The argument is the
+   * time limit in milliseconds.
+   */
   replayEntries: Request<number, EntryReplayResult>
   /** Refuses new calls and waits for running calls. Interrupts calls that are still running after the given number of milliseconds. */
   drain: Request<number, { readonly cut: number }>
   /** Closes the state, so that another process can open it. The same process can also open it again. */
   close: Request<void, void>
   /**
-   * Deletes old states, except those with the given generation numbers. Returns the remaining states, or undefined if no state is open or
-   * deletion failed.
+   * Deletes the old states (backups from before earlier upgrades), except those whose `generation` id is listed. Returns the remaining old
+   * states. Returns undefined if no state is open or the deletion failed.
    */
   keepStates: Request<readonly number[] | 'all', readonly OldState[] | undefined>
   /** Replaces the list that `ctx.members` returns. The argument comes from `encodeMembers`. The state need not be open. */
   setMembers: Request<string, void>
-  /** Stops reporting stale results for these runs of watched queries. */
+  /** Stops tracking the given runs of watched queries. The host then no longer reports when their results become stale. */
   forgetRuns: Request<readonly number[], void>
   /** These three requests are the methods of `TimerControl`. They fail with `Stopped` if the host accepts no calls. */
   takeDueTimers: Request<Parameters<TimerControl['takeDue']>, DueTimers>
@@ -92,7 +95,7 @@ export interface HostRequests {
 export interface HostEvents {
   /** Node has started, and the host is ready for requests. No code of the service has run yet. */
   started: true
-  /** A simulation object has finished building its state. The value is its class revision. */
+  /** A simulation object has finished building its state. The value is the revision (contract version) that it serves. */
   built: number
   /** The progress of a simulation object that is building its own state. The host reports every unfinished build before it responds to `open`. */
   building: TwinBuildProgress
@@ -102,13 +105,13 @@ export interface HostEvents {
   simulationFailed: SimulationObjectFailure
   /** The version on trial has written an entry that the old class cannot read (§8). The value identifies the entry. */
   unreadable: string
-  /** The ids of the runs of watched queries whose results a write has made stale. */
+  /** The ids of the watched-query runs whose results are stale because of a write. */
   stale: readonly number[]
   /** The counts of recently completed outgoing calls and of their errors (§15). */
   callsEnded: OutgoingCallCounts
   /** The revisions (versions of the contract) that have pending timers; see `HostRuntimeInit.onTimers`. */
   timers: readonly number[]
-  /** The code of this bundle has thrown an unexpected error. The frames name the author's files. */
+  /** The code of a bundle has thrown an unexpected error. The frames in `stack` name the author's source files. */
   exception: { readonly bundle?: string | undefined; readonly message: string; readonly stack: readonly string[] }
   /** An uncaught error, without its stack. The process ends right after this event. */
   crashed: string
@@ -119,21 +122,27 @@ export interface HostLoadRequest extends Pick<HostRuntimeInit, 'plan' | 'network
   /** The path of each module. The key is the result of {@link moduleKey}. */
   readonly modules: Readonly<Record<string, string>>
   /**
-   * The kind of rehearsal, or `false` if the host serves real calls. With `true`, the host serves calls on an empty state or in a replay,
-   * and cannot call other peers. With `copy`, it runs the transform on a copy of the real state.
+   * Whether this host is a rehearsal, and of which kind:
+   *
+   * - `false`: the host serves real calls.
+   * - `true`: the host serves calls on an empty state or in a replay, and cannot call other peers.
+   * - `copy`: the host runs the transform on a copy of the real state.
    */
   readonly scratch: boolean | 'copy'
-  /** The folder for the empty state of `warmUp`. Without it, the host does not warm up. */
+  /** The folder in which `warmUpStorage` opens an empty state. If undefined, the host skips the warm-up. */
   readonly warmUpIn: string | undefined
   /** The port on which a debugger can attach while the state is open. */
   readonly inspectPort?: number | undefined
   /** The versions that the host would serve after a rollback. Set only for a rehearsal on a copy of the state (`scratch: 'copy'`). */
   readonly back?: HostPlan
-  /** The plan of the serving host. Set only for a rehearsal on a copy of the state, if the upgrade keeps the state as it is. */
+  /**
+   * The plan (the versions and their code) of the host that serves real calls. Set only for a rehearsal on a copy of the state, and only if
+   * the upgrade does not convert the state.
+   */
   readonly running?: HostPlan
   /**
-   * Set if the host serves replayed queries on a copy. `ctx.now()` returns this fixed time, so that no entry expires between the old and
-   * the new version's replay.
+   * Set if the host serves replayed queries on a copy of the state. `ctx.now()` then returns this fixed time, so that no entry expires
+   * between the replay at the old version and the replay at the new version.
    */
   readonly replayAtMs?: number
   /** For tests: the process kills itself after this many commands, before it responds to the last one. */

@@ -121,7 +121,7 @@ export class HostRequestClient {
       this.#init.events[message.event](message.value as never)
       return
     }
-    // A response to an unknown request has arrived too late, and is dropped.
+    // If the request is no longer pending, its response has arrived too late and is dropped.
     const request = this.#pending.get(message.id)
     if ('progress' in message) request?.onProgress?.(message.progress as never)
     else if ('answer' in message) request?.resolve(message.answer)

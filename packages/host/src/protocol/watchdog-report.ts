@@ -3,7 +3,7 @@ import { writeSync } from 'node:fs'
 import { formatRaiseTimeoutHint, maybeParseJson, omitUndefined, type FailedCall } from '@instar/core'
 import { describeProcessExit, type ProcessExit } from '@instar/sandbox'
 
-/** One function on the stack of the host's main thread. `of` is the class of its `this`, if there is one. */
+/** One function on the stack of the host's main thread. The field `of` names the class of the function's `this` value, if there is one. */
 export interface StackFrame {
   readonly function: string
   readonly of?: string
@@ -122,8 +122,8 @@ export interface RunningMethod {
 /** A call that a host is serving. */
 export interface ServedCall extends FailedCall {
   /**
-   * Set once the host has responded to the call. A timer that the call started keeps the call's async context, but may by then be working
-   * for other callers.
+   * Set once the host has responded to the call. From then on, the call is not blamed for a crash. A timer that the call has started still
+   * runs in the call's async context, but may by then be working for other callers.
    */
   isAnswered?: true
 }

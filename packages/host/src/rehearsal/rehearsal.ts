@@ -38,10 +38,10 @@ export type HostRehearsalInit = Omit<HostProcessInit, 'plan' | 'stateDirectory' 
 /**
  * Tries new code before the peer uses it (§2). For each plan, a new process imports all modules, opens a temporary state, runs the
  * transforms, and closes the state. All plans share one state, which starts empty. The process cannot read the peer's data, and never has
- * the machine's network. Code that throws, exits, loops or fills the memory fails here, and no call is affected (P2).
+ * access to the machine's network. Code that throws, exits, loops or fills the memory fails here, and no call is affected (P2).
  *
  * @param work runs while the state is open
- * @param network a private network in which the port of the plans leads to a rehearsed program
+ * @param network a private network namespace, in which a rehearsed program listens at the port that the plans name
  * @throws InstarError
  */
 export async function rehearseOnEmptyState<T>(
@@ -72,7 +72,10 @@ export async function rehearseOnEmptyState<T>(
   }
 }
 
-/** Returns a narrow view of an open host: its plan, its façades and a function that calls it. */
+/**
+ * Returns a narrow view of an open host: its plan, its façades (the versions that it serves, with their methods), and a function that calls
+ * the host.
+ */
 export function toCallableHost({ plan, facades, channel }: HostProcess): IsolatedHost {
   return { plan, facades, call: (header, body, signal) => channel.request(header, body, { signal }) }
 }
@@ -94,7 +97,8 @@ async function startRehearsalHost(
     ...init,
     modulePath: ref => modules.get(moduleKey(ref)) ?? init.modulePath(ref),
     stateDirectory: join(folder, 'state'),
-    // A serving class could replace the folder with a symbolic link. A mount in the form `{ from, to }` follows no link.
+    // Guard against a symlink attack: the code of the serving class could replace the folder with a symbolic link. A mount in the form `{
+    // from, to }` does not follow links.
     reach: {
       read: readable,
       write: [{ from: folder, to: folder }],
@@ -109,14 +113,14 @@ async function startRehearsalHost(
 export interface StateRehearsalInit extends HostRehearsalInit, StateRehearsalRequest {
   /** The directory of the real state. The rehearsal only measures its size. */
   readonly stateDirectory: string
-  /** The plan of the serving host, if the upgrade keeps the state as it is. */
+  /** The plan (the versions and their code) of the host that serves real calls. Set only if the upgrade does not convert the state. */
   readonly running: HostPlan | undefined
   readonly copyState: (to: string, options: StateCopyOptions) => Promise<CopiedState>
 }
 
 /**
  * Rehearses an upgrade once, on a copy of the real state. The result must pass the author's check, and contain only decodable entries.
- * `instar upgrade check` tests that a transform survives a crash (R13).
+ * Crashes are not simulated here: `instar upgrade check` tests that a transform survives them (R13).
  *
  * The serving host makes the copy while it keeps serving calls. The transform runs in a separate low-priority process that can access only
  * the copy. The copy is deleted afterwards. This function never throws.
@@ -143,10 +147,16 @@ export function rehearseOnStateCopy(init: StateRehearsalInit): Promise<StateRehe
   })
 }
 
-/** These limits keep a large state from delaying an urgent patch. The time limit applies once to the copy, and once to `readEntry`. */
+/**
+ * Limits for the sample of entries, so that a large state does not delay an urgent patch. The time limit applies separately to copying the
+ * entries and to passing them to `readEntry`.
+ */
 const sampleLimits: StateSampleLimits = { entriesMax: 20_000, bytesMax: 16 * 1024 * 1024, durationMsMax: 5000 }
 
-/** Passes a sample of the real entries to the new `readEntry`, in a separate process. It runs and measures no upgrade. Never rejects. */
+/**
+ * Passes a sample of the real state's entries to the new version's `readEntry`, the author's check of a stored entry. This happens in a
+ * separate process. The upgrade itself is neither run nor measured. Never rejects.
+ */
 export function replaySampledEntries(init: StateRehearsalInit): Promise<StateRehearsalResult> {
   const { scratch, log, now, onProgress } = init
   return rehearseOnCopy({ scratch: () => scratch, log }, init, async (folder, signal) => {
@@ -158,8 +168,8 @@ export function replaySampledEntries(init: StateRehearsalInit): Promise<StateReh
       toReplay(await host.replayEntries(sampleLimits.durationMsMax, signal), init)
     ).catch((thrown: unknown): ReplayResult => {
       if (!isUpgradeAtFault(thrown, signal)) throw thrown
-      // The version that runs now may have caused the hang or the crash. So the new version does not fail, and the operator can accept it
-      // with a resume.
+      // The hang or the crash may be the fault of the version that runs now. So the new version is only stopped, and not marked as failed.
+      // It can still be accepted with `instar resume`.
       const words = `did not finish: ${stripFullStop(messageOf(thrown))}`
       return {
         isOfEntries: true,

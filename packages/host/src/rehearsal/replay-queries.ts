@@ -1,9 +1,9 @@
-// Replays the recent queries of a class, by the same rules as for programs (docs/concepts/health.md#the-replay). The running code serves
-// them on a copy of the state. The new code then upgrades that copy, and serves them too.
+// Replays the recent queries of a class, by the same rules as for programs (docs/concepts/health.md#the-replay). First the running code
+// serves the queries on a copy of the state. The new code then upgrades that copy, and serves the same queries.
 //
-// The arguments can be secrets, so the peer drops all output and errors of these processes (R23). The author needs the errors of the rest
-// of the rehearsal, so the replay runs afterwards, on a copy of its own. The copy is complete, because even correct code fails if entries
-// are missing.
+// The arguments can be secrets, so the peer drops all output and errors of the replay's processes (R23). But the author needs to see the
+// errors of the rest of the rehearsal. So the replay runs separately, after the rehearsal and on its own copy. That copy contains the whole
+// state, because even correct code fails if entries are missing.
 
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -37,26 +37,32 @@ interface QueryReplayInit extends StateRehearsalInit {
   readonly queries: readonly SampledRead[]
 }
 
-/** These limits keep a large state from delaying an upgrade that needs no other copy, such as an urgent patch. */
+/**
+ * Limits for the copy of the state. They apply if only the replay needs a copy, as for an urgent patch, so that a large state does not
+ * delay the upgrade.
+ */
 const copyLimits = { bytesMax: 256 * 1024 * 1024, durationMsMax: 10_000 }
 const stateTooLargeReason = 'the state is too large for a quick copy (`instar peer rehearse` has no limit)'
 
 /**
- * How long the replay waits for a host to settle. A host has its data as soon as it is open, so the wait only covers a short load spike on
- * the machine.
+ * How long the replay waits before it retries a query whose responses differ. A host has all its data as soon as it is open, so the delay
+ * only needs to outlast a short load spike on the machine.
  */
 const settleMs = 1000
 
 /** Thrown to skip a replay that cannot compare anything. The message is the reason, and is shown after the word "because". */
 class ReplaySkippedError extends Error {}
 
-/** Whether a host with these façades serves the named method as a query. */
+/** Whether a host serves the named method as a query. `facades` describes the methods of each version that the host serves. */
 export function isQueryOffered(facades: readonly FacadeDescription[], revision: number, name: string): boolean {
   const method = facades.find(each => each.revision === revision)?.methods.find(each => each.name === name)
   return method?.kind === 'query' && method.disallowed === undefined
 }
 
-/** Replays the queries after a rehearsal, and adds the result to its report. It never fails the version, and never rejects. */
+/**
+ * Replays the sampled queries after a rehearsal, and adds the result to the rehearsal's report. It never marks the version as failed, and
+ * its promise never rejects.
+ */
 export async function addQueryReplay(
   init: QueryReplayInit,
   report: StateRehearsalReport
@@ -124,8 +130,8 @@ async function makeCopy(init: QueryReplayInit, folder: string): Promise<void> {
 }
 
 /**
- * Starts a host on the copy with the plan of `init`, and keeps it running until `work` ends. The errors of this function never quote the
- * process's output, which may contain secrets (R23).
+ * Starts a host that runs `init.plan` on the copy of the state, and keeps it running until `work` ends. The errors that this function
+ * throws never quote the process's output, which may contain secrets (R23).
  */
 async function withMutedHost<T>(
   init: StateRehearsalInit,

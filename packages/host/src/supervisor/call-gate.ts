@@ -108,8 +108,8 @@ export class CallGate {
   }
 
   /**
-   * Returns the calls that may have been running when `host` exited, one per caller and method. Timed-out calls are included, unless the
-   * host has responded to any call since the timeout.
+   * Returns the calls that may have been running when `host` exited, one per caller and method. A call that has timed out may still have
+   * been running, so it is included if the host has not responded to any call since that timeout.
    */
   listInFlightCalls(host: HostChannel): readonly HostCallHeader[] {
     const { interrupted, overrun } = this.#unsettledOf(host)
@@ -218,7 +218,8 @@ export class CallGate {
         const error = toCallError(thrown)
         const elapsedMs = now() - sentAt
         const { isStored, http } = error.detail
-        // A stored error is the response to a duplicate call. The original call was already counted, so do not count it again.
+        // `isStored` marks an error that the host returned from its stored results, because the call was a duplicate. The original call was
+        // already counted, so do not count the error again.
         if (isStored !== true)
           health?.recordResponse(window, header, elapsedMs, { code: error.code, status: http?.status })
         this.#handleFailure(call, to, error, elapsedMs)
@@ -228,7 +229,7 @@ export class CallGate {
 
   #handleFailure(call: PendingCall, from: HostChannel, error: CallError, elapsedMs: number): void {
     if (error.code === 'Unreachable') {
-      // The host's socket closed, so its exit event will follow. Stop sending calls to this host now.
+      // The host's socket has closed, so the host's exit event will follow. Stop sending calls to this host now.
       if (this.#state === 'open' && this.#host === from) this.markDown()
       const { interrupted, ending } = this.#unsettledOf(from)
       if (ending === undefined) interrupted.push({ call, error })

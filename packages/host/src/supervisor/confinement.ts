@@ -27,7 +27,8 @@ export function buildNodePermissionArguments(read: readonly string[], write: rea
     '--permission',
     '--allow-addons',
     '--allow-worker',
-    // Node warns about the two flags above. That warning would appear as the cause of every crash that prints nothing itself.
+    // Suppress Node's warning about the two flags above. Otherwise that warning would be reported as the cause of every crash that prints
+    // nothing itself.
     '--disable-warning=SecurityWarning',
     ...readable.map(path => `--allow-fs-read=${path}`),
     ...write.map(path => `--allow-fs-write=${path}`)
@@ -40,7 +41,10 @@ export interface HostFolders {
   readonly scratch?: string | undefined
 }
 
-/** Returns the folders that a serving host may read and write in its sandbox. A missing folder is left out, and the host reports it itself. */
+/**
+ * Returns the folders that a serving host may read and write in its sandbox. A missing folder is left out here, because the host process
+ * reports that problem itself.
+ */
 export function buildHostSandboxAccess(stateDirectory: string, folders: HostFolders | undefined): SandboxAccess {
   if (folders === undefined) return {}
   return {

@@ -19,7 +19,7 @@ export interface MethodFault {
   readonly caller?: string
 }
 
-/** When the record is full, the oldest failure is dropped. */
+/** The maximum number of recorded failures. Above it, the oldest failure is dropped. */
 const faultsMax = 50
 
 /** Records the failures since the peer started. The record survives restarts of the host process. */
@@ -82,7 +82,10 @@ export class FaultReporter {
     })
   }
 
-  /** Reports that a simulation object has failed. A withdrawal counts once, because every restarted host repeats its report. */
+  /**
+   * Reports that a simulation object has failed. If the host has withdrawn (stopped serving) that object's version, the failure is counted
+   * only once, although every restarted host reports it again.
+   */
   reportSimulationFailure(host: HostProcess, { revision, role, cause, by }: SimulationObjectFailure): void {
     const className = host.facades.find(each => each.revision === revision)?.className ?? host.plan.className
     if (role === 'past' && by !== undefined)

@@ -46,8 +46,8 @@ export class FullDiskRecovery {
     this.#pollTimer = setTimeout(() => void this.#poll(), computeBackoffMs(retryBackoff, this.#attempt)).unref()
   }
 
-  // Whether it is worth starting a new host process. After `DiskFull`, the disk must have free space. After `ProcessNotStarted` (too many
-  // open files), always try: there is no other way to find out.
+  // Whether it is worth starting a new host process. After `DiskFull`, it is only if the disk has free space again. After
+  // `ProcessNotStarted` (too many open files), it always is, because only a new attempt shows whether the problem is over.
   async #shouldRestartHost(code: ErrorCode | undefined): Promise<boolean> {
     const { hasRoom = hasFreeSpace, directory } = this.#init
     return code === 'ProcessNotStarted' || (code === 'DiskFull' && (await hasRoom(directory).catch(() => false)))

@@ -34,7 +34,10 @@ export interface SharedHostInit extends Pick<
 > {
   /** Returns the absolute path of a verified module. If it throws an InstarError, the switch fails with that error. */
   readonly modulePath: (ref: CodeRef) => string | Promise<string>
-  /** Returns the current result of `encodeMembers`. Call `membersChanged` after a change. Default: this peer alone. */
+  /**
+   * Returns the current list of members, encoded by `encodeMembers`. Call `membersChanged` when the list changes. Default: a list with only
+   * this peer.
+   */
   readonly members?: (() => string) | undefined
   readonly log: Logger
   /** Returns monotonic milliseconds. */
@@ -58,7 +61,7 @@ export interface HostProcessInit
   extends SharedHostInit, Pick<HostRuntimeInit, 'plan' | 'config' | 'onSimulationFailed' | 'onUnreadable' | 'onBuilt'> {
   readonly onCall?: CallHandler
   readonly onCallsEnded?: (tally: OutgoingCallCounts) => void
-  /** Whether the host runs `warmUp` while it loads. This helps only if another host serves calls meanwhile. Default: false. */
+  /** Whether the host runs `warmUpStorage` while it loads. This helps only if another host serves calls meanwhile. Default: false. */
   readonly warmsUp?: boolean
   /** The port on which a debugger can attach. Default: none. */
   readonly inspectPort?: number | undefined
@@ -111,7 +114,7 @@ export class HostChild {
     this.pid = child.pid ?? 0
     init.record?.recordStart(this.pid)
     this.#output = new HostOutput(this.#started, init.log, init.now, init.redact)
-    // Node's types know only five file descriptors, but the process has six.
+    // The cast is needed because Node's types allow only five file descriptors, and the process has six.
     const pipes = child.stdio as readonly unknown[]
     forEachStreamLine(pipes[reportPipeFd] as Socket, line => {
       this.#watchReport = parseWatchdogReport(line) ?? this.#watchReport
@@ -124,14 +127,16 @@ export class HostChild {
       ...omitUndefined({ onCall: init.onCall })
     })
     this.exited = this.#waitForExit(init, startedAt)
-    // A host whose data socket is closed cannot serve calls. It is about to end, or it sent an invalid frame.
+    // A host whose socket for calls has closed cannot serve any more: it is about to exit, or it has sent an invalid frame. Kill it if it
+    // does not exit in time.
     void this.channel.closed.then(() => void setTimeout(() => void this.kill(), hostCloseTimeoutMs).unref())
     child.once('message', () => (this.pid = this.#started.pid()))
     child.on('message', (message: MessageFromHost) => {
       try {
         init.onMessage(message)
       } catch (err) {
-        // The service's code can send anything, and some libraries send `ready` to their parent process.
+        // Malformed messages are expected, because the service's code can send anything. For example, some libraries send `ready` to their
+        // parent process.
         init.log.debug({ err }, 'ignored a malformed message of a host')
       }
     })
@@ -171,7 +176,8 @@ export class HostChild {
       uptimeMs: init.now() - startedAt,
       ...omitUndefined({ watch: this.#watchReport, reported: this.crashMessage })
     }
-    // Call `onEnded` only after `exited` has resolved, so that the code that awaits `exited` sees the exit before the pending requests fail.
+    // Call `onEnded`, which fails the pending requests, only after `exited` has resolved. Code that awaits `exited` then sees the exit
+    // before those failures.
     void this.exited.then(init.onEnded)
     return exit
   }

@@ -20,7 +20,7 @@ export interface RunningCall extends RunningMethod {
 export interface HostExitDiagnosis {
   /** A human-readable sentence without a full stop. It says what happened, and which class, version and method were running. */
   readonly cause: string
-  /** The sentence in `cause`, without the output of the process. Callers receive this text. */
+  /** The same sentence as `cause`, but without the output of the process. This is the text that callers receive. */
   readonly words: string
   /** How the process failed. Undefined if it was killed from outside, for example by an operator. */
   readonly kind: 'stalled' | 'memory' | 'crashed' | undefined
@@ -28,8 +28,9 @@ export interface HostExitDiagnosis {
   /** The call during which the host failed. Undefined if no call was running, or if the call is unknown. */
   readonly by: ServedCall | undefined
   /**
-   * The call in `by`, unless the failure was in a simulation object's shadow method for that call. In that case the call is not blamed,
-   * because it can run without that object (P2).
+   * The call that is blamed for the exit. It is normally the same as `by`. It is undefined if the failure was in a shadow method, which
+   * applies the call's effect to a simulation object's state. The call is then not blamed, because it can run without that simulation
+   * object (P2).
    */
   readonly culprit: ServedCall | undefined
 }
@@ -85,7 +86,10 @@ export function diagnoseHostExit(
   }
 }
 
-/** Whether the host ran out of memory outside any call. If so, earlier calls may have filled the memory, and pending calls are not blamed. */
+/**
+ * Whether the host was outside any call when it ran out of memory. If so, earlier calls may have filled the memory, so the pending calls
+ * are not blamed.
+ */
 function wasIdle(
   snapshot: StackSnapshot | undefined,
   inFacades: BlamedMethod | undefined,
@@ -97,8 +101,9 @@ function wasIdle(
 }
 
 /**
- * Whether a host that was building a new state was killed from outside, or certainly crashed in a call. Any other crash must count as a
- * failed upgrade attempt. Otherwise a transform that fills the memory would be retried forever, and would crash the host each time.
+ * Whether a host that was building a new state has exited for an unrelated reason: it was killed from outside, or it certainly crashed
+ * while serving a call. Any other crash must count as a failed upgrade attempt. Otherwise a transform that fills the memory would be
+ * retried forever, and would crash the host each time.
  */
 export function isExitUnrelatedToBuild(diagnosis: HostExitDiagnosis | undefined): boolean {
   if (diagnosis === undefined) return false
@@ -110,9 +115,11 @@ export function didCrashHost(
   { kind, blame, by, culprit }: HostExitDiagnosis,
   call: Omit<RunningCall, 'className'>
 ): boolean {
-  // Never fail a call from another peer's outbox. Its sender would drop it, although a later repair version may still be able to run it.
+  // Never fail a call from another peer's outbox (its persistent queue of calls). The sender would then drop the call, although a later
+  // version that fixes the crash may still be able to run it.
   if (call.session !== undefined && (call.hops ?? 0) > 0) return false
-  // If the call that started the crashing code already has its response, the calls that are still waiting did not cause the crash.
+  // Blame a waiting call only if it matches the call that started the crashing code. If that call has already been responded to, none of
+  // the waiting calls caused the crash.
   if (culprit !== undefined) return culprit.isAnswered !== true && isSameCall(call, culprit)
   // Any of the running calls to this method may have brought down the host, so all of them fail.
   return by === undefined && kind !== 'crashed' && blame !== undefined && isCallToBlamedMethod(blame, call)
@@ -134,8 +141,8 @@ function findSoleCall([first, ...others]: readonly RunningCall[]): ServedCall | 
 }
 
 /**
- * Whether a simulation object crashed while replaying a call to another version. Always false for a past simulation object during a trial,
- * because the host cannot go on without that object.
+ * Whether a simulation object crashed in a shadow method, that is, while it applied another version's call to its own state. During a
+ * trial, this is always false for a past simulation object, because the host cannot continue without that object.
  */
 function ranAsShadow(call: ServedCall, blame: BlamedMethod | undefined, plan: HostPlan): boolean {
   if (blame?.role === 'past') return call.revision > blame.revision && plan.rollback === undefined
@@ -157,7 +164,10 @@ function classifyExit(exit: HostProcessExit): HostExitDiagnosis['kind'] {
   return exit.signal === null || exit.signal === 'SIGABRT' || exit.signal === 'SIGSEGV' ? 'crashed' : undefined
 }
 
-/** The watchdog writes a `seen` report when memory use grows. That report explains the exit only if the process later ran out of memory. */
+/**
+ * Returns the watchdog's stack snapshot if it explains the exit. The watchdog writes a `seen` report whenever memory use grows, so such a
+ * report is relevant only if the process later ran out of memory.
+ */
 function findRelevantSnapshot(exit: HostProcessExit): StackSnapshot | undefined {
   return exit.watch?.type === 'seen' && !isHeapFull(exit) ? undefined : exit.watch
 }
@@ -186,7 +196,10 @@ function findBlameInStack(
   return { ...toRunning(innermost), role: innermost.facade.role, entries: found.map(toRunning) }
 }
 
-/** A `$` prefix marks a shadow method. For example, `$add` replays each call of `add` on a simulation object's state. */
+/**
+ * Whether `name` is a declared method or a shadow method. A shadow method has a `$` prefix: for example, `$add` applies each call of `add`
+ * to a simulation object's own state.
+ */
 function isMethod(facade: FacadeDescription, name: string): boolean {
   return facade.methods.some(each => each.name === name) || /^\$./.test(name)
 }
@@ -202,15 +215,15 @@ function findBlameInCalls(
   const facade = facades.find(each => each.revision === only.revision)
   if (facade === undefined) return undefined
   const { role } = facade
-  // Find simulation objects whose code may also have run during this call. Their interceptors see every call, and their shadow methods
-  // replay commands.
+  // Find the simulation objects whose code may also have run during this call. One with the model `interceptor` sees every call. One with
+  // the model `shadowed` or `twin` sees every command, but no query.
   const isQuery = facade.methods.find(each => each.name === only.method)?.kind === 'query'
   const others = [...plan.past, ...plan.future].filter(
     ({ revision, model }) => revision !== only.revision && (model === 'interceptor' || (model !== 'direct' && !isQuery))
   )
   if (others.length === 0) return { ...only, role, entries: [only] }
-  // The process crashed without a stack trace. The running version has worked so far, so suspect the newest simulation object involved in
-  // the call (P2).
+  // The process crashed without a stack trace. The running version has worked so far, so blame the newest future simulation object that was
+  // involved in the call (P2).
   const newest = plan.future.findLast(each => each.revision > only.revision && others.includes(each))
   if (kind !== 'crashed' || newest === undefined) return undefined
   return { className: plan.className, revision: newest.revision, role: 'future', method: '', entries: [] }
@@ -218,7 +231,7 @@ function findBlameInCalls(
 
 const namedMethodsMax = 3
 
-/** Describes how a host process ended, and which methods were running. The sentence has no full stop. */
+/** Describes how a host process ended, and which methods were running. The returned sentence does not end with a full stop. */
 function describeExitAndMethods(
   exit: HostProcessExit,
   plan: HostPlan,
@@ -234,7 +247,10 @@ function describeExitAndMethods(
   return { cause: `${what}${output === '' ? '' : `: ${output}`}${during}`, words: what + during }
 }
 
-/** Returns the version by which users know the code of a contract revision. A patch changes the object's version, but not its revision. */
+/**
+ * Converts a revision (the version that last changed the contract) to the version number that users see. The two can differ, because a
+ * patch gives the running code a new version but keeps its revision.
+ */
 export function toDisplayedVersion(revision: number, plan: HostPlan | undefined): number {
   return revision === plan?.object.revision ? plan.object.version : revision
 }

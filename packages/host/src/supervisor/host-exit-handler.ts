@@ -59,14 +59,14 @@ export class HostExitHandler {
 }
 
 interface MethodBansInit {
-  /** Whether a committed version serves the calls at this contract revision. */
+  /** Whether the version that serves this contract revision is committed, which means that it has passed its trial. */
   readonly isCommitted: (revision: number) => boolean
   /** Returns monotonic milliseconds. */
   readonly now: () => number
 }
 
 const firstBanMs = 30_000
-/** The longest ban. Detecting a crash loop takes three crashes in ten minutes, so a longer ban would hide one. */
+/** The maximum duration of a ban. The peer detects a crash loop from three crashes in ten minutes, so a longer ban would hide such a loop. */
 const banMsMax = 4 * 60_000
 const bansMax = 1024
 
@@ -77,10 +77,11 @@ interface Ban {
 }
 
 /**
- * Bans a caller from a method after its call has crashed the host process. Each repeated ban lasts twice as long.
+ * Bans a caller from a method after the caller's call has crashed the host process. Each further ban lasts twice as long as the previous
+ * one.
  *
- * Only committed versions are protected, because a ban would hide the faults of a version that can still be rolled back. Callers without a
- * token share one name, so they are never banned.
+ * Bans apply only at committed versions, because a ban would hide the faults of a version that can still be rolled back. Callers without a
+ * token are never banned, because they all share one caller name.
  */
 export class MethodBans {
   readonly #init: MethodBansInit

@@ -60,7 +60,7 @@ export class HostManager {
   #runningSwitch: { readonly cancel: AbortController; readonly done: Promise<SwitchResult> } | undefined
   readonly #exiting = new Set<Promise<void>>()
   #lastServed: ServingHost | undefined
-  /** Settles when a switch ends that this manager started itself, without an order from the engine. Never rejects. */
+  /** Settles at the end of a switch that this manager has started itself, without an order from the peer's engine. Never rejects. */
   #internalSwitch: Promise<unknown> | undefined
   #stopped = false
   #dieAfterCommand: number | undefined
@@ -96,7 +96,8 @@ export class HostManager {
     if (rejection !== undefined) return Promise.reject(rejection)
     if (header.method !== openSessionMethodName) return this.#gate.call(header, body, signal)
     const isOutbox = Buffer.compare(body, encodeValue(outboxSessionArguments)) === 0
-    // Replace the arguments of `$open`, so that a caller cannot claim to be trusted.
+    // The arguments of `$open`, which opens a session, state whether the caller is admitted. The peer replaces them, so that a caller
+    // cannot claim to be trusted.
     const args = encodeValue([this.#init.isAdmitted?.(header.caller), isOutbox])
     return this.#gate.call(header, isHttpCaller(header.caller) ? toRequestEnvelope('POST', [], args) : args, signal)
   }
@@ -120,8 +121,8 @@ export class HostManager {
   }
 
   /**
-   * Runs `work` while no host has the state open. Calls wait as in a switch, and a new host with the same plan serves them. Switches wait
-   * too.
+   * Runs `work` while no host has the state open. Meanwhile calls wait, as they do during a switch, and other switches wait too. Afterwards
+   * a new host with the same plan serves the calls.
    *
    * @throws InstarError Stopped if no host is running, and the errors of `work` and of the switch
    */
@@ -147,12 +148,15 @@ export class HostManager {
     const switching = this.#switch(plan, {}, whileClosed)
     this.#internalSwitch = Promise.allSettled([switching]).then(() => (this.#internalSwitch = undefined))
     const switched = await switching
-    // The engine did not order this switch, so notify it of the failure. Otherwise it would not start a new host.
+    // The peer's engine did not order this switch, so it must be notified of the failure. Otherwise the engine would not start a new host.
     if (!switched.ok && !switched.restored && !this.#stopped) this.#init.onExit({ plan, cause: switched.error.message })
     return switched
   }
 
-  /** Stops a host without waiting for its exit, which takes longer than the whole pause of a switch. `stop` waits for the exit. */
+  /**
+   * Stops a host, but does not wait for its exit, because exiting takes longer than the whole pause of a switch. Only the manager's `stop`
+   * method waits for such exits.
+   */
   #end(host: HostProcess): void {
     const ended = host.end().finally(() => this.#exiting.delete(ended))
     this.#exiting.add(ended)
@@ -204,8 +208,8 @@ export class HostManager {
       return await done
     } finally {
       this.#runningSwitch = undefined
-      // Rerun the watched queries only after the engine has the switch's result. They then use the new routes, and count towards the new
-      // version's health.
+      // Rerun the watched queries only after the peer's engine has received the result of the switch. The reruns then use the new routes,
+      // and count towards the new version's health.
       setImmediate(() => this.#init.onStale?.('all'))
     }
   }
@@ -251,7 +255,7 @@ export class HostManager {
     this.#serving?.host.sendMembers()
   }
 
-  /** Stops reporting stale results for these runs of watched queries. */
+  /** Makes the host stop tracking the given runs of watched queries, so that it no longer reports when their results become stale. */
   forgetRuns(ids: readonly number[]): void {
     this.#serving?.host.forgetRuns(ids)
   }
@@ -315,7 +319,7 @@ export class HostManager {
     await host.kill()
   }
 
-  /** Makes calls wait for the next switch, if no process serves them. */
+  /** If no host process is serving, queues new calls until the next switch starts one. */
   hold(): void {
     if (this.#serving === undefined) this.#gate.hold()
   }
@@ -417,8 +421,8 @@ export class HostManager {
   }
 
   /**
-   * Returns the error from `init.refuseCommands`, unless the call is a query. While no host is running, queries are refused too, because
-   * only a host knows which methods are queries.
+   * Returns the error from `init.refuseCommands`, if any, for every call except a query. While no host is running, queries get the error
+   * too, because only a host knows which methods are queries.
    */
   #refuseCommand({ revision, method }: HostCallHeader): CallError | undefined {
     const rejection = this.#init.refuseCommands?.()

@@ -13,7 +13,7 @@ import type { HostProcessInit, SharedHostInit } from './host-child.js'
 export interface HostManagerInit extends SharedHostInit {
   /** Returns the operator's configuration values for a new host. Default: none. */
   readonly config?: () => ConfigValues
-  /** Checks the table files of the state for damage; see `StateTableChecker.look`. Default: no check. @throws InstarError StateDamaged */
+  /** Checks the table files of the state for damage; see `StateTableChecker.checkNewTables`. Default: no check. @throws InstarError StateDamaged */
   readonly checkTables?: (signal: AbortSignal, restFactor: number) => Promise<void>
   /** Returns the reason why no host may open the current data, or undefined if a host may. Default: no check. */
   readonly dataProblem?: () => string | undefined
@@ -35,9 +35,9 @@ export interface HostManagerInit extends SharedHostInit {
   readonly onFault?: (fault: Omit<MethodFault, 'count' | 'lastWallMs'>) => void
   /** Runs when a simulation object has finished building its state and starts serving its version. */
   readonly onBuilt?: (plan: HostPlan, revision: number) => void
-  /** Whether a caller is admitted. Strangers cannot evict an admitted caller's sessions. Default: false. */
+  /** Whether a caller is admitted to the network. Callers that are not admitted cannot evict the sessions of those that are. Default: false. */
   readonly isAdmitted?: (caller: string) => boolean
-  /** Whether a committed version serves the calls at this contract revision; see `MethodBans`. Default: true. */
+  /** Whether the version that serves this contract revision is committed (has passed its trial); see `MethodBans`. Default: true. */
   readonly isCommitted?: (revision: number) => boolean
   /** Returns an error if the peer currently refuses calls that can change the state (commands and flows). Queries are always served. */
   readonly refuseCommands?: () => CallError | undefined
@@ -54,16 +54,17 @@ export interface HostManagerInit extends SharedHostInit {
   readonly health?: Pick<CallHealthMonitor, 'selectWindow' | 'recordResponse' | 'recordOutgoingCalls'>
   /** Callers are asked to retry after this time if no host is running. */
   readonly retryAfterMs?: number
-  /** Returns the folders that the host of a plan may access in the sandbox, besides its state. */
+  /** Returns the folders, other than the state's folder, that a host running this plan may access in the sandbox. */
   readonly folders?: (plan: HostPlan) => HostFolders
   /** Where rehearsals keep their states. */
   readonly scratch: ScratchFolder
 }
 
 /**
- * Returns the options of a host process that are taken directly from the manager's options.
+ * Builds those options of a host process that come directly from the manager's options.
  *
- * @param currentPlan differs from `plan` once the process has taken over another plan
+ * @param currentPlan returns the plan that the process serves now. It differs from `plan` once the process has switched to another plan
+ *   without a restart.
  */
 export function buildHostProcessInit(
   init: HostManagerInit,

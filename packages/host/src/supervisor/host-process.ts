@@ -42,7 +42,10 @@ const noTimeoutMs = 2 ** 31 - 1
 const cancelGraceMs = 2_000
 /** The timeout for the `settle` request, which flushes the state. After a timeout, the host switch proceeds but takes longer. */
 const settleTimeoutMs = 2_000
-/** The host enforces a deadline on running calls. The peer waits for the host's response until this long after that deadline. */
+/**
+ * How long the peer waits for the host's response to a quick request. For `drain`, this time is added to the deadline that the host
+ * enforces on running calls.
+ */
 const responseTimeoutMs = 1_000
 /** How long to wait for `keepStates`, which makes one durable write and measures the size of the remaining states. */
 const keepStatesTimeoutMs = 30_000
@@ -51,8 +54,8 @@ const keepStatesTimeoutMs = 30_000
 export class HostProcess {
   readonly channel: Channel
   /**
-   * The progress of each state that the host is building, keyed by class revision. Each state is for a simulation object or for the next
-   * host process.
+   * The progress of each state that the host is building, keyed by revision (contract version). Each state is built either for a simulation
+   * object or for the next host process.
    */
   readonly building = new Map<number, TwinBuildProgress>()
   readonly exited: Promise<HostProcessExit>
@@ -155,7 +158,7 @@ export class HostProcess {
       modules,
       config: this.#config,
       inspectPort: this.#init.inspectPort,
-      // In a sandbox, the host cannot create a folder beside its state.
+      // The warm-up folder normally lies beside the state. In a sandbox, the host cannot create a folder there, so it uses `/tmp`.
       warmUpIn:
         this.#init.warmsUp === true ? `${sandbox === undefined ? stateDirectory : '/tmp/state'}.warm-up` : undefined,
       scratch: scratch?.isCopy === true ? 'copy' : scratch !== undefined,
@@ -298,7 +301,7 @@ export class HostProcess {
     })
   }
 
-  /** Passes the entries of a copy to the new code; see `TransformRehearsal.replay`. @throws InstarError */
+  /** Passes the entries of a copy of the state to the new code; see `TransformRehearsal.replay`. @throws InstarError */
   replayEntries(durationMsMax: number, signal: AbortSignal): Promise<EntryReplayResult> {
     return this.#control.request('replayEntries', durationMsMax, {
       task: 'read the stored entries',
@@ -314,8 +317,8 @@ export class HostProcess {
    */
   rehearse({ signal, onStage }: SwitchOptions, counts?: DataCountRequest): Promise<TransformRehearsalResult> {
     const { steps, limits } = this.#plan
-    // The host enforces each transform's time limit itself. Allow twice that time here, to cover the author's checks and reading all
-    // entries.
+    // The host enforces each transform's time limit itself. The timeout here is twice as long, to leave time for the author's checks and
+    // for reading all entries.
     const timeoutMs = Math.min(noTimeoutMs, this.#openMs + (2 * steps.length + 1) * limits.transformMs)
     return this.#control.request('rehearse', counts, {
       task: 'rehearse the transform',

@@ -27,10 +27,10 @@ export interface HostSwitchInit {
   /** Gives the switch control of the serving host process. The host manager then no longer reports that process's exit as unexpected. */
   readonly take: () => ServingHost | undefined
   readonly start: (plan: HostPlan) => HostProcess
-  /** Checks new table files of the state for damage; see `StateTableChecker.look`. @throws InstarError StateDamaged */
+  /** Checks the state's new LevelDB table files for damage; see `StateTableChecker.checkNewTables`. @throws InstarError StateDamaged */
   readonly checkTables: (restFactor: number) => Promise<void>
   readonly dataProblem: (() => string | undefined) | undefined
-  /** Whether the process was killed by a call or from outside. If so, the new code is not at fault. */
+  /** Whether the host process crashed in an unrelated call, or was killed from outside. If so, the new code is not at fault. */
   readonly endedByCall: (host: HostProcess) => boolean
   readonly gate: CallGate
   readonly now: () => number
@@ -71,9 +71,9 @@ export async function runHostSwitch(init: HostSwitchInit): Promise<SwitchResult>
   if (previous === undefined) hold()
 
   /**
-   * Flushes recent changes to table files and checks the new tables. Doing this before calls are paused keeps the pause short. Calls keep
-   * writing meanwhile, so the work repeats until a round finishes quickly. Each round is throttled less than the previous one, so that it
-   * catches up with the writes.
+   * Flushes recent changes to LevelDB's table files and checks the new tables. Doing this before calls are paused keeps the pause short.
+   * Calls keep writing meanwhile, so the work repeats until a round finishes quickly. Each round is throttled less than the previous one,
+   * so that it catches up with the writes.
    */
   async function settle(): Promise<void> {
     for (let round = 0; round < settleRoundsMax; round++) {
@@ -203,7 +203,7 @@ export async function runHostSwitch(init: HostSwitchInit): Promise<SwitchResult>
       stateVersion = meta.current
       return { host, meta, since: now() }
     } catch (thrown) {
-      // When a host refuses a state because of its version, the error contains the state's actual version.
+      // If the host refuses to open the state because the state has the wrong version, the error contains the state's actual version.
       const current = thrown instanceof InstarError ? thrown.detail['current'] : undefined
       if (typeof current === 'number') stateVersion = current
       throw thrown

@@ -33,7 +33,7 @@ const { shared, parent, stallMs, memoryMiB, heapMiB } = init
 const stackTimeoutsMs = { stalled: 5000, memory: 500 }
 /** The time limit for evaluating one expression in the paused thread. It is generous, because the machine may be busy. */
 const evaluationTimeoutMs = 2000
-/** How much memory use must grow before the watchdog sends another memory warning (a `seen` report). */
+/** How much the memory use must grow before the watchdog sends another memory warning (a report of the type `seen`). */
 const seenStepMiB = 32
 const bytesPerMiB = 1024 * 1024
 
@@ -92,8 +92,8 @@ function reportAndKill(waitMs: number, toReport: (snapshot: StackSnapshot) => Wa
 }
 
 /**
- * The expression that reads a class's `name` property, because the identifier that V8 reports may be minified. The options stop the
- * service's code from causing side effects.
+ * The debugger expression that reads the name of the class of `this`. It is needed because the class name that V8 reports may be minified.
+ * The options stop the service's code from causing side effects during the evaluation.
  */
 const classNameExpression = {
   expression: 'this?.constructor?.name',
@@ -103,7 +103,7 @@ const classNameExpression = {
   timeout: evaluationTimeoutMs
 } as const
 
-/** The expression that asks the main thread which call it is serving, through a global function that `Watch` defines. */
+/** The debugger expression that asks the main thread which call it is serving. It calls a global function that `Watchdog` defines. */
 const servedCallExpression = {
   expression: `globalThis[Symbol.for('${servedCallGlobalName}')]()`,
   returnByValue: true,
@@ -152,7 +152,7 @@ function takeSnapshot(waitMs: number, onSnapshot: (snapshot: StackSnapshot) => v
     session.post('Debugger.enable')
     session.post('Debugger.pause')
   } catch {
-    // A rehearsal process may not use the inspector, so its report has no stack trace.
+    // In a rehearsal (an isolated test run), the process is not allowed to use the inspector. The report then has no stack trace.
     over()
   }
 }

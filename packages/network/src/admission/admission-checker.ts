@@ -20,7 +20,7 @@ export interface AdmissionSubject extends Pick<Announcement, 'peer' | 'epoch'> {
    * or outdated.
    */
   readonly certificate?: string | (() => string | undefined) | undefined
-  /** The cache for this certificate of this peer. Without it, the checker uses a cache of its own. */
+  /** Where to cache the result of verifying this certificate. If omitted, the checker uses its own cache. */
   readonly verification?: CachedVerification | undefined
 }
 
@@ -29,10 +29,13 @@ export class CachedVerification {
   /** The fingerprint of the admission keys with which the cached result was computed. */
   keys: string | undefined
   admission: PeerAdmission | undefined
-  /** The expiry that applies to a confirmed certificate if the witness that confirmed it is revoked. */
+  /** The expiry that the certificate had before a witness confirmed it. This expiry applies again if the witness is revoked. */
   provisionalUntilMs: number | undefined
 
-  /** @param verifiedUnder the value of {@link verifiedUnder} that an earlier run has stored together with the certificate */
+  /**
+   * @param verifiedUnder the fingerprint of the keys that verified the certificate before this peer restarted, as stored with the
+   *   certificate; see {@link verifiedUnder}
+   */
   constructor(verifiedUnder?: string) {
     this.keys = verifiedUnder
   }
@@ -43,7 +46,10 @@ export class CachedVerification {
   }
 }
 
-/** The maximum number of cached verifications for callers and neighbours. Peers in the roster each have a separate cache. */
+/**
+ * The maximum size of the shared cache of certificate verifications, which serves callers and neighbours. A peer in the roster does not use
+ * it, because its result is cached with its announcement.
+ */
 const cachedVerificationsMax = 10_000
 
 /** Checks a peer against the network's admission documents (R21). Only announcements from admitted peers influence decisions. */
@@ -68,8 +74,8 @@ export class AdmissionChecker {
     if (admission.by === 'nothing') return admission
     if (isCertificateRevoked(state, admission)) return notAdmitted('CertificateRevoked', 'its certificate was revoked')
     if (admission.witness === undefined || !isPeerRevoked(state, admission.witness)) return admission
-    // The witness is revoked, so the certificate counts as unconfirmed. Otherwise a thief of the witness's key could use expired
-    // invitations for ever.
+    // The witness (the peer that confirmed this certificate) is revoked, so treat the certificate as unconfirmed. Otherwise an attacker
+    // with the witness's key could confirm expired invitations for ever.
     const { witness: _, ...provisional } = admission
     return { ...provisional, untilMs: verification.provisionalUntilMs ?? 0 }
   }
@@ -141,16 +147,19 @@ export function toAdmission(certificate: Certificate): Extract<PeerAdmission, { 
   }
 }
 
-/** Whether an admission is valid at the given time. Does not check the peer's class, which would require the list of versions. */
+/**
+ * Whether an admission is valid at the given time. Does not check the service class that the certificate names, because that would require
+ * the list of versions.
+ */
 export function isAdmissionValid(admission: PeerAdmission, wallMs: number): boolean {
   return admission.by === 'certificate' && admission.fromMs <= wallMs && wallMs < admission.untilMs
 }
 
 /**
- * Treats a peer as a stranger if it first appears with a provisional certificate that has already expired. The holder of an expired
- * invitation can create any number of such backdated certificates. These peers must not appear as lapsed members, which operators are asked
- * to renew.
- * @param before the admission that this peer has recorded for that peer so far
+ * Treats a peer as a stranger if it first appears with a provisional certificate (one created from an invitation) that has already expired.
+ * The holder of an expired invitation can create any number of such backdated certificates. Without this check, these peers would appear as
+ * members with an expired certificate, and operators would be asked to renew them.
+ * @param before the admission that was recorded for the same peer so far
  */
 export function rejectBackdatedAdmission(
   admission: PeerAdmission,

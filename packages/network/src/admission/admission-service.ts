@@ -48,8 +48,8 @@ interface AdmissionCallbacks {
   /** Syncs trust documents with a peer, connecting first if necessary. The sync also delivers any certificate queued for that peer. */
   readonly reach: (peer: string) => Promise<void>
   /**
-   * Picks a live member whose release of Instar supports the pages of the admission document. All neighbours may run older releases, which
-   * cannot forward those pages.
+   * Picks a live member from which to fetch the pages into which the admission document is split. The member's release of Instar must
+   * support such pages. This is needed because all neighbours may run older releases, which cannot forward the pages.
    */
   readonly pickPageSource?: () => string | undefined
 }
@@ -67,8 +67,8 @@ interface SubmittedCertificate {
 }
 
 /**
- * How often the service rechecks this peer's certificates. Each time it also dials one peer: the recipient of a queued certificate, a
- * witness, or a source of missing admission pages.
+ * How often the service rechecks this peer's certificates. Each check also dials one peer: the recipient of a queued certificate, a witness
+ * that can confirm this peer's certificate, or a member that can send missing pages of the admission document.
  */
 const checkEveryMs = 60_000
 
@@ -162,15 +162,18 @@ export class AdmissionService {
   }
 
   /**
-   * Returns the certificates to send to the given peer: any certificate queued for it, and this peer's unconfirmed certificate if that peer
-   * is a witness.
+   * Returns the certificates to send to the given peer. These are the certificate queued for that peer, if any, and this peer's own
+   * unconfirmed certificate, if that peer is a witness that can confirm it.
    */
   listCertificatesToSend(peer: string): readonly Uint8Array[] {
     const own = this.#listPendingWitnesses().includes(peer) ? this.#certificates.findUnconfirmed()?.bytes : undefined
     return [this.#deliveryQueue.findCertificate(peer), own].filter(each => each !== undefined)
   }
 
-  /** Confirms a neighbour's provisional certificate, if this peer is its witness and the invitation is still valid. */
+  /**
+   * Confirms the provisional certificate that a neighbour has created from an invitation. Does so only if the certificate names this peer
+   * as a witness, and the invitation is still valid.
+   */
   async confirmAsWitness(bytes: Uint8Array): Promise<Uint8Array | undefined> {
     const { trust, peer, identity, now } = this.#init
     return confirmCertificate(trust.state(), bytes, { peer, sign: body => identity.sign(body) }, now())
@@ -238,7 +241,7 @@ export class AdmissionService {
     return this.#callbacks
   }
 
-  /** Returns the witnesses that can still confirm this peer's provisional certificate. */
+  /** Returns the witnesses (peers named to confirm the use of an invitation) that can still confirm this peer's provisional certificate. */
   #listPendingWitnesses(): readonly string[] {
     const { peer: self, trust } = this.#init
     const named = this.#certificates.findUnconfirmed()?.certificate.awaits ?? []
@@ -283,7 +286,8 @@ export class AdmissionService {
   #checkOwnCertificate(): void {
     const text = this.ownCertificate()?.text
     const admission = this.#checker.evaluateAdmission({ peer: this.#init.peer, epoch: Infinity, certificate: text })
-    // For a stranger or a revoked peer, the lapse time is Infinity, because such a peer has no renewed certificate to wait for.
+    // A peer delays upgrades after its membership has lapsed, to wait for a renewed certificate. A stranger or a revoked peer can expect no
+    // renewal, so its lapse time is Infinity.
     const lapsesAtMs =
       admission.by === 'certificate' ? admission.untilMs : admission.code === 'NeedsNewerTrust' ? 0 : Infinity
     if (lapsesAtMs !== this.#lapsesAtMs) this.#requiredCallbacks.onLapseChange?.(lapsesAtMs)

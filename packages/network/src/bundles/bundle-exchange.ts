@@ -20,13 +20,19 @@ import { ProviderRanking } from './provider-ranking.js'
 export interface BundleExchangeInit {
   readonly store: BundleStore
   readonly overlay: Pick<Overlay, 'handle' | 'openStream'>
-  /** Whether a peer is admitted. Strangers cannot displace admitted peers from a download. */
+  /** Whether a peer is admitted. When a download chooses its providers, strangers cannot displace admitted peers. */
   readonly isAdmitted: (peer: string) => boolean
-  /** Whether the given peer may download bundles from this peer. `pass` is the proof that an author runs that peer, if it has sent one. */
+  /**
+   * Whether the given peer may download bundles from this peer. `pass` is optional: it is an author's signature, which proves that the
+   * given peer belongs to that author.
+   */
   readonly mayDownload: (peer: string, pass: string | undefined) => boolean
   /** Whether a signed version names the bundle. This peer downloads a bundle at another peer's request only if it is published. */
   readonly isPublished: (bundle: string) => boolean
-  /** Returns the pass that this peer sends with its requests, which proves that an author runs it. */
+  /**
+   * Returns the author pass that this peer sends with its requests. The pass is an author's signature, which proves that this peer belongs
+   * to that author.
+   */
   readonly pass?: () => string | undefined
   /** The operator's limits for all transfers of bundles together, in megabits per second. */
   readonly mbits?: { readonly up?: number | undefined; readonly down?: number | undefined }
@@ -106,7 +112,10 @@ export class BundleExchange {
     await ended.finally(() => signal.removeEventListener('abort', leave))
   }
 
-  /** Downloads a published bundle that this peer may never run, and returns the progress. Repeat the call until the copy is complete. */
+  /**
+   * Downloads a published bundle in order to keep a replica, even if this peer will never run it. Returns the progress. Repeat the call
+   * until the copy is complete.
+   */
   replicate(bundle: string, from: readonly string[]): BundleCopyStatus {
     const { store, isPublished } = this.#init
     const known = this.#requested.get(bundle)
@@ -130,8 +139,8 @@ export class BundleExchange {
   }
 
   /**
-   * Queries a peer for how much of a bundle it has. If the last argument is true, that peer downloads the rest from this peer. Returns
-   * undefined if the peer does not respond.
+   * Queries a peer for how much of a bundle it has. If `keep` is true, that peer downloads the rest from this peer. Returns undefined if
+   * the peer does not respond.
    */
   async requestCopyStatus(peer: string, bundle: string, keep: boolean): Promise<BundleCopyStatus | undefined> {
     const provider = this.#connect(peer)

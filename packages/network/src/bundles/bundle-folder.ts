@@ -51,10 +51,11 @@ export class VerifiedFiles {
     const known = this.#fingerprints.get(path)
     if (known === undefined) return false
     if (known.ctimeMs === found.ctimeMs) return true
-    // Adding or removing a hard link changes the ctime, so files with several links are compared by inode and mtime. A program could forge
-    // the mtime, but it cannot write to such a shared file.
+    // Adding or removing a hard link changes the ctime, so a file with several links is compared by inode and mtime instead. An mtime can
+    // be forged, but that is harmless here, because no program can write to a hard-linked file.
     if (known.nlink + found.nlink <= 2 || known.ino !== found.ino || known.mtimeMs !== found.mtimeMs) return false
-    // Record the new ctime. A file that is no longer hard-linked may become writable, so the next check must compare its ctime again.
+    // Record the new ctime. If the file has lost its other hard links, it may become writable, and the next check must then detect changes
+    // by the ctime again.
     this.add(path, found)
     return true
   }

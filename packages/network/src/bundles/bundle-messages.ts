@@ -10,13 +10,16 @@ export const bundleProtocol = '/instar/bundle/2'
 /** The maximum message size in bytes: the largest response plus its header. */
 export const bundleFrameBytesMax = bundleLimits.pieceBytesMax + bundleMessageBytesMax
 
-/** The fields of every request. `pass` proves that an author runs the requesting peer. A member needs no pass. */
+/**
+ * The fields of every request. `pass` is an author's signature, which proves that the requesting peer belongs to that author. A member
+ * needs no pass.
+ */
 const requestBaseSchema = z.object({ bundle: bundleIdSchema, pass: z.string().max(2000).optional() })
 
 export const bundleRequestSchema = z.discriminatedUnion('ask', [
   // The response is one compressed part of the manifest.
   requestBaseSchema.extend({ ask: z.literal('manifest'), part: z.int().min(0).max(99) }),
-  // The response is an `PieceOffer` for some of these chunks.
+  // The response is a `PieceOffer` for some of these chunks.
   requestBaseSchema.extend({ ask: z.literal('offer'), chunks: chunkNumbersSchema, takesDelta: z.boolean() }),
   // The response is a piece: a compressed batch that holds at least the first of these chunks, and usually all of them.
   requestBaseSchema.extend({ ask: z.literal('piece'), chunks: chunkNumbersSchema }),

@@ -33,8 +33,8 @@ const servingBytesMax = 2 * bundleMessageBytesMax
 const pollIntervalMs = 100
 const queuedBytesMax = 4 * 1024 * 1024
 /**
- * A download above this size stays on quick compression for `quickCompressionHoldMs` after each backlog. One piece at the high compression level
- * takes as long as five quick ones.
+ * When the requests of a download above this size queue up, the server keeps using the quick compression level for
+ * `quickCompressionHoldMs`. Compressing a piece at the high level takes five times as long.
  */
 const largeDownloadBytes = 32 * 1024 * 1024
 const quickCompressionHoldMs = 500
@@ -52,7 +52,7 @@ export class BundleServer {
   readonly #offers = new WeakMap<ServableBundle, OfferSelector>()
   /** Runs compressions sequentially, so that they use one thread of Node's pool and leave the others to the service and the journal. */
   readonly #serialize = pLimit(1)
-  /** The requesting peer of each piece that still waits for its compression, oldest first. */
+  /** The queue of pieces that wait to be compressed, oldest first. Each entry is the id of the requesting peer. */
   readonly #packingFor: string[] = []
   readonly #quotas: CallerQuotas
   readonly #channels = new Map<string, Set<Channel>>()
@@ -126,8 +126,8 @@ export class BundleServer {
   }
 
   /**
-   * Compresses the requested chunks into a piece. If a peer's requests queue up, its link is faster than the compression, so a quicker
-   * compression level delivers them sooner.
+   * Compresses the requested chunks into a piece. If a peer's requests queue up, compression is the bottleneck and not the peer's link. In
+   * that case, a quicker compression level is used to deliver the pieces sooner.
    */
   #servePiece(
     receiver: Receiver,

@@ -13,8 +13,8 @@ import {
  * Returns the neighbours from which this peer may download a bundle. For a new version's bundle, the list is empty until this peer has
  * synced with an admitted neighbour.
  *
- * Otherwise strangers could deliver a new version, and withhold all announcements and halts. This peer would consider the other peers
- * silent, and would run the version ahead of the schedule (docs/internals/protocol/claims.md).
+ * Without this rule, strangers could deliver a new version while they withhold all announcements and halts. This peer would consider the
+ * other peers silent, and would run the version ahead of the schedule (docs/internals/protocol/claims.md).
  */
 export function listBundleSources(
   state: Readonly<PeerState>,

@@ -43,7 +43,7 @@ export class BundleStore {
   readonly #stored = new Map<string, StoredBundle>()
   readonly #removing = new Map<string, Promise<void>>()
   readonly #opened = new Map<string, Promise<PartialBundle>>()
-  /** The bundles that this process has handed out to code that could change them. They share no file with another bundle. */
+  /** The bundles whose folder this process has given to code that could modify the files. None of their files is hard-linked with another bundle. */
   readonly #writable = new Set<string>()
 
   constructor(init: BundleStoreInit) {
@@ -74,8 +74,8 @@ export class BundleStore {
   }
 
   /**
-   * Like {@link has}, but also checks the disk, and so finds a bundle whose missing folder has been restored. Its files are verified before
-   * they run.
+   * Like {@link has}, but also checks the disk. So it finds a bundle whose folder was missing and has since been restored. The files are
+   * not verified here, but later, before they run.
    */
   async rediscover(bundle: string): Promise<boolean> {
     if (this.has(bundle) || this.#removing.has(bundle)) return this.has(bundle)
@@ -105,7 +105,7 @@ export class BundleStore {
    * Returns the folder with the files of a program, or the root of an image. Verifies the files like {@link modulePath}, but skips files
    * that are unchanged since this process last verified them.
    *
-   * @param use with `readOnly`, the caller ensures that nothing writes to the files. They then stay shared with other bundles
+   * @param use pass `readOnly` to promise that nothing writes to the files. The files then stay hard-linked with those of other bundles
    * @throws InstarError BundleUnavailable if the bundle is missing, damaged or unreadable
    */
   async programFolder(bundle: string, use: BundleAccess = 'writable'): Promise<string> {
@@ -177,7 +177,7 @@ export class BundleStore {
     return opening
   }
 
-  /** Whether {@link openPartial} has opened a bundle, which has been neither finished nor removed since. */
+  /** Whether a bundle's download is open: {@link openPartial} has opened it, and it has not been finished or removed since. */
   isOpen(bundle: string): boolean {
     return this.#opened.has(bundle)
   }
@@ -287,8 +287,8 @@ export class BundleStore {
 }
 
 /**
- * Returns an error handler that rethrows a disk error as BundleUnavailable. With another code, the rehearsal or the switch would count the
- * error as a failure of the version.
+ * Returns an error handler that rethrows a disk error as BundleUnavailable. With any other error code, the upgrade would blame the new
+ * version for the disk error.
  */
 function rethrowAsUnavailable(bundle: string): (thrown: unknown) => never {
   return thrown => {

@@ -33,7 +33,10 @@ export class DeltaStore {
     )
   }
 
-  /** Stores a delta, unless it overlaps a stored one. So another peer cannot fill the disk with many deltas for the same chunks. */
+  /**
+   * Stores a delta, unless a stored delta already covers one of its chunks. This stops another peer from filling the disk with many deltas
+   * for the same chunks.
+   */
   async add(bytes: Uint8Array): Promise<void> {
     const [delta, listed] = [toDeltaInfo(bytes), await this.list()]
     const covered = new Set(listed.flatMap(each => each.chunks))
@@ -68,7 +71,7 @@ export interface ServableBundle extends ChunkSource {
 /** A chunk of a changed file, and the position in the base bundle where similar content is likely. */
 interface ChangedChunk {
   readonly ref: NumberedChunk
-  /** `old` lists the chunks of the old file. `middle` is the index of the chunk at the same relative position as `ref`. */
+  /** `old` lists the chunks of the old file. `middle` is the index in `old` that corresponds to the relative position of `ref` in the new file. */
   readonly old: readonly NumberedChunk[]
   readonly middle: number
 }
@@ -89,8 +92,8 @@ const worthwhileDeltaRatio = 0.75
 /** A delta that is smaller than this fraction of its uncompressed size is always kept, without a comparison to ordinary compression. */
 const smallDeltaRatio = 0.1
 /**
- * Changes up to this size use the high compression level. For larger changes, that level would delay the release more than it shortens the
- * download.
+ * If the changed chunks total at most this size, their deltas use the high compression level. For larger changes, that level would delay
+ * the release more than it shortens the download.
  */
 const thoroughBytesMax = 2 * 1024 * 1024
 
@@ -104,7 +107,8 @@ export async function createBundleDeltas(
   const covered = new Set((await target.deltas.list()).flatMap(each => each.chunks))
   const changes = findChangedChunks(target, base).filter(({ ref }) => !covered.has(ref.number))
   const isQuick = sumChunkBytes(changes.map(({ ref }) => ref)) > thoroughBytesMax
-  // Split large changes into only two parallel jobs. They use two of Node's four threads, and leave the others to the service and the journal.
+  // Split large changes into only two parallel jobs. They use two of the four threads in Node's pool, and leave the other two to the
+  // service and the journal.
   const parts = isQuick ? [changes.splice(0, changes.length >> 1), changes] : [changes]
   await Promise.all(parts.map(part => packChanges(part, { target, base, isQuick, signal })))
 }
@@ -123,7 +127,8 @@ async function packChanges(changes: readonly ChangedChunk[], job: DeltaJob): Pro
     const group = takeNextGroup(changes.slice(done, done + chunkRunsMax), bytesMax)
     const delta = await maybePackDelta(group, job)
     if (delta !== undefined) {
-      // Size the next group by this delta's compression ratio. If this delta is too large, its chunks are packed again in a smaller group.
+      // Choose the size of the next group of chunks from this delta's compression ratio. If this delta is too large, discard it, and pack
+      // its chunks again in a smaller group.
       const plainBytes = sumChunkBytes(group.map(({ ref }) => ref))
       bytesMax = Math.min(deltaBytesMax, (0.75 * plainBytes * pieceBytesMax) / delta.byteLength)
       if (delta.byteLength > pieceBytesMax) continue
@@ -156,8 +161,8 @@ async function maybePackDelta(
 }
 
 /**
- * Lists the chunks of all changed files, each paired with an old file. That is the file at the same path, or else a similar file that the
- * new bundle no longer has.
+ * Lists the chunks of all changed files, each paired with an old file. The old file is the one at the same path, or else a similar file
+ * that the new bundle no longer has.
  */
 function findChangedChunks(target: ChunkSource, base: ChunkSource): ChangedChunk[] {
   const [files, oldFiles] = [groupChunksByFile(target), groupChunksByFile(base)]

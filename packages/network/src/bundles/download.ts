@@ -72,8 +72,8 @@ export class BundleDownload {
   readonly #working = new Map<BundleProvider, Promise<void>>()
   readonly #claims = new Set<ChunkClaim>()
   /**
-   * The providers that may still send a delta, each with a deadline. Ordinary pieces are not fetched until then, because a delta would be
-   * far smaller.
+   * The providers that may still send a delta, each with a deadline. The download fetches no ordinary pieces until all deadlines have
+   * passed, because a delta would be far smaller.
    */
   readonly #deltaDeadlines = new Map<BundleProvider, number>()
   readonly #dishonestPeers = new Set<string>()
@@ -110,7 +110,7 @@ export class BundleDownload {
       this.#reason = isAdvancing ? undefined : this.#describeStall(known.length)
       this.#sample()
       onProgress()
-      // Search for more providers. If all neighbours run on another platform, none of them will ever have this bundle.
+      // Search for more providers, because the neighbours may never download this bundle: they may all run on another platform.
       if (backoffMs === lastMs) for (const each of this.callers) each.search?.()
       backoffMs = Math.min(2 * backoffMs, isAdvancing ? lastMs / 5 : lastMs)
     }
@@ -190,8 +190,8 @@ export class BundleDownload {
       lanes.add(lane)
       void lane.then(() => lanes.delete(lane))
     }
-    // Run parallel requests (lanes) only to a fast provider, which then packs the next pieces while one is in transit. At a busy provider,
-    // requests would queue although other providers could serve them.
+    // Run parallel request loops (lanes) only for a fast provider, so that it can pack the next pieces while one is in transit. At a busy
+    // provider, parallel requests would only queue, although other providers could serve them.
     const shouldContinue = (): boolean => {
       const lanesMax = provider.pieceMs < this.#init.limits.slowMs / 2 ? concurrentPiecesMax : 1
       if (lanes.size < lanesMax) addLane()
@@ -256,20 +256,21 @@ export class BundleDownload {
         return
       if (offer.base === undefined) await this.#awaitDeltas(provider)
       else if (!store.has(offer.base) || !(await supportsZstdDictionaries())) this.#withoutDeltas.add(provider.peer)
-      // Wait only for an admitted peer's deltas. A stranger could block all other providers by sending its deltas very slowly.
+      // Wait for a provider's deltas only if the provider is admitted. A stranger could block all other providers by sending its deltas very slowly.
       else if (isAdmitted(provider.peer)) this.#deltaDeadlines.set(provider, Infinity)
       if (offer.base === undefined || this.#acceptsDeltasFrom(provider))
         await this.#fetchOfferedPiece(offer, provider, partial)
       if (shouldContinue()) continue
-      // This lane ends, so stop waiting for a delta from this provider. Otherwise the provider's other lanes could wait for that delta for ever.
+      // This lane (one of the parallel request loops for the provider) ends, so stop waiting for a delta from the provider. Otherwise the
+      // other lanes could wait for that delta for ever.
       this.#deltaDeadlines.delete(provider)
       return
     }
   }
 
   /**
-   * Whether this peer still accepts deltas from a provider. After a member's delta has failed, it accepts none, because the local base
-   * bundle is probably missing or damaged. A stranger's failed delta excludes only that stranger.
+   * Whether this peer still accepts deltas from a provider. Once a delta from any member has failed to apply, this peer accepts no more
+   * deltas, because its own base bundle is probably missing or damaged. A failed delta from a stranger excludes only that stranger.
    */
   #acceptsDeltasFrom({ peer }: BundleProvider): boolean {
     return ![...this.#withoutDeltas].some(each => each === peer || this.#init.isAdmitted(each))
@@ -280,7 +281,10 @@ export class BundleDownload {
     while (provider.isOpen && isAwaited()) await wait(pollIntervalMs)
   }
 
-  /** Returns the missing chunks without a claim. If there are none, returns those that only slow peers or strangers have claimed. */
+  /**
+   * Returns the missing chunks that are not assigned to any provider. If there are none, returns the missing chunks that are assigned only
+   * to slow peers or strangers.
+   */
   #selectChunksToRequest(provider: BundleProvider, partial: PartialBundle): readonly number[] {
     const missing = (this.#missing ?? [...partial.chunks.keys()]).filter(chunk => !partial.hasChunk(chunk))
     this.#missing = missing
@@ -290,7 +294,8 @@ export class BundleDownload {
     }
     const unclaimed = without([...this.#claims])
     if (unclaimed.length > 0) return unclaimed
-    // A member may request chunks that a stranger has claimed. Otherwise several strangers could alternate to keep all chunks claimed.
+    // A chunk that is assigned to a stranger may still be requested from a member. Otherwise several strangers could take turns to keep all
+    // chunks assigned to themselves.
     const { isAdmitted, limits } = this.#init
     const isRespected = (claim: ChunkClaim): boolean =>
       !isSlow(claim, limits.slowMs) && (isAdmitted(claim.provider.peer) || !isAdmitted(provider.peer))
@@ -329,14 +334,18 @@ export class BundleDownload {
     }
   }
 
-  /** Verifies a piece, and then writes it (R19). Returns false if it is wrong, or if it lacks the first chunk of its claim. */
+  /**
+   * Verifies a piece (a compressed batch of chunks), and then writes its chunks (R19). Returns false if the piece is invalid, or if it
+   * lacks the first requested chunk.
+   */
   async #write(bytes: Uint8Array, { chunks: [first = 0] }: ChunkClaim, partial: PartialBundle): Promise<boolean> {
     const piece = decodePiece(bytes)
     if (piece?.chunks.includes(first) !== true) return false
     const base = piece.base && (await this.#init.store.findServableBundle(piece.base.bundle).catch(() => undefined))
     const chunks = await unpackPiece(piece, partial, base)
     if (chunks === undefined) return false
-    // Store the delta before its chunks, so that this peer never offers those chunks as a larger, ordinary piece.
+    // Store the delta before writing the chunks that it produced. Otherwise this peer could offer those chunks to others as an ordinary
+    // piece, which is larger than the delta.
     if (base !== undefined && bytes.byteLength < sumChunkBytes([...chunks.keys()])) await partial.deltas.add(bytes)
     for (const [ref, plain] of chunks) await partial.writeVerified(ref, plain)
     const [plain] = chunks.values()
@@ -354,8 +363,8 @@ export class BundleDownload {
 }
 
 /**
- * Whether a claim is overdue, so that another provider may be asked for its chunks. A provider that keeps sending gets much more time,
- * because a second request would only compete for this peer's slow link.
+ * Whether a provider is overdue with the chunks that were assigned to it, so that they may be requested from another provider. A provider
+ * that keeps sending is allowed much more time, because a second request would only compete for this peer's slow link.
  */
 function isSlow({ provider, askedMs }: ChunkClaim, slowMs: number): boolean {
   const nowMs = performance.now()

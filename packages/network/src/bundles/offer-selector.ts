@@ -56,7 +56,7 @@ export class OfferSelector {
     const ranked = wanted
       .filter(chunk => this.#held.hasChunk(chunk))
       .sort((a, b) => this.#countOf(a) - this.#countOf(b))
-    // Offer only one chunk's worth of content that compresses poorly, because a larger piece would save nothing.
+    // If the last piece compressed poorly, limit the offer to the size of one chunk, because a larger piece would save no bytes.
     const bytesMax =
       this.#compressionRatio < 1.5
         ? bundleChunkBytes

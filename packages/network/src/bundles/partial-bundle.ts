@@ -35,8 +35,8 @@ export interface PartialBundleInit {
 }
 
 /**
- * Limits the fsyncs that run while a download is still in progress. They leave little to flush at the end, but each one slows other users
- * of the disk.
+ * Limits the fsyncs that run while a download is still in progress. Such early fsyncs leave little to flush at the end, but each one slows
+ * other users of the disk.
  */
 const earlySyncs = { countMax: 8, bytesMin: 6 * 1024 * 1024 }
 
@@ -53,7 +53,10 @@ export class PartialBundle implements ServableBundle {
   readonly #layout: DownloadLayout
   #missingBytes: number
   #unsyncedBytes = 0
-  /** The running early fsync. It stays set after a failure, so that `finish` reports that error, which a later fsync might not report again. */
+  /**
+   * The fsync that is running while the download is still in progress. After a failure, the rejected promise stays here, so that `finish`
+   * reports the error. A later fsync might not report that error again.
+   */
   #earlySync: Promise<void> | undefined
   #finishing: Promise<void> | undefined
 
@@ -102,7 +105,7 @@ export class PartialBundle implements ServableBundle {
     return this.#missingBytes
   }
 
-  /** Returns the paths of the first incomplete files. */
+  /** Returns the paths of the incomplete files, at most `countMax` of them. */
   listMissingFiles(countMax = Infinity): string[] {
     const { held } = this.#layout
     const paths = new Set<string>()

@@ -93,7 +93,10 @@ interface PackOptions {
   readonly isQuick?: boolean
 }
 
-/** Packs chunks into a piece, or into a delta if a base is given. Returns undefined if the chunks are missing or too many. */
+/**
+ * Compresses chunks into one batch (a piece). If a base bundle is given, the piece is a delta against that bundle. Returns undefined if a
+ * chunk is missing, or if the chunks exceed the size limit.
+ */
 export async function packPiece(
   source: ChunkSource,
   chunks: readonly number[],
@@ -136,9 +139,9 @@ export async function unpackPiece(
 }
 
 /**
- * Frees the whole buffer behind these bytes, which leaves all its views empty. Otherwise V8 would let 64 MB of such buffers accumulate
- * before it collects them. A small array is not freed, because it may share its buffer with others, in Node's pool or in a received
- * message.
+ * Immediately frees the `ArrayBuffer` behind these bytes by detaching it, so all views of that buffer become empty. Otherwise V8 would let
+ * 64 MB of such buffers accumulate before it collects them. A small array is not freed, because it may share its buffer with others, in
+ * Node's pool or in a received message.
  */
 export function freeLargeBuffer(bytes: Uint8Array | undefined): void {
   if (bytes?.buffer instanceof ArrayBuffer && bytes.byteLength > bundleChunkBytes / 2) bytes.buffer.transfer(0)

@@ -1,5 +1,5 @@
 // Prepares the folder of a download. A file that the peer already has is not downloaded: it becomes a hard link if no program can write to
-// it, and a copy otherwise. A link to a verified file is neither read, written nor synced again.
+// it, and a copy otherwise. A hard link to an already verified file needs no further read, write or fsync.
 
 import {
   chmodSync,
@@ -71,8 +71,8 @@ export interface DownloadLayout {
   readonly held: Uint8Array
   readonly verified: VerifiedFiles
   /**
-   * Paths that differ from another path only in case or Unicode normalisation. Some file systems treat both as one file, whose ctime may be
-   * too coarse to show the second write.
+   * Paths that differ from another path only in case or Unicode normalisation. Some file systems treat two such paths as one file, so
+   * writing the second overwrites the first. The file's ctime may be too coarse to reveal that overwrite.
    */
   readonly ambiguous: ReadonlySet<string>
 }
@@ -84,7 +84,7 @@ const reservedDiskBytes = 16 * 1024 ** 2
 export async function assertDiskSpaceForBundle(folder: string, manifest: BundleManifest): Promise<void> {
   if (manifest.format === 1 || existsSync(join(folder, 'manifest.json'))) return
   const { bavail, bsize } = await statfs(dirname(folder))
-  // Count the packed files twice, because an image's root file system holds a copy of each.
+  // Count an image's pack files (many files concatenated) twice, because the image's root file system holds a copy of each file in them.
   const files = manifest.files.filter(({ path }) => dirname(path) === dirname(imageTreePath))
   const neededBytes =
     totalBundleBytes(manifest) +
@@ -210,8 +210,8 @@ async function keepResumableFile(path: string, file: ManifestFile, isImage: bool
 }
 
 /**
- * Hard-links a local copy if that is allowed, and returns the file's stats from before the link. For an image, the mode need not match,
- * because the modes are set when its root is built.
+ * Hard-links a local copy if that is allowed, and returns the stats that the file had before it was linked. The copy must have the wanted
+ * file mode, except in a container image, whose modes are set when its root file system is built.
  */
 async function maybeHardLink(
   copy: LocalCopy,
@@ -226,12 +226,16 @@ async function maybeHardLink(
     linkSync(copy.path, to)
     return found
   } catch {
-    // Some file systems have no hard links. The file is then copied, which also reports a full disk.
+    // Some file systems have no hard links. The caller then copies the file instead. If the link failed because the disk is full, the copy
+    // reports that error.
     return undefined
   }
 }
 
-/** Creates an empty file or copies a local file, and returns whether the file exists now. If not, writing its first downloaded chunk creates it. */
+/**
+ * Creates the file if it is empty or if a local copy exists, and returns whether it was created. Any other file is created later, when its
+ * first downloaded chunk is written.
+ */
 async function maybeCreateFile(copy: LocalCopy | undefined, to: string, file: ManifestFile): Promise<boolean> {
   if (file.bytes === 0) {
     await maybeYieldToEventLoop()

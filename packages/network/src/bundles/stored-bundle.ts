@@ -44,8 +44,8 @@ export class StoredBundle {
   }
 
   /**
-   * Adds to `copies` each wanted file that this bundle also has, under any name. Each of this bundle's files is hard-linked at most once,
-   * so that no two files of the other bundle are linked to each other.
+   * Adds to `copies` each wanted file that this bundle also has, under any name. Each file of this bundle is offered for hard-linking at
+   * most once. Otherwise two identical files of the new bundle would become hard links to each other.
    */
   async findCopies(
     wanted: readonly ManifestFile[],
@@ -59,7 +59,8 @@ export class StoredBundle {
     const mayShare = (): boolean => isAllowed() && this.#serialize.activeCount === 0
     const taken = new Set<ManifestFile>()
     const take = (file: ManifestFile, own: ManifestFile | undefined): boolean => {
-      // Compare the chunk hashes too. If a manifest listed other chunks for the same file hash, its download would write into the hard-linked file.
+      // Compare the chunk hashes too. A manifest could list different chunks for the same file hash, and downloading those chunks would
+      // overwrite the hard-linked file.
       if (own?.sha256 !== file.sha256 || own.bytes !== file.bytes || own.chunks.join() !== file.chunks.join())
         return false
       const path = resolveBundleFilePath(this.folder, own.path)
@@ -97,7 +98,7 @@ export class StoredBundle {
   breakHardLinks(): Promise<void> {
     return this.#serialize(async () => {
       const manifest = (await this.#loadIndex())?.manifest
-      // Skip an image. Its files are hard-linked with its own root file system, which no program can write to.
+      // Keep the hard links of a container image. Its files are linked with the image's own root file system, which no program can write to.
       this.#isUnshared ||= existsSync(imageRootPath(this.folder))
       if (manifest !== undefined && !this.#isUnshared) await breakHardLinks(this.folder, manifest.files)
       this.#isUnshared = true
@@ -113,7 +114,10 @@ export class StoredBundle {
       : validateProgramFolder(this.folder, manifest, this.#verified)
   }
 
-  /** Returns the folder that a program sees. Call it when the files are verified. The first call builds or checks the root of an image. */
+  /**
+   * Returns the folder that a program sees. Call it after the files have been verified. For an image, the first call builds or checks the
+   * root file system.
+   */
   async programFolder(): Promise<string> {
     const listing = await this.#loadIndex()
     if (listing?.files.has(imageTreePath) !== true) return join(this.folder, 'files')

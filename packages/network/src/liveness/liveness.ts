@@ -7,7 +7,7 @@ import { RollCall, rollCallTicks } from './roll-call.js'
 export interface LivenessTrackerInit {
   readonly overlay: Overlay
   readonly announcements: Announcements
-  /** The time from a lost connection to the end of the roll call. */
+  /** The time from the loss of a connection until the roll call (the search for reachable members) that it triggers has ended. */
   readonly lostAfterMs: number
   readonly log: Logger
 }
@@ -21,8 +21,8 @@ export class LivenessTracker {
   readonly #rollCall: RollCall
   readonly #tickMs: number
   /**
-   * The peers that the last roll call has found absent. Until `untilMs`, a neighbour that reports them as live may just not have finished
-   * its own roll call.
+   * The peers that the last roll call has found absent. Until `untilMs`, this peer ignores a neighbour's report that they are live, because
+   * the neighbour may not have finished its own roll call yet.
    */
   #justAbsent = { peers: new Set<string>(), untilMs: 0 }
   #timer: NodeJS.Timeout | undefined
@@ -44,7 +44,7 @@ export class LivenessTracker {
       onResult: (present, absent) => {
         const peers = new Set(absent.filter(peer => announcements.isLive(peer)))
         this.#justAbsent = { peers, untilMs: performance.now() + lostAfterMs }
-        // Roll calls leave out strangers and revoked peers. These are live only while they are connected.
+        // Roll calls leave out strangers and revoked peers, so such peers are live only while they are connected.
         const strangers = this.#listPeers(false).filter(peer => !overlay.neighbours().has(peer))
         announcements.setSilence(present, undefined)
         announcements.setSilence([...peers, ...strangers], lostAfterMs)
@@ -76,8 +76,8 @@ export class LivenessTracker {
   }
 
   /**
-   * Handles a member that disagrees with this peer about which peers are silent. This triggers a roll call, and until its result the peers
-   * in `liveThere` count as live.
+   * Handles a member that disagrees with this peer about which peers are silent (presumed down). Triggers a roll call. Until the roll call
+   * ends, the peers in `liveThere`, which that member reports as live, are treated as live.
    */
   handleDisagreement(liveThere: readonly string[]): void {
     const { peers, untilMs } = this.#justAbsent
@@ -89,7 +89,7 @@ export class LivenessTracker {
 
   #handleLostPeer(peer: string): void {
     if (this.#timer === undefined) return
-    // Even a clean stop needs a roll call, because the peer may have been the only link to others.
+    // Run a roll call even if the lost peer stopped cleanly, because other members may have been reachable only through that peer.
     if (this.#isCertified(peer)) this.#rollCall.suspect(peer)
     else this.#init.announcements.setSilence([peer], 0)
   }

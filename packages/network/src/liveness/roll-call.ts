@@ -11,11 +11,14 @@
 
 /** A message of a roll call: a request for the present members, a response that lists them, or both. */
 export interface RollCallMessage {
-  /** Whether the message is a request: the sender has begun a roll call, and wants the complete list of names. */
+  /** Whether the message is a request: the sender has begun a roll call, and wants the complete list of present members. */
   readonly asks: boolean
-  /** The short names of members that are up. */
+  /** The short names (peer id suffixes) of the members that are up. */
   readonly present: readonly string[]
-  /** The age of the oldest evidence for these names. Absent if they are only the sender's current view, which must not be passed on. */
+  /**
+   * The age of the oldest evidence that the members in `present` are up. Absent if the list is only the sender's current view and not the
+   * result of a roll call. The receiver must not forward such a list.
+   */
   readonly ageMs?: number | undefined
 }
 
@@ -52,24 +55,27 @@ export const shortNameLength = 6
 const shortNameOf = (peer: string): string => peer.slice(-shortNameLength)
 
 interface Round {
-  /** `peers` are the peers that this roll call checks. `missing` holds the short names of those that no response has listed yet. */
+  /**
+   * `peers` are the peers that this roll call checks. `missing` holds the short names (peer id suffixes) of the peers that no response has
+   * listed yet.
+   */
   readonly peers: readonly string[]
   readonly missing: Set<string>
   readonly present: string[]
-  /** The names that this peer counts as present, but does not forward to others. */
+  /** The short names of members that this peer treats as present, but does not include in its responses to other peers. */
   readonly excused: Set<string>
   readonly asked: Set<string>
-  /** The cooldown: for this long after `sinceMs`, new requests are served from this roll call's result. */
+  /** The length of the cooldown, which begins at `sinceMs`. During the cooldown, this peer responds to new requests with this roll call's result. */
   readonly restMs: number
-  /** The time at which the oldest of the collected names was observed. */
+  /** The time of the oldest evidence in this roll call that a member is present. */
   sinceMs: number
   ticksLeft: number
   isAnswered: boolean
 }
 
 /**
- * A neighbour that has requested the present members. It has been sent the first `sentCount` names. `skipped` holds the names that it has
- * itself sent to this peer.
+ * A neighbour that has requested the list of present members. The first `sentCount` names of the list have been sent to it. `skipped` holds
+ * the names that the neighbour has itself reported, which need not be sent back.
  */
 interface Requester {
   sentCount: number
@@ -80,7 +86,10 @@ interface Requester {
 /** The roll call state machine of one peer. It does no I/O and has no timer. */
 export class RollCall {
   readonly #init: RollCallInit
-  /** The first and the latest time of each open suspicion, by the suspected peer. */
+  /**
+   * The peers that are suspected to be down, until a roll call settles it. Each entry holds the times at which the peer was first and last
+   * suspected.
+   */
   readonly #suspicions = new Map<string, { readonly firstMs: number; readonly lastMs: number }>()
   readonly #requesters = new Map<string, Requester>()
   readonly #requestingStrangers = new Set<string>()
@@ -93,7 +102,7 @@ export class RollCall {
   }
 
   /**
-   * Schedules a roll call, because the connection to `peer` was lost. Without an argument, the reason is that this peer's own view of the
+   * Schedules a roll call, because the connection to `peer` was lost. Call it without an argument if this peer's own view of the live
    * members may be wrong.
    */
   suspect(peer = this.#init.self): void {
@@ -106,7 +115,10 @@ export class RollCall {
     if (this.#round?.missing.has(shortNameOf(peer)) === true) this.#round.excused.add(shortNameOf(peer))
   }
 
-  /** Handles a neighbour's message. A stranger gets this peer's current view, but can neither begin a roll call nor contribute names to one. */
+  /**
+   * Handles a neighbour's message. A stranger's request is served from this peer's current list of live members. A stranger can neither
+   * begin a roll call nor report members as present.
+   */
   receive(from: string, { asks, present, ageMs }: RollCallMessage): void {
     if (!this.#init.isMember(from)) {
       if (asks) this.#requestingStrangers.add(from)
@@ -119,7 +131,8 @@ export class RollCall {
     const round = this.#round
     if (round !== undefined && round.ticksLeft > 0 && present.length > 0) {
       round.isAnswered = true
-      // Cap the reported age, because this peer forwards it. A malicious peer could otherwise make it too large for a valid message.
+      // Cap the age that the sender reports, because this peer forwards that age. A malicious peer could otherwise report a number so large
+      // that the forwarded message becomes invalid.
       round.sinceMs = Math.min(round.sinceMs, nowMs - Math.min(ageMs ?? 0, routineRollCallIntervalMs))
       const skipped = this.#requesters.get(from)?.skipped
       for (const name of present) {
@@ -131,7 +144,10 @@ export class RollCall {
     if (begins) this.#send()
   }
 
-  /** Begins, continues or ends a roll call. Call it every `tickMs`. Durations count ticks, so that a suspended process misses no response. */
+  /**
+   * Begins, continues or ends a roll call. Call it every `tickMs`. Durations are measured in ticks instead of clock time, so that a roll
+   * call does not time out while the process is suspended.
+   */
   tick(): void {
     const round = this.#round
     if (round !== undefined && round.ticksLeft > 0) {
@@ -182,8 +198,8 @@ export class RollCall {
       ticksLeft: rollCallTicks.answers,
       isAnswered: false
     }
-    // A forged age would end the cooldown early, so `#notBeforeMs` also limits the average rate of roll calls. A peer that joined this one
-    // late can still take part in the next.
+    // A forged age in a response would end the cooldown early, so `#notBeforeMs` also limits the average rate of roll calls. Because only
+    // the average is limited, a peer that joined this roll call late can still take part in the next one.
     this.#notBeforeMs = Math.max(this.#notBeforeMs + restMs, monoMs() + this.#gracePeriodMs / 2)
     for (const requester of this.#requesters.values()) requester.sentCount = 0
   }
@@ -192,7 +208,8 @@ export class RollCall {
     const round = this.#round
     if (round === undefined) return
     const { neighbours, isMember, send, monoMs } = this.#init
-    // Send the request to new neighbours too, but not near the end of the cooldown. Their own requests would then begin another roll call.
+    // Also send the request to neighbours that connect during the roll call, unless the cooldown is about to end. They would forward the
+    // request, and a request that arrives after the cooldown begins another roll call.
     const isEarly = round.asked.size === 0 || monoMs() < this.#cooldownUntilMs() - this.#gracePeriodMs / 2
     const candidates = round.ticksLeft > rollCallTicks.patience / 2 && isEarly ? [...neighbours()] : []
     const unasked = new Set(candidates.filter(peer => !round.asked.has(peer) && isMember(peer)))

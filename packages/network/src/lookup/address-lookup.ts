@@ -18,7 +18,7 @@ export interface LookupRequest {
   /** How many more times the receiver and its successors may forward the request. */
   readonly hops: number
   readonly followsTrail: boolean
-  /** The CRC-32 of each address that the origin has already dialled. */
+  /** The CRC-32 of each address that the peer that began the lookup has already dialled. */
   readonly tried: readonly number[]
 }
 
@@ -37,7 +37,10 @@ export interface AddressLookupInit {
   readonly random: () => number
 }
 
-/** The number of requests in each round. The last two rounds run only if they cannot visit more peers than the network has. */
+/**
+ * The number of requests in each round of a lookup. Each of the last two rounds is skipped if its requests could together visit more peers
+ * than the network has.
+ */
 const requestsPerRound = [2, 8, 32, 128]
 /** The maximum number of requests per round that follow a trail. All trails to a member converge, so more such requests would find nothing new. */
 const trailRequestsMax = 4
@@ -73,7 +76,7 @@ export class AddressLookup {
 
   /**
    * Looks a peer up, and connects to it. Concurrent callers share one lookup. After a failure, further lookups fail immediately, until the
-   * backoff ends or the peer has another `epoch`.
+   * backoff ends or the peer's `epoch` changes, as it does at a restart.
    *
    * @returns whether the peer is connected
    */
@@ -91,7 +94,8 @@ export class AddressLookup {
     if (untried.length > 0 || request.hops === 0) return untried
     const others = neighbours().filter(each => each !== from && each !== request.peer)
     const onTrail = this.#findTrail(request, others)
-    // Rate-limit random forwarding for each wanted peer, because all callers of a popular member search at the same time when it dies.
+    // Forwarding to a random neighbour is rate-limited per peer that is looked up. When a popular member dies, all its callers look it up
+    // at the same time.
     const next = onTrail ?? (this.#randomSteps.take(request.peer) ? this.#pickRandom(others) : undefined)
     return next === undefined
       ? []
@@ -110,7 +114,7 @@ export class AddressLookup {
       if (search.isConnected || (index >= 2 && requestCount * lookupLimits.hopsMax > memberCount())) break
       if (this.#outboundLimiter.take(requestCount, monoMs()))
         await waitAtMost(roundTimeoutMs, unlessConnected(this.#runRound(search, requestCount)))
-      // A lookup that has sent nothing causes no backoff.
+      // The rate limit has blocked even the first round. No request was sent, so return without starting a backoff.
       else if (index === 0) return false
     }
     await unlessConnected(Promise.all(search.dials))
@@ -125,8 +129,8 @@ export class AddressLookup {
     const candidates = neighbours()
     const hops = Math.min(lookupLimits.hopsMax - 1, memberCount())
     const tried = Array.from(search.tried, address => crc32(address)).slice(0, lookupLimits.triedMax)
-    // Dial for at most one response per neighbour and round. So a malicious neighbour can neither cause many dials, nor displace the
-    // responses of others.
+    // In each round, dial the addresses from at most one response of each neighbour. So a malicious neighbour can neither cause many dials,
+    // nor displace the responses of others.
     const dialledFor = new Set<string>()
     const sendRequest = async (index: number): Promise<void> => {
       const request = { peer, hops, followsTrail: index < trailRequestsMax, tried }

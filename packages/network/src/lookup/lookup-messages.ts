@@ -1,4 +1,5 @@
-// The messages of an address lookup. Each is a container without parts. Unknown fields are ignored, because later releases can add some.
+// The messages of an address lookup. Each is a `MessageContainer` with a JSON header and no binary parts. Unknown fields are ignored,
+// because later releases can add some.
 
 import { accept, ignore, type Verdict } from '@instar/core'
 import * as z from 'zod'

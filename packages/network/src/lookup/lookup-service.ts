@@ -56,7 +56,7 @@ export class LookupService {
   /** Registers the lookup protocol. Call it before the overlay starts. */
   async start(): Promise<void> {
     const { overlay, announcements, roster } = this.#init
-    // Reuse the roster's string for each peer id, so that the trails need no memory for copies.
+    // Reuse the roster's string for each peer id, so that `#trails` does not hold a second copy of each id in memory.
     const toShared = (peer: string): string => roster().get(peer)?.announcement.peer ?? peer
     announcements.onReceived(({ peer }, from, admission) => {
       if (admission.by === 'nothing') return
@@ -84,8 +84,8 @@ export class LookupService {
   }
 
   /**
-   * Looks up a live member, and returns whether it is now connected. Silent members and unknown ids cause no lookup. A peer with a queued
-   * certificate is looked up too, although it may be missing from the roster.
+   * Looks up a live member, and returns whether it is now connected. A peer for which a certificate awaits delivery is looked up too, even
+   * if it is missing from the roster. Silent members and all other ids cause no lookup.
    */
   async #maybeLookUp(peer: string): Promise<boolean> {
     const { roster, certificates } = this.#init
@@ -98,7 +98,8 @@ export class LookupService {
   /** Serves one lookup request. If this throws, the overlay resets the stream. */
   async #serve(stream: Stream, from: string): Promise<void> {
     const { overlay, announcements } = this.#init
-    // In a private network, a credential also admits an author, and a member whose announcement has not arrived yet.
+    // In a private network, it suffices that the requester has presented a valid credential during a sync. So authors may request lookups
+    // too, and so may members whose announcement has not arrived yet.
     const mayAsk =
       overlay.privacy.maySeeMembers(from) && (overlay.privacy.isPrivate() || announcements.isAdmitted(from))
     if (!mayAsk) throw new Error('not a member')

@@ -7,15 +7,15 @@ const peersMax = 1000
 /** The maximum number of addresses of one peer that are stored per source, or sent to other peers. */
 export const addressesPerPeerMax = 8
 /**
- * The size limit of one address, measured as JSON, where one character can take six bytes. Otherwise a stranger's addresses could push this
- * peer's hello over its size limit.
+ * The size limit of one address. It applies to the JSON encoding, in which one character can take six bytes. Without the limit, a
+ * stranger's addresses could make this peer's `hello` sync message too large.
  */
 const addressBytesMax = 256
 const retryMinMs = 1000
 const backoffMaxMs = 60_000
 /**
- * The maximum dial backoff for a member. It is short, so that a peer reconnects quickly when its link returns. `Neighbours` limits the
- * total dial rate.
+ * The maximum dial backoff for a member. It is short, so that a peer reconnects quickly when its link returns. `NeighbourManager` limits
+ * the total dial rate.
  */
 const memberBackoffMaxMs = 1000
 
@@ -23,7 +23,10 @@ const memberBackoffMaxMs = 1000
 interface Entry extends KnownPeerAddresses {
   /** Addresses from the ticket or the configuration. They are kept, because a peer may not know its own DNS name. */
   readonly configured: readonly string[]
-  /** Addresses from third parties. Once this peer has connected to the listed peer, they are used only after a failed dial. */
+  /**
+   * Addresses that third parties have reported for the entry's peer. Once a connection to that peer has succeeded, these addresses are used
+   * only after a failed dial.
+   */
   readonly heard: readonly string[]
   readonly errors: readonly AddressFailure[]
   /** Whether this peer has ever connected to the listed peer. If not, the addresses are unconfirmed and are evicted first. */

@@ -1,7 +1,7 @@
 // Every peer verifies every announcement, so a member of a large network should announce a release only three times: ready, upgrading and
-// committed. All other changes are delayed, and are usually sent with one of these three. A member's *rank* is the number of live peers
-// ahead of it in the roll-out. The first members have the shortest delays, because all others wait for them, and operators watch them
-// (§13).
+// committed. All other changes are delayed, and are usually sent as part of one of these three announcements. A member's *rank* is the
+// number of live peers ahead of it in the roll-out. The members with the lowest rank have the shortest delays, because all others wait for
+// them, and operators watch them (§13).
 
 import {
   comparePhases,
@@ -16,7 +16,10 @@ type Progress = AnnouncementContent['versions'][number]
 
 /** For each kind of change, a function that selects the relevant fields of an announcement. A change has the first kind whose fields differ. */
 const fieldsByChangeKind = {
-  /** The member begins or ends an upgrade, fails, loses its service, or is in a group with a limit. */
+  /**
+   * The member begins or ends an upgrade, fails, or stops serving. If its group limits how many members may be down, every change of its
+   * status is urgent too.
+   */
   urgent: content => [
     [content.floor, content.updates?.committed, content.served === undefined, content.slot],
     listFailedOrInconclusive(content).map(({ version, phase, afterResume, isExcused }) => [
@@ -34,18 +37,18 @@ const fieldsByChangeKind = {
   /** All members make this change at about the same time: a version is ready, blocked, paused, stopped or retired. */
   shared: content => [content.served, listCoarseStatuses(content, () => true)],
   /**
-   * Progress before a version is ready. That includes becoming blocked, because a slow download blocks many peers at the same time, and
-   * usually ends soon.
+   * The member makes progress on a version that is not ready yet. Becoming blocked at this stage is such a change too, because a slow
+   * download blocks many peers at the same time, and usually ends soon.
    */
   step: content => listProgress(content).flatMap(each => (isReady(each) ? [] : [selectDecisionFields(each)])),
-  /** A change of any field that no other kind names, such as the labels. */
+  /** A field has changed that no other kind of change covers, such as the labels. */
   slow: ({ versions, updates: _, ...content }) => [
     Object.entries(content).filter(([key]) => !detailFields.has(key)),
     versions.map(each => each.keepsCrashing),
-    // A scheduling function reads the load of the peers in its groups.
+    // Include the load only for a member of a group, because a scheduling function reads the load of the peers in its own groups.
     content.groups.length > 0 && content.load
   ],
-  /** The trial has begun, or the load or a field for display has changed. */
+  /** The trial has begun, the load has changed, or a field that is only displayed has changed. */
   detail: ({ steps: _, ...content }) => ({
     ...content,
     updates: undefined,
@@ -82,8 +85,8 @@ export function classifyAnnouncementChange(
 }
 
 /**
- * Whether a phase, or another field that upgrade gates read, differs between two announcements. Such a change may be announced at the
- * higher rate.
+ * Whether two announcements differ in a field that peers check before they upgrade, such as the phase of a version. Such a change may be
+ * announced under the higher rate limit for urgent changes.
  */
 export function isGateRelevantChange(before: AnnouncementContent | undefined, after: AnnouncementContent): boolean {
   return differsIn(
@@ -96,8 +99,8 @@ export function isGateRelevantChange(before: AnnouncementContent | undefined, af
 /** With at most this many other peers, announcements are so cheap that none is delayed. */
 const smallNetworkPeersMax = 4
 /**
- * Staggers a change that all members make, to 500 announcements a second. The longest delay stays below `patienceMs`, after which a wave
- * skips a peer that is not ready.
+ * When all members make the same change, this delay spreads their announcements out to 500 a second. The longest delay stays below
+ * `unreadyPeerGraceMs`, the time after which a wave skips a peer that is not ready.
  */
 const sharedDelay = { msPerPeer: 2, msMax: 20_000 }
 const stepDelay = { msPerPeer: 1000, msMax: 60_000 }
@@ -140,7 +143,7 @@ function differsIn(
   return before === undefined || JSON.stringify(select(before)) !== JSON.stringify(select(after))
 }
 
-/** Schedules of other peers treat each of these phases like the one that it maps to. */
+/** Maps a phase to another phase that the schedules of other peers treat in the same way. */
 const equivalentPhases: Partial<Record<Phase, Phase>> = {
   waiting: 'introduced',
   draining: 'preparing',

@@ -1,9 +1,10 @@
 // An envelope is `u16 length of the record | record | credentials`.
 //
-// - The credentials are a container with the network, the peer's id and its certificate. They are large, and seldom change.
+// - The credentials are a `MessageContainer` with the network, the peer's id and its certificate. They are large, and seldom change.
 // - The record is a signed libp2p envelope. Its payload is the hash of the credentials, followed by all other fields as JSON.
 //
-// A *short* envelope ends after the record. Only gossip carries it, and the receiver appends the credentials that it already has.
+// A *short* envelope ends after the record. Only gossip carries short envelopes, and the receiver appends the credentials that it already
+// has.
 
 import { hash } from 'node:crypto'
 import {
@@ -38,7 +39,7 @@ const beforeSignature = Uint8Array.of(0x2a, signatureBytes)
 /** The signature covers these bytes, and then the payload with its length. */
 const signedPrefix = Uint8Array.of(domain.length, ...Buffer.from(domain), payloadType.length, ...payloadType)
 
-/** The parts of a record, as views of its envelope. */
+/** The parts of the signed record in an envelope. The byte arrays are views into the envelope, not copies. */
 interface SignedRecord {
   readonly key: Uint8Array
   readonly payload: Uint8Array
@@ -55,7 +56,7 @@ interface SignedRecord {
 export interface UnverifiedEnvelope {
   readonly bytes: Uint8Array
   readonly record: SignedRecord
-  /** The peer whose key the record names. */
+  /** The id of the peer whose public key is in the signed record. */
   readonly signer: string
   /** The parsed announcement, without its certificate. */
   readonly statement: Verdict<Announcement>
@@ -73,8 +74,8 @@ export class CompactEnvelope {
   readonly #credentials: { readonly text: string; readonly hash: string }
 
   /**
-   * @param withCredentials a stored envelope whose credentials this one shares. It is required if `bytes` is a short envelope, which has no
-   *   credentials
+   * @param withCredentials a stored envelope of the same signer, whose credentials the new envelope shares. Required if `bytes` was sent
+   *   without credentials
    */
   constructor(bytes: Uint8Array, withCredentials?: CompactEnvelope) {
     this.#record = toLatin1(bytes.subarray(0, recordEndOf(bytes)))
@@ -129,8 +130,8 @@ export function shortenEnvelope(envelope: Uint8Array, previous: Uint8Array | und
 }
 
 /**
- * Adds the missing credentials to a short envelope, from another envelope of the same signer. Any other input is returned unchanged.
- * Verifies no signature.
+ * Adds the signer's credentials (network, peer id and certificate) to an envelope that was sent without them. They are copied from another
+ * envelope of the same signer. Any other input is returned unchanged. Verifies no signature.
  * @returns undefined if the credentials are unknown
  */
 export function completeEnvelope(
@@ -167,9 +168,10 @@ export function canCompleteEnvelope(unverified: UnverifiedEnvelope, known: Compa
 }
 
 /**
- * Verifies a parsed envelope. A forged one gets the verdict `reject`, because it can never become valid (§13). An announcement that another
- * release of Instar may be able to read is ignored (§16).
- * @param known the signer's newest envelope, which supplies the credentials for a short envelope. The result then has no certificate
+ * Verifies a parsed envelope. Returns the verdict `reject` for a forged envelope, because it can never become valid (§13). Returns `ignore`
+ * for an announcement that this release of Instar cannot read, but another release might (§16).
+ * @param known the signer's newest envelope. If `unverified` was sent without credentials, they are taken from `known`, and the returned
+ *   announcement has no certificate
  */
 export function verifyAnnouncementEnvelope(
   unverified: UnverifiedEnvelope,
@@ -213,8 +215,8 @@ export function readStoredAnnouncement(envelope: Uint8Array): Announcement | und
 const ageMsMax = 10 * 365 * 86_400_000
 
 /**
- * Converts the reported duration of a peer's silence to the time at which it began. The duration is capped, because the status cannot print
- * every number as a date.
+ * Converts the reported duration of a peer's silence to the time at which the silence began. The duration is capped, because a huge value
+ * would give a time that the status output cannot format as a date.
  */
 export function toSilentSinceMs(ageMs: number, nowMs: number): number {
   return nowMs - Math.min(Math.max(0, ageMs), ageMsMax)
@@ -228,8 +230,8 @@ function parseCredentials({ payload }: SignedRecord, envelope: Uint8Array): Verd
 }
 
 function withCertificate(statement: Announcement, certificate: Uint8Array | undefined): Verdict<Announcement> {
-  // Accept a certificate only in the credentials. Peers cache its verification until the credentials change, so a certificate in the record
-  // would bypass that check.
+  // Accept a certificate only in the envelope's credentials, never in its signed record. Peers verify a certificate again only when the
+  // credentials change, so a certificate in the record would bypass verification.
   if (statement.certificate !== undefined) return ignore('NotAnAnnouncement', 'its record contains a certificate')
   if (certificate === undefined) return accept(statement)
   if (certificate.length === 0 || certificate.length > certificateBytesMax)
@@ -258,8 +260,9 @@ function toLatin1({ buffer, byteOffset, length }: Uint8Array): string {
 }
 
 /**
- * Accepts only the canonical encoding, with an Ed25519 key. Protobuf allows many encodings of one message, and gossip would relay each as a
- * new message. Signatures by other keys are slow to verify, which an attacker could exploit. So only the payload's length varies.
+ * Parses the signed record of an envelope. Accepts only the canonical encoding, because Protobuf allows many encodings of one message, and
+ * gossip would relay each as a new message. Accepts only Ed25519 keys, because other signatures are slow to verify, which an attacker could
+ * exploit. With these two rules, all fields but the payload have a fixed length.
  */
 function parseRecord(envelope: Uint8Array): SignedRecord | undefined {
   const keyAt = lengthBytes + beforeKey.length
@@ -296,8 +299,8 @@ const peerIds = new Map<string, string>()
 const peerIdsMax = 50_000
 
 /**
- * Derives the peer id from an Ed25519 key. The id is the identity multihash of the key's Protobuf message. Its bytes equal the start of the
- * record, except that the first byte is the multihash code 0.
+ * Derives the peer id from an Ed25519 key. The id is the identity multihash of the key's Protobuf message. A signed record begins with the
+ * same bytes, so this function reuses that prefix, and replaces its first byte with the multihash code 0.
  */
 function toPeerId(key: Uint8Array): string {
   const keyText = toLatin1(key)

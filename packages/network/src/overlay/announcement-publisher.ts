@@ -192,7 +192,8 @@ export class AnnouncementPublisher {
     void this.#serialize(async () => {
       try {
         const envelope = await sealAnnouncement(statement, identity)
-        // Include the credentials if this peer is a stranger or starts a new epoch, because other peers may not have stored them.
+        // Include the credentials (network, peer id and certificate) if this peer has no certificate, or if this is the first announcement
+        // of a new epoch, as after a restart. In these cases, other peers may not have stored the credentials.
         const previous = certificate === undefined || statement.seq === 1 ? undefined : this.#newest
         this.#newest = envelope
         await this.#init.publish(shortenEnvelope(envelope, previous))

@@ -46,7 +46,7 @@ const missedMax = 1000
 export class AnnouncementTopic {
   readonly #init: AnnouncementTopicInit
   readonly #topic: GossipTopic
-  /** The peers whose gossiped announcement this peer had to drop, and so has not relayed. */
+  /** The peers whose announcement arrived by gossip but had to be dropped. This peer has therefore not relayed those announcements. */
   readonly #missed = new Map<string, true>()
   /** The envelopes that have arrived by a sync but not yet by gossip. This peer has not relayed them. */
   readonly #unrelayed = new WeakSet<CompactEnvelope>()
@@ -69,14 +69,18 @@ export class AnnouncementTopic {
     return this.#topic.subscribers()
   }
 
-  /** Publishes an announcement from a sync on the gossip topic, if it is a new failure report or may not arrive by gossip any more. Never rejects. */
+  /**
+   * Gossips an announcement that arrived in a sync, but only if it reports a new failure, or if gossip may not otherwise spread it. Never
+   * rejects.
+   */
   async maybeRelay(
     unverified: UnverifiedEnvelope,
     before: ReceivedAnnouncement | undefined,
     from: string
   ): Promise<void> {
     const priority = choosePriority(unverified, before)
-    // A report counts as new only if an earlier announcement is known. Otherwise a newcomer would gossip the old reports of all members.
+    // Treat a failure report as new only if an earlier announcement of its signer is known. Otherwise a new peer would gossip the old
+    // failure reports of all members.
     const isNewReport = priority === 'report' && before !== undefined
     if (!this.#missed.delete(unverified.signer) && unverified.signer !== from && !isNewReport) {
       const kept = this.#findEnvelope(unverified.signer)
@@ -92,8 +96,8 @@ export class AnnouncementTopic {
 
   #receive(data: Uint8Array, from: string): ReceivedGossip | undefined {
     const { network, overlay } = this.#init
-    // In a private network, drop gossip from strangers, so that they cannot enter the roster. A peer shows its certificate to all peers in
-    // its roster.
+    // In a private network, drop gossip from strangers, so that they cannot enter the roster. This peer shows its certificate to all peers
+    // in its roster, and a certificate reveals members.
     if (overlay.privacy.isPrivate() && !overlay.privacy.maySeeMembers(from)) return undefined
     const parsed = parseAnnouncementEnvelope(data, network)
     if (parsed.verdict !== 'accept') return { priority: 'routine', validate: () => parsed }

@@ -54,8 +54,8 @@ export interface AnnouncementsInit extends Pick<
   /** Returns the engine's monotonic time in milliseconds. */
   readonly monoMs: () => number
   /**
-   * Runs after this process has replied to another running copy of this peer (§13). The callback should sync with the neighbours, so that
-   * they relay the reply to that copy.
+   * Runs after this process has replied to a duplicate: another running process with this peer's identity (§13). The callback should sync
+   * with the neighbours, so that they relay the reply to the duplicate.
    */
   readonly onAnswer?: () => void
   readonly store: Pick<PeerDatabase, 'iterateAnnouncementSlices' | 'writeAnnouncements' | 'dropAnnouncement'>
@@ -65,7 +65,10 @@ export interface AnnouncementsInit extends Pick<
   readonly judge: (announcer: AdmissionSubject) => PeerAdmission
   /** The peers in the operator's bootstrap list. */
   readonly namedPeers: ReadonlySet<string>
-  /** Runs for each new announcement from a peer, and for each one restored at startup. Gossip may omit an unchanged certificate. */
+  /**
+   * Runs for each new announcement from a peer, and for each one restored at startup. An announcement that arrived by gossip may lack its
+   * certificate, if the certificate is unchanged.
+   */
   onAnnouncement(statement: Announcement): void
   /** Runs if a member sends or relays an announcement that only a newer release can read. */
   onUnreadable?(what: string): void
@@ -82,14 +85,15 @@ const acceptedRates: AnnouncementRates = { ...defaultRates, urgentPerMinute: 30 
 
 /** Extra data about an announcement. It is kept here because the core does not need it. */
 interface AnnouncementMetadata extends Pick<ReceivedAnnouncement, 'kept' | 'receivedAtMs'> {
-  /** The cached result of verifying the certificate in the envelope `kept`. */
+  /** The cached result of verifying the certificate of this announcement, whose signed envelope is in the field `kept`. */
   readonly verification: CachedVerification
   readonly paces: RateLimiters
 }
 
 /**
- * The rate limits for the announcements of one peer. `direct` applies if that peer or an admitted neighbour sends them. Other neighbours have
- * a separate limit. Otherwise they could use up the limit with old announcements, and so block the newest one.
+ * The rate limiters for the announcements of one peer. `direct` applies if that peer itself or an admitted neighbour delivers an
+ * announcement. `hearsay` applies to all other neighbours. With a single limiter, those neighbours could exhaust it by replaying old
+ * announcements, and so block the newest one.
  */
 type RateLimiters = Partial<Record<'direct' | 'hearsay', AnnouncementRateLimiter>>
 
@@ -100,7 +104,8 @@ type RateLimiters = Partial<Record<'direct' | 'hearsay', AnnouncementRateLimiter
 export class Announcements {
   readonly #init: AnnouncementsInit
   /**
-   * The signed form of each announcement that the core keeps. The keys are weak, so an entry is freed when the core drops its announcement.
+   * The signed envelope and other metadata of each announcement in the core's roster. The map is weak, so an entry is freed when the core
+   * drops the announcement.
    */
   readonly #metadata = new WeakMap<Announcement, AnnouncementMetadata>()
   readonly #listeners = new Set<AnnouncementListener>()
@@ -135,8 +140,8 @@ export class Announcements {
   }
 
   /**
-   * Restores the stored announcements. Their peers count as silent until a connection, an announcement or a roll call shows that they are
-   * up. Call it before the overlay starts.
+   * Restores the stored announcements. Each of their senders is treated as silent (presumed down) until a connection, an announcement or a
+   * roll call shows that it is up. Call this before the overlay starts.
    */
   async start(signal?: AbortSignal): Promise<void> {
     await loadStoredRoster({ ...this.#init, signal }, stored => {
@@ -178,8 +183,8 @@ export class Announcements {
         const verification = this.#metadataOf(peer)?.verification
         const before = verification?.verifiedUnder
         admissions.set(peer, this.#evaluateAdmission(peer))
-        // Also store the announcement of a former stranger, which was not stored before. It may be admitted now, for example after this
-        // peer has first received the admission document.
+        // Announcements of strangers are not stored. So if the sender was a stranger, try to store its announcement now: the sender may
+        // have become admitted, for example because this peer has just received its first admission document.
         const wasStranger = this.#roster.get(peer)?.admission.by === 'nothing'
         if (wasStranger || verification?.verifiedUnder !== before) this.#unstored.add(peer)
       }
@@ -286,8 +291,8 @@ export class Announcements {
   }
 
   /**
-   * Sets the listener for gossip that was dropped because its certificate is unknown or the validation queue was full. The listener should
-   * sync with the neighbour `from`.
+   * Sets the listener that runs when a gossiped announcement is dropped, because the signer's certificate is unknown or the validation
+   * queue is full. The listener should sync with the neighbour `from`.
    */
   onMissedGossip(listener: (peer: string, from: string) => void): void {
     this.#onMissedGossip = listener
@@ -355,7 +360,7 @@ export class Announcements {
 
   /**
    * Like `submit`, for an announcement received during a sync. A neighbour cannot forge other peers' announcements, but it can withhold
-   * some, and lie about which peers are silent. So only admitted neighbours may forward them (§13).
+   * some, and lie about which peers are silent. So only admitted neighbours may forward the announcements of other peers (§13).
    */
   async receiveFromSync(neighbour: string, envelope: Uint8Array, silentMs: number): Promise<Verdict<Announcement>> {
     const { overlay } = this.#init
@@ -378,9 +383,11 @@ export class Announcements {
   }
 
   /**
-   * Whether this peer accepts any announcement from a neighbour. At first, a newcomer accepts only those from the peers in its ticket, and
-   * chooses its version from their random sample of the network (§14). Any other neighbour may be revoked, and could hide that by sending
-   * old trust documents. A minority could also outvote the sample, if each of its peers connected and announced itself.
+   * Whether this peer accepts announcements from the given neighbour at all. A new peer at first accepts them only from the peers in its
+   * ticket. These send a random sample of the network's announcements, from which the new peer chooses its version (§14).
+   *
+   * Other neighbours are excluded for two reasons. A revoked neighbour could hide its revocation by sending old trust documents. And a
+   * minority of peers could outvote the sample by all connecting and announcing themselves.
    */
   #acceptsAnnouncementsFrom(neighbour: string): boolean {
     const { state } = this.#init.engine
@@ -394,8 +401,8 @@ export class Announcements {
 
   #mayGossip(about: string, from: string): boolean {
     const { engine, overlay } = this.#init
-    // A newcomer that waits for its sample ignores relayed gossip, even from a peer in its ticket. Gossip is biased towards the peers that
-    // announce most often.
+    // A new peer first waits for a random sample of announcements from a peer in its ticket. Until then it ignores relayed gossip, even
+    // from that peer, because gossip is biased towards the peers that announce most often.
     const needsSample = !hasJoined(engine.state) && !runsStandalone(engine.state) && waitsForTicketPeer(engine.state)
     if (!needsSample && this.isAdmitted(from)) return true
     return about === overlay.peerId || (about === from && this.#acceptsAnnouncementsFrom(from))
@@ -463,7 +470,8 @@ export class Announcements {
   async #store(peers: readonly string[]): Promise<void> {
     const records = peers.flatMap((peer): StoredAnnouncement[] => {
       const heard = this.findAnnouncement(peer)
-      // Store only announcements from admitted peers. Unadmitted peers could fill the disk, and they send theirs in each sync.
+      // Store only announcements from admitted peers. Unadmitted peers could otherwise fill the disk. Nothing is lost, because such a peer
+      // sends its announcement again in each sync.
       if (heard === undefined || heard.admission.by === 'nothing') return []
       const { statement, receivedAtMs, silentMs, envelope } = heard
       const silence = silentMs > 0 && { silentSinceMs: Math.round(this.#now() - silentMs) }

@@ -46,7 +46,7 @@ export class BulkTransport extends Libp2pTransport {
   /** The bytes that the rate limit has granted, and that are not sent yet. */
   #granted = 0
   #grantTimer: NodeJS.Timeout | undefined
-  /** The shortest round-trip time so far, which estimates the link's base latency. Smaller portions would not reduce it. */
+  /** The shortest round-trip time so far, which estimates the link's base latency. Sending smaller portions of data would not reduce this latency. */
   #delayMs = portionMs
 
   constructor(stream: Stream, connection: Connection, rate?: BandwidthLimiter) {
@@ -122,12 +122,13 @@ export class BulkTransport extends Libp2pTransport {
   }
 }
 
-/** A sender below this many bytes in one period counts as stalled. */
+/** A sender is considered stalled if it delivers fewer than this many bytes in one period. */
 const progressBytesMin = 8 * 1024
 
 /**
- * Runs an operation that reads from a stream, and aborts its signal after a period in which almost no bytes have arrived. A fixed timeout
- * would fail on a slow link. The stream must already have its reader, because buffered bytes go to the first listener.
+ * Runs an operation that reads from a stream, and aborts the operation's signal if almost no bytes arrive for one period. A fixed timeout
+ * would fail on a slow link. Attach the stream's reader before calling this. This function adds a listener, and buffered bytes go only to
+ * the first listener.
  */
 export async function withStallTimeout<T>(
   stream: Stream,

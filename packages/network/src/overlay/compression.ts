@@ -1,6 +1,6 @@
-// The compression of single messages, which syncs use, and gossip with Instar 0.4.0. A message is sent as `0xC1 | raw DEFLATE`, or
-// unchanged if that saves nothing. No plain message starts with 0xC1. Signatures and message ids cover the plain bytes, because builds of
-// zlib differ in their output.
+// Compresses single messages. Syncs use this format, and so does gossip with peers that run Instar 0.4.0. A message is sent as `0xC1 | raw
+// DEFLATE`, or unchanged if compression saves nothing. No uncompressed message starts with 0xC1. Signatures and message ids cover the
+// uncompressed bytes, because builds of zlib differ in their output.
 
 import { deflateRawSync, inflateRawSync } from 'node:zlib'
 
@@ -9,7 +9,10 @@ const marker = 0xc1
 /** Decompression expands a message by at most this factor. Otherwise a few bytes could cause much work, and evade the rate limits. */
 const expansionRatioMax = 16
 
-/** A compressed message has at least this size, because each call of zlib has a fixed cost. */
+/**
+ * The minimum size of a compressed message. Each call of zlib has a fixed cost, so many tiny compressed messages would be expensive for the
+ * receiver.
+ */
 const packedBytesMin = 128
 
 /**
@@ -41,8 +44,8 @@ const dictionary = Buffer.from(
 )
 
 /**
- * Compresses a message for the wire, or returns it unchanged if that saves nothing or breaks a limit. `bytesMax` is the limit that the
- * receiver passes to {@link decompress}.
+ * Compresses a message for sending. Returns the message unchanged if compression saves nothing, or if the receiver's limits would reject
+ * the result. `bytesMax` is the limit that the receiver passes to {@link decompress}.
  */
 export function compress(plain: Uint8Array, bytesMax: number): Uint8Array {
   if (plain.length > bytesMax) return plain
@@ -57,8 +60,8 @@ export function decompress(bytes: Uint8Array, bytesMax: number): Uint8Array {
   try {
     const maxOutputLength = Math.min(bytesMax, bytes.length * expansionRatioMax)
     const plain = inflateRawSync(bytes.subarray(1), { dictionary, maxOutputLength })
-    // Refuse a padded message that is no smaller than its content, because gossip relays the bytes as they arrived. Copying the result
-    // frees zlib's much larger buffer.
+    // Refuse a compressed message that is no smaller than its content. Such a message is padded, and gossip would relay it with the
+    // padding. Copy the result, so that zlib's much larger buffer can be freed.
     return bytes.length < plain.length ? new Uint8Array(plain) : bytes
   } catch {
     // Return the compressed bytes. They start with the marker, so every parser rejects them.
@@ -66,7 +69,8 @@ export function decompress(bytes: Uint8Array, bytesMax: number): Uint8Array {
   }
 }
 
-// A stream of gossip frames repeats most of its text. So each frame is raw DEFLATE, and its dictionary is the end of all earlier frames.
+// The frames of a gossip stream repeat most of their text. So each frame is compressed as raw DEFLATE, and the most recent bytes of the
+// earlier frames serve as the dictionary.
 
 /** The window of DEFLATE. */
 const historyBytes = 32 * 1024

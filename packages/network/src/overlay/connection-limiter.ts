@@ -104,8 +104,8 @@ export class ConnectionLimiter {
 }
 
 /**
- * Returns the key for per-machine limits: the IP address of the other end. All connections through one relay share one key, which differs
- * from that of the relay itself.
+ * Returns the key for per-machine limits: the IP address of the other end. All connections that pass through the same relay share one key.
+ * A direct connection to that relay has a different key.
  */
 export function identifyRemoteMachine(address: Multiaddr): string {
   try {

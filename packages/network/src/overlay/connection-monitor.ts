@@ -49,8 +49,8 @@ export class ConnectionMonitor {
     const { idleRounds, fewMembers, perRoundMax } = this.#limits
     const rounds = preferred.length > fewMembers ? idleRounds : 1
     const due = [
-      // Ping busy connections in every round. The other end's own ping may be queued behind its data, so it needs this end's pings to see
-      // that the connection is alive.
+      // Ping busy connections in every round. The other end's own ping may be stuck behind the data that it is sending. The other end then
+      // relies on this peer's pings to see that the connection is alive.
       ...preferred.filter(each => this.#isBusy(each) || this.#round - lastRound(each) >= rounds),
       ...others.sort((a, b) => lastRound(a) - lastRound(b)).slice(0, perRoundMax)
     ]

@@ -1,5 +1,5 @@
-// The encoding of messages with trust documents: `u32 length of the header | header as canonical JSON | parts`. The field `parts` of the
-// header lists the length of each part. Parts are signed documents, so their bytes must not change.
+// The encoding of a message with a JSON header and binary parts: `u32 length of the header | header as canonical JSON | parts`. The
+// header's field `parts` lists the length of each part. A part can be a signed document, so its bytes must not change.
 
 import { accept, invariant, parseBoundedJson, reject, toCanonicalJson, type Json, type Verdict } from '@instar/core'
 

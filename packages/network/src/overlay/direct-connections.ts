@@ -26,9 +26,12 @@ const isOutboundGossipStream = ({ direction, writeStatus, protocol }: Stream): b
 /** Replaces relayed connections with direct ones where possible, and moves gossip to the connection that remains. */
 export class DirectConnectionUpgrader {
   readonly #init: DirectConnectionUpgraderInit
-  /** For each relayed connection, the addresses and the best connection at the last attempt to replace it, and the time of that attempt. */
+  /**
+   * The last attempt to replace each relayed connection with a direct one. `ways` holds the peer's best connection and addresses at that
+   * attempt, and `atMs` is its time.
+   */
   readonly #tried = new WeakMap<Connection, { readonly ways: string; readonly atMs: number }>()
-  /** For the best connection to each neighbour: in how many rounds in a row the gossip stream was missing. */
+  /** Counts the consecutive calls of `maintain` that found no gossip stream to a neighbour. The key is the best connection to that neighbour. */
   readonly #roundsWithoutGossip = new WeakMap<Connection, number>()
 
   constructor(init: DirectConnectionUpgraderInit) {
@@ -36,8 +39,8 @@ export class DirectConnectionUpgrader {
   }
 
   /**
-   * Repairs gossip streams, and tries to replace relayed connections. Call it every few seconds. Both ends try, because often only one of
-   * them can be dialled.
+   * Repairs gossip streams, and tries to replace relayed connections with direct ones. Call it every few seconds. Both ends of a relayed
+   * connection try to replace it, because often only one end can be dialled.
    */
   maintain(): void {
     const { node, book, connector, neighbours, log } = this.#init
@@ -71,7 +74,7 @@ export class DirectConnectionUpgrader {
     if (best === undefined) return
     const rounds = (this.#roundsWithoutGossip.get(best) ?? 0) + 1
     this.#roundsWithoutGossip.set(best, rounds)
-    // Try in the rounds 2, 4, 8 and so on. In the first round, the stream may just be opening.
+    // Retry with exponential backoff, in rounds 2, 4, 8 and so on. Skip the first round, because the stream may still be opening.
     if (rounds < 2 || !Number.isInteger(Math.log2(rounds))) return
     node.services.identify.identify(best).then(
       ({ protocols }) => (protocols.some(isGossipProtocol) ? onRepair(peer) : undefined),

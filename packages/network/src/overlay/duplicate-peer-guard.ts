@@ -121,8 +121,8 @@ export class DuplicatePeerGuard {
   #persist(): Promise<void> {
     return this.#serialize(() => {
       const { chosen, standing } = this.#own
-      // Only a copy that refuses commands must remember its status across a restart. A copy that accepts commands is stored as `alone`, and
-      // looks for other copies again after a restart.
+      // If a peer runs twice, only the copy that refuses commands must remember its status across a restart. The copy that accepts commands
+      // stores the status `alone`, and looks for other copies again after a restart.
       const kept: StoredRunStatus = { chosen, standing: refusesCommands(this.#own) ? standing : 'alone' }
       return this.#init.store.writeValue(storeKey, Buffer.from(JSON.stringify(kept)))
     })

@@ -36,8 +36,8 @@ interface MessageMetadata {
 }
 
 /**
- * Message ids are short, because IHAVE offers consist of them. To suppress another peer's message, an attacker would have to forge a
- * message with the same 96 bits.
+ * Message ids are short, because gossipsub's IHAVE offers are lists of ids. The length is still safe: to suppress another peer's message,
+ * an attacker would have to forge a message with the same 96-bit id.
  */
 const messageIdBytes = 12
 const batchEveryMs = 250
@@ -78,8 +78,8 @@ export function computeGossipMessageId(topic: string, data: Uint8Array): string 
 }
 
 /**
- * Computes a message's gossipsub id as bytes. They get their own buffer, because gossipsub keeps ids for seconds, which would retain Node's
- * shared buffer pool.
+ * Computes a message's gossipsub id as bytes. The bytes are copied out of Node's shared buffer pool. gossipsub keeps ids for seconds, and
+ * each id would otherwise keep a whole block of that pool in memory.
  */
 export function computeGossipMessageIdBytes({ topic, data }: Message): Uint8Array {
   return new Uint8Array(Buffer.from(computeGossipMessageId(topic, data), 'latin1'))

@@ -44,7 +44,7 @@ export interface GossipInit {
 /**
  * Publishes and receives messages on the gossip topics. The size of a received message is checked first. The message then waits in a queue
  * for its validation (§5, §13). Each neighbour has one queue per priority, so a halt or a failure report overtakes any backlog. The queues
- * are served round-robin, so faking a priority gains a neighbour only that queue's share.
+ * are served round-robin, so a neighbour that fakes a high priority gains only one more queue's share of the validations.
  */
 export class Gossip {
   readonly #init: GossipInit
@@ -76,7 +76,7 @@ export class Gossip {
         invariant(data.length <= bytesMax, `a message on ${topic} fits its largest size`)
         // There are no neighbours before startup. Peers that connect later receive the content through sync.
         if (!isStarted()) return 0
-        // Publish a new view of the bytes, because the gossip links attach metadata to the array that they get.
+        // Publish a new view of the bytes instead of the caller's array, because `GossipLink` attaches metadata to the array that is published.
         const message = data.subarray()
         setGossipPriority(message, priority)
         return (await pubsub.publish(topic, message)).recipients.length

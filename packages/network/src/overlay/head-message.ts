@@ -32,7 +32,8 @@ export interface HeadMessage {
  * Halts and evidence of forks come first, because receivers must be able to act on them without further requests (P1, R20). The remaining
  * space holds the largest of these sets that fits:
  *
- * - the newest descriptor, with targets, snapshot and timestamp; but gossip reaches strangers, so never the descriptor of a program
+ * - the newest descriptor, with the TUF documents targets, snapshot and timestamp (a program's descriptor is never included, because gossip
+ *   reaches strangers)
  * - targets, snapshot and timestamp
  * - the timestamp
  * - nothing
@@ -53,7 +54,7 @@ export function buildHeadMessage(state: TrustState): Uint8Array {
     usual.filter(({ info }) => info.role === 'timestamp')
   ]
   for (const chosen of tries) {
-    // Filter the complete list to keep the documents in verification order.
+    // Filter `documents` instead of concatenating the two selections, so that the documents stay in the order in which they can be verified.
     const parts = documents.filter(each => urgent.has(each) || chosen.includes(each)).map(({ bytes }) => bytes)
     if (parts.reduce((sum, { length }) => sum + length, 0) > headMessageBytesMax) continue
     const message = encodeMessageContainer({ format: 1, heads }, parts)

@@ -88,7 +88,8 @@ export class HeadTopic {
     const { trust, overlay } = this.#init
     if (verdict.verdict === 'ignore' && verdict.code === 'NeedsNewerTrust')
       verdict = await this.#fetchMissingAndSubmit(message.value, data.length, from)
-    // Fetch a descriptor that the message leaves out before relaying the message, because the next peers will request it from this peer.
+    // If the message names a descriptor (an upgrade's signed description) that this peer lacks, fetch the descriptor before relaying the
+    // message. The next receivers will request the descriptor from this peer.
     else if (
       verdict.verdict !== 'reject' &&
       trust.missingDescriptors().some(each => each.version <= message.value.heads.descriptors)

@@ -15,8 +15,9 @@ export interface LanDiscoveryInit {
 const announceIntervalMs = 5000
 
 /**
- * Finds the peers of one network in the local network, from its creation until `stop`. Each peer repeats its address as a multicast DNS
- * record. Each interface has its own socket, because the single socket of `@libp2p/mdns` sends nothing without a default route.
+ * Discovers peers of the same Instar network on the LAN. Discovery runs from the creation of this object until `stop`. Each peer
+ * periodically announces its address as a multicast DNS record. Each network interface has its own socket, because the single socket of
+ * `@libp2p/mdns` sends nothing without a default route.
  */
 export class LanDiscovery {
   readonly #init: LanDiscoveryInit

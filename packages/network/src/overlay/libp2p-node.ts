@@ -37,7 +37,7 @@ export interface Libp2pNodeInit {
   readonly getsGossip?: (peer: string) => boolean
   /** Selects the neighbours whose gossip is read at the full rate. Default: all. */
   readonly isAdmitted?: ((peer: string) => boolean) | undefined
-  /** Whether gossip is batched for each neighbour; see {@link installGossipLinks}. Without it, the node gossips as Instar 0.4.0 does. */
+  /** Whether gossip is batched for each neighbour; see {@link installGossipLinks}. If not, the node gossips as Instar 0.4.0 does. */
   readonly links?: boolean
   readonly topics: readonly string[]
   readonly sameMachine: boolean
@@ -48,7 +48,7 @@ export interface Libp2pNodeInit {
 
 export type Libp2pNode = Libp2p<{ pubsub: GossipSub; identify: Identify; listening: ListenAddressService }>
 
-/** Lists all addresses on which the node listens. `getMultiaddrs` leaves out the public ones. */
+/** Lists all addresses on which the node listens. libp2p's own `getMultiaddrs` leaves out the public addresses. */
 interface ListenAddressService {
   addresses(): readonly string[]
 }
@@ -90,7 +90,7 @@ const decodeRpcLimits = {
   maxPeerInfos: 16
 }
 
-/** Compresses each gossip message separately. It is used only without gossip links, which do their own compression. */
+/** Compresses each gossip message separately. It is used only if the option `links` is off, because a `GossipLink` does its own compression. */
 const dataTransform = {
   inboundTransform: (_: string, data: Uint8Array) => decompress(data, gossipLimits.messageBytesMax),
   outboundTransform: (_: string, data: Uint8Array) => compress(data, gossipLimits.messageBytesMax)
@@ -171,14 +171,15 @@ function createRateLimitedGossipsub(
     maxInboundDataLength: gossipLimits.rpcBytesMax,
     maxOutboundBufferSize: gossipLimits.unsentBytesMax,
     decodeRpcLimits,
-    // Never send IDONTWANT, which asks neighbours not to send a message. It would go out before the first copy is validated, and that copy
-    // may be dropped.
+    // Never send IDONTWANT, which asks neighbours not to send further copies of a message. gossipsub would send it before the first copy is
+    // validated. If that copy were then dropped, no other copy would arrive.
     idontwantMinDataSize: Infinity,
-    // Send IHAVE offers to all neighbours outside the mesh. Strangers can fill the mesh, and would also get most offers if the recipients
-    // were chosen at random.
+    // Send IHAVE offers to all neighbours outside gossipsub's mesh, and not only to a random subset. Strangers can fill the mesh, and they
+    // would also make up most of a random subset.
     gossipFactor: 1,
-    // A peer gets each message from most of its mesh, and IHAVE offers fill any gap. So the mesh can be smaller than the default of 4 to 12
-    // peers. Keep `Dhi` above twice `Dlo`. Otherwise all meshes fill up as peers join, and none accepts the next peer.
+    // Use a smaller mesh than gossipsub's default of 4 to 12 peers. That suffices, because a peer receives each message from most of its
+    // mesh, and IHAVE offers fill any gap. Keep the maximum `Dhi` above twice the minimum `Dlo`. Otherwise all meshes fill up as peers
+    // join, and no mesh accepts the next peer.
     D: 3,
     Dlo: 2,
     Dhi: 5,
@@ -195,7 +196,8 @@ function createRateLimitedGossipsub(
     scoreThresholds,
     scoreParams: {
       topics: Object.fromEntries(init.topics.map(topic => [topic, topicScore])),
-      // All peers behind one router or relay share an IP address. With this penalty, gossipsub would ignore them if there are over 15.
+      // Disable the penalty for peers that share an IP address, as all peers behind one router or relay do. With the penalty, gossipsub
+      // would ignore them if there were more than 15.
       IPColocationFactorWeight: 0
     }
   })
@@ -203,22 +205,23 @@ function createRateLimitedGossipsub(
     const pubsub = withFewerOffers(create(withGossipRateLimit(components, now, init.isAdmitted)))
     disableGossipDeliveryRecords(pubsub)
     if (init.getsGossip !== undefined) restrictGossipRecipients(pubsub, init.getsGossip)
-    // Install the links after the recipient filter, so that queued messages still pass that filter. A revoked neighbour then gets no queued message.
+    // Install the links, which queue outgoing gossip, after the recipient filter. The filter then applies when a message leaves the queue,
+    // so a neighbour that was revoked meanwhile receives no queued message.
     if (init.links) installGossipLinks(pubsub)
     return pubsub
   }
 }
 
 /**
- * The maximum number of heartbeats, one second each, between two IHAVE offers. An offer lists the messages of this many heartbeats, so no
- * message is left out.
+ * The maximum number of gossipsub heartbeats (one per second) between two IHAVE offers. Each offer lists the messages from this same number
+ * of past heartbeats, so no message is left out.
  */
 const heartbeatsPerOfferMax = 6
 const offersPerHeartbeat = 3
 
 /**
- * Makes gossipsub send IHAVE offers less often as the number of neighbours grows. One offer per neighbour and second would cost more than
- * the messages themselves.
+ * Makes gossipsub send IHAVE offers less often as the number of neighbours grows. Sending each neighbour an offer every second would cost
+ * more than the messages themselves.
  */
 function withFewerOffers(pubsub: GossipSub): GossipSub {
   let heartbeats = 0

@@ -17,7 +17,10 @@ export const connectionLimits = limits({
    * limit, the remote machine with the most connections loses its newest connection.
    */
   openMax: 300,
-  /** The maximum number of connections that a peer opens itself. Above the limit, a call to a further member closes an older one. */
+  /**
+   * The maximum number of outbound connections. If a call to another member needs a connection above this limit, an older outbound
+   * connection is closed.
+   */
   outboundMax: 256,
   /**
    * The maximum number of connections per peer id. Two connections are normal if both ends dial simultaneously. Above the limit, the oldest
@@ -45,7 +48,10 @@ export const connectionLimits = limits({
 export const pingLimits = limits({
   /** The time between two rounds of pings, which detect dead connections. */
   everyMs: 10_000,
-  /** An idle connection to a member is pinged once in this many rounds, unless the peer has at most `fewMembers` such connections. */
+  /**
+   * An idle connection to a member is pinged once in this many rounds. If a peer has at most `fewMembers` connections to members, it pings
+   * them in every round.
+   */
   idleRounds: 3,
   fewMembers: 5,
   /** The maximum number of pings per round to clients and strangers. A ping costs about a millisecond. */
@@ -55,7 +61,10 @@ export const pingLimits = limits({
    * longer than a round, so that the other end's pings keep a busy connection alive.
    */
   silenceMs: 12_000,
-  /** The ping timeout for a relayed connection, whose bytes arrive in larger chunks. The relay closes the connection earlier if one end is dead. */
+  /**
+   * The ping timeout for a relayed connection. It is longer, because bytes arrive through a relay in larger chunks. If one end is dead, the
+   * relay closes the connection before this timeout.
+   */
   relayedSilenceMs: 40_000
 })
 
@@ -78,10 +87,10 @@ export const lookupLimits = limits({
   /** The rate limit for forwarding lookups of one member to a random neighbour: average per second, and burst size. */
   randomStepsPerSecond: 0.2,
   randomStepsAtOnce: 48,
-  /** The rate limit for the members that a peer dials on behalf of its clients, all together: average per second, and burst size. */
+  /** The rate limit for dialling members on behalf of clients: average per second, and burst size. All clients of a peer share this limit. */
   forClientsPerSecond: 2,
   forClientsAtOnce: 64,
-  /** The backoff after a failed lookup. It doubles with each failure, and ends when the member restarts. */
+  /** The backoff after a failed lookup of a member. It doubles with each failure, and is reset when that member restarts. */
   retryMinMs: 5000,
   retryMaxMs: 5 * 60_000,
   /** The timeout for the response to a request. */
@@ -96,14 +105,20 @@ export const lookupLimits = limits({
 export const relayLimits = limits({
   /** How many members can hold a relay reservation at this peer. */
   members: 128,
-  /** How many relayed connections can be open. Clients and joining peers together may use half of them, and those from one machine a quarter. */
+  /**
+   * The maximum number of open relayed connections. Clients and joining peers together may use half of this number. The clients and joining
+   * peers of one machine may use a quarter.
+   */
   connections: 1024,
   /** Megabits per second for all relayed connections together. Excess data is delayed. */
   mbits: 100
 })
 
 export const banLimits = limits({
-  /** The duration of the first ban for a protocol violation. Each repeat doubles it, up to 16 times this value and at most `longestMs`. */
+  /**
+   * The duration of the first ban for a protocol violation. Each further ban lasts twice as long, but never longer than 16 times this value
+   * or `longestMs`.
+   */
   liarMs: 10 * 60_000,
   longestMs: 60 * 60_000,
   /** The maximum number of banned peers that this peer remembers. */
@@ -151,13 +166,16 @@ export const gossipLimits = limits({
 
 export const syncLimits = limits({
   /**
-   * The maximum number of concurrent incoming sync exchanges: per peer, and in total. `servedDialledMax` slots are reserved for peers that
-   * this peer dialled.
+   * The maximum number of concurrent incoming sync exchanges: per peer, and in total. Of the total, `servedDialledMax` exchanges are
+   * reserved for peers that this peer dialled.
    */
   servedPerPeerMax: 2,
   servedMax: 32,
   servedDialledMax: 8,
-  /** When all sync slots are taken, a new exchange may evict one that has run longer than this. Most exchanges take milliseconds. */
+  /**
+   * When the limit of concurrent incoming sync exchanges is reached, a new exchange may evict one that has run longer than this. Most
+   * exchanges take milliseconds.
+   */
   servedLongMs: 5000,
   /**
    * The rate limit for sync exchanges started by one peer: average per minute, and burst size. A correct peer syncs once a minute, and
@@ -179,8 +197,8 @@ export const syncLimits = limits({
   /** Above this many members, neighbours compare rosters with a peer one at a time, while a sync for documents runs in parallel. */
   smallRosterMax: 200,
   /**
-   * When rosters are compared with one neighbour at a time, the next neighbour starts if a page takes longer than `turnMs`. No neighbour
-   * waits longer than `turnWaitMs`.
+   * In a large network, a peer compares its roster with one neighbour at a time. If a neighbour takes longer than `turnMs` to send a page
+   * of differences, the comparison with the next neighbour starts anyway. No comparison waits longer than `turnWaitMs` to start.
    */
   turnMs: 1000,
   turnWaitMs: 6000,

@@ -82,8 +82,8 @@ export class NeighbourManager {
     // First dial a neighbour that has disconnected, to find out whether it is still running.
     const left = this.#init.book.findPeerToRedial()
     const isExploring = wanted <= 0 && this.#isTimeToExplore(left !== undefined)
-    // Strangers must not isolate this peer by being its only neighbours. While no neighbour is admitted, keep dialling admitted peers and
-    // bootstrap peers.
+    // Prevent an eclipse attack, in which strangers isolate this peer by being its only neighbours. While no neighbour is an admitted
+    // member, keep dialling admitted peers and bootstrap peers.
     const { isAdmitted = () => true } = this.#init
     const isCutOff = ![...this.#init.neighbours()].some(isAdmitted)
     const seeksRelay = this.#init.wantsRelay?.() === true && this.#init.neighbours().size < neighboursForRelayMax
@@ -95,7 +95,8 @@ export class NeighbourManager {
     const busy = new Set([...this.#init.connected(), ...this.#dialling])
     const candidates = this.#init.book.listDialCandidates(busy)
     const first = candidates.filter(({ peer }) => peer === left?.peer)
-    // Check only a sample of the candidates in each round, because in a network without public peers the search for a relay never ends.
+    // Limit the cost of each round by checking only a sample of the candidates. In a network without publicly reachable peers, this search
+    // for a relay repeats forever.
     const relays = candidates.slice(0, seeksRelay ? 100 : 0).filter(({ peer }) => this.#mayBeRelay(peer))
     const members = [...relays.slice(0, 2), ...candidates.filter(({ peer }) => isCutOff && this.#isMember(peer))]
     const chosen: KnownPeerAddresses[] = []
@@ -104,7 +105,10 @@ export class NeighbourManager {
     for (const known of chosen) void this.#dial(known)
   }
 
-  /** Dials a few random peers even if this peer has enough neighbours. These connections replace those of earlier searches. */
+  /**
+   * Dials a few random peers even if this peer has enough neighbours. To limit the number of these extra connections, it closes the oldest
+   * ones that earlier searches opened.
+   */
   search(isWanted = (_peer: string): boolean => true): void {
     if (!this.#running || this.#init.now() < this.#searchAtMs) return
     this.#searchAtMs = this.#init.now() + maintainMs
@@ -135,11 +139,15 @@ export class NeighbourManager {
     return this.#bootstrapPeers.has(peer) || this.#init.isAdmitted?.(peer) !== false
   }
 
-  /** Counts a dial against the rate limit, and returns whether the limit allows the dial. Bootstrap peers are exempt. */
+  /**
+   * Counts a dial against the rate limit for redials, and returns whether the limit allows the dial. The limit applies only to peers whose
+   * dials have failed, and never to bootstrap peers.
+   */
   #takeDialToken(peer: string): boolean {
     const { book } = this.#init
     if (!book.hasFailed(peer) || this.#bootstrapPeers.has(peer)) return true
-    // Peers that were connected before have a separate rate limit, so that invented addresses cannot use it up.
+    // Use one rate limit for peers that were connected before, and another for all other peers. An attacker who spreads invented addresses
+    // then cannot prevent redials of real peers.
     return this.#redials.take(book.hasEverConnected(peer) ? 'met' : 'unconfirmed')
   }
 

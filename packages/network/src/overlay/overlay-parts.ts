@@ -15,7 +15,7 @@ export interface OverlayInit {
   /** The multiaddrs to listen on. With port 0, the system chooses a free port. */
   readonly listen: readonly string[]
   readonly announce?: readonly string[]
-  /** Limits for relaying, which only a publicly reachable peer does. `false` turns it off. */
+  /** The limits for relaying the connections of other peers. `false` turns relaying off. A peer relays only if it is publicly reachable. */
   readonly relay?: Partial<typeof relayLimits> | false
   /** Whether to request a forwarded port from the router with UPnP. */
   readonly upnp?: boolean
@@ -23,9 +23,15 @@ export interface OverlayInit {
   readonly mdns?: boolean
   /** Multiaddrs with `/p2p/<peer id>` to dial at startup. The peer redials them with backoff while it has too few neighbours. */
   readonly bootstrap: readonly string[]
-  /** A protocol that only peers of this network support. Connected programs count as neighbours if they support it, or else as clients. */
+  /**
+   * A protocol that only peers of this network support. The other end of a connection is treated as a neighbour if it supports this
+   * protocol, and as a client otherwise.
+   */
   readonly peerProtocol: string
-  /** Whether a peer is admitted. A peer without an admitted neighbour keeps dialling admitted peers. Default: all peers are admitted. */
+  /**
+   * Whether a peer is admitted to the network. While none of its neighbours is admitted, this peer keeps dialling admitted peers. Default:
+   * all peers are admitted.
+   */
   readonly isAdmitted?: (peer: string) => boolean
   /** Lifts the connection limits for peers that share one IP address. Default: true if the peer listens only on loopback. */
   readonly sameMachine?: boolean
@@ -45,7 +51,7 @@ export interface OverlayInit {
 export interface OverlayParts {
   readonly node: Libp2pNode
   readonly limiter: ConnectionLimiter
-  /** The overlay keeps this set up to date, and the limiter reads it. */
+  /** The peer ids of the current neighbours. The overlay keeps this set up to date, and the connection limiter reads it. */
   readonly neighbourIds: Set<string>
   readonly refusals: RejectionCounter
   readonly now: () => number

@@ -37,13 +37,16 @@ interface OverlayEvents {
   /** Another program has connected or disconnected. It can be a peer or a client. */
   connected: string
   disconnected: string
-  /** A connected program has turned out to be a peer of this network, or gossip with a neighbour has started again. */
+  /**
+   * A connection has turned out to lead to a peer of this network, not to a client. Also emitted when gossip with an existing neighbour has
+   * started again.
+   */
   neighbour: string
   /** A neighbour has lost its last connection. */
   left: string
   /** The addresses of a neighbour, or of this peer, have changed. */
   moved: string
-  /** A dial to a peer has failed, with different errors than the last time. */
+  /** A dial to a peer has failed, and the errors differ from those of the previous attempt. */
   unreachable: string
 }
 
@@ -60,7 +63,10 @@ const saveEveryMs = 30_000
  */
 const immediateSavePeersMax = 4
 
-/** The connections of this peer to others, with streams and gossip. Peer ids are strings. */
+/**
+ * This peer's part of the libp2p overlay network: its connections to other peers, and the streams and gossip on them. All methods take and
+ * return peer ids as strings.
+ */
 export class Overlay {
   /**
    * Decides which peers may receive data about members. Set it before `start`. It is not a constructor argument, because it depends on
@@ -74,7 +80,7 @@ export class Overlay {
   readonly #now: () => number
   readonly peerId: string
   readonly dialler: PeerDialler
-  /** The protocols of each connected peer of this network. */
+  /** For each connection to a peer of this network, the protocols that the peer supports. */
   readonly #protocols = new WeakMap<Connection, readonly string[]>()
   readonly #book: PeerAddressBook
   readonly #gossip: Gossip
@@ -366,7 +372,8 @@ export class Overlay {
   /** Returns random peers whose addresses are confirmed, so that this peer can share them with others. */
   knownPeers(countMax: number): readonly KnownPeerAddresses[] {
     if (!this.privacy.isPrivate()) return this.#book.sample(countMax)
-    // In a private network, share only admitted peers. Otherwise all members would dial a stranger that has connected to one of them.
+    // In a private network, share only admitted peers. Otherwise a stranger could connect to one member, have its address shared, and then
+    // be dialled by all members.
     return this.#book
       .sample(Infinity)
       .filter(({ peer }) => this.#isAdmitted(peer))
@@ -433,7 +440,7 @@ export class Overlay {
     const { LanDiscovery } = await import('./lan-discovery.js')
     const onAddress = (address: string): void =>
       this.addKnownPeers([{ peer: peerIdOfAddress(address) ?? '', addresses: [address], lastSeenMs: this.#now() }])
-    // In a private network, give LAN discovery no address, so that it neither sends nor listens.
+    // In a private network, pass no addresses to LAN discovery. Without addresses, it neither sends nor listens.
     const addresses = () => (this.privacy.isPrivate() ? [] : this.addresses())
     this.#lan = new LanDiscovery({ ...this.#init, addresses, onAddress })
   }
@@ -492,7 +499,10 @@ function isNonLoopback(address: string): boolean {
   return classifyAddressScope(address) !== 'loopback'
 }
 
-/** Leaves out a peer's loopback address if it has others. On another machine, that address always fails. */
+/**
+ * Removes the dial errors for a peer's loopback addresses, if there are errors for other addresses. From another machine, a dial to a
+ * loopback address always fails, so its error says nothing.
+ */
 function omitLoopbackFailures(errors: readonly AddressFailure[]): readonly AddressFailure[] {
   const remote = errors.filter(({ address }) => isNonLoopback(address))
   return remote.length > 0 ? remote : errors

@@ -19,13 +19,19 @@ export interface PeerDiallerInit {
   readonly connections: () => readonly Connection[]
   readonly holdsReservation: (peer: string) => boolean
   readonly outboundMax: number
-  /** Runs if a dial to a peer fails with different errors than the last time. */
+  /** Runs when a dial to a peer has failed, and the errors differ from those of the previous attempt. */
   readonly onUnreachable: (peer: string) => void
 }
 
-/** The address lookup begins if the dial has not succeeded after this time. An outdated address often gives no error until its timeout. */
+/**
+ * If a dial has not succeeded after this time, the peer's addresses are looked up in parallel. Waiting for the dial to fail would be slow,
+ * because a dial to an outdated address often hangs until its timeout.
+ */
 const lookUpAfterMs = 1500
-/** This many of the oldest outbound connections are never closed as excess. They lead to the peer's long-term neighbours, and carry its gossip. */
+/**
+ * When there are too many outbound connections, this many of the oldest ones always stay open. They lead to the peer's long-term
+ * neighbours, and carry its gossip.
+ */
 const protectedOldestCount = 16
 
 /** Connects to a peer by its id. */
@@ -50,11 +56,12 @@ export class PeerDialler {
     return connector.findBestConnection(peer) ?? dialled
   }
 
-  /** Like {@link connect}, but without a lookup. */
+  /** Like {@link connect}, but does not look up new addresses for the peer. */
   async dialKnown(peer: string): Promise<Connection> {
     const { book, connector, reservations, isAdmitted, onUnreachable } = this.#init
     const known = this.#withoutOwnRelay(book.addressesOf(peer))
-    // A member's addresses may be unknown or outdated here, but it often uses the same relays as this peer.
+    // A member's known addresses may be missing or outdated. So also try to reach it through this peer's relays, because members often use
+    // the same ones.
     const relays = isAdmitted(peer) ? reservations.relayAddresses() : []
     const guessed = relays
       .filter(relay => peerIdOfAddress(relay) !== peer)
@@ -84,8 +91,8 @@ export class PeerDialler {
   }
 
   /**
-   * Closes outbound connections above `outboundMax`. The general connection limit never closes outbound ones, so calls to many members
-   * would otherwise block all new connections.
+   * Closes outbound connections above `outboundMax`. The overall connection limit never closes outbound connections. Without this method,
+   * calls to many members would use up that limit, and block all new connections.
    */
   #closeExcessOutbound(): void {
     const { connections, outboundMax, holdsReservation } = this.#init
@@ -94,7 +101,7 @@ export class PeerDialler {
     if (surplus <= 0) return
     const closable = outbound
       .filter(({ remotePeer }) => !holdsReservation(remotePeer.toString()))
-      // Closing the connection to a relay would end all connections through it.
+      // Keep connections to relays that are in use. Closing one would end all connections that are relayed through it.
       .filter(({ streams }) => !streams.some(({ protocol }) => protocol === relayProtocols.hop))
       .sort((a, b) => a.timeline.open - b.timeline.open)
     for (const each of closable.slice(protectedOldestCount, protectedOldestCount + surplus))

@@ -3,11 +3,17 @@ import { upnpNat, type Gateway } from '@achingbrain/nat-port-mapper'
 import { messageOf } from '@instar/core'
 import { classifyAddressScope } from '@instar/rpc'
 
-/** How often the port mapping is renewed. A router loses the mapping when it restarts, and does not report a new external address. */
+/**
+ * How often the port mapping is renewed. Renewal is needed because a router loses the mapping when it restarts, and does not notify this
+ * peer when its external address changes.
+ */
 const renewMs = 60_000
 const upnpTimeoutMs = 5000
 
-/** Keeps a port of the router forwarded to this peer with UPnP, from its creation until `stop`. The mapping expires at the router an hour later. */
+/**
+ * Uses UPnP to keep a port of the router forwarded to this peer, from the creation of this object until `stop`. After that, the router
+ * drops the mapping within an hour.
+ */
 export class PortMapping {
   /** The router's external address with the forwarded port. Empty while there is no mapping. */
   addresses: readonly string[] = []
@@ -36,7 +42,7 @@ export class PortMapping {
         this.addresses = []
         this.error = messageOf(thrown)
       }
-      // The wait rejects only after `stop`, which ends the loop.
+      // The wait rejects only after `stop` was called. Ignore the rejection, because the loop then ends anyway.
       await wait(renewMs, undefined, { signal }).catch(() => undefined)
     }
   }

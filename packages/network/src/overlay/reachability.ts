@@ -23,7 +23,7 @@ export interface ReachabilityStatus {
   readonly isConfirmed: boolean
   /** The peers that relay for this peer. */
   readonly relays: string[]
-  /** What this peer relays for others. Absent if it is no relay. */
+  /** The load that this peer carries as a relay for others. Absent if it does not act as a relay. */
   readonly relaying?: RelayLoad
   /** Why UPnP has mapped no port. */
   readonly upnpError?: string
@@ -32,7 +32,7 @@ export interface ReachabilityStatus {
 export interface ReachabilityInit
   extends Pick<OverlayInit, 'announce' | 'relay' | 'upnp' | 'log'>, Pick<OverlayParts, 'node' | 'refusals' | 'now'> {
   readonly isAdmitted: (peer: string) => boolean
-  /** One direct connection to each admitted neighbour that may be a relay. */
+  /** Returns one direct connection to each admitted neighbour that might offer a relay. */
   readonly candidates: () => readonly Connection[]
   readonly onAddresses: () => void
 }
@@ -126,8 +126,9 @@ export class Reachability {
   }
 
   /**
-   * Returns the addresses at which this peer offers to relay: none until an inbound connection has confirmed them, or the operator has set
-   * `--announce`. A public address alone is not enough, because home routers also block inbound IPv6.
+   * Returns the addresses at which this peer offers to relay. The list is empty until an inbound connection has proved the peer reachable,
+   * or the operator has set `--announce`. A public address alone is no proof, because home routers block inbound connections even to public
+   * IPv6 addresses.
    */
   #relayAddresses(): readonly string[] {
     return this.#isConfirmed || (this.#init.announce ?? []).length > 0 ? this.#direct : []

@@ -1,5 +1,5 @@
 // The messages of libp2p's circuit relay v2: https://github.com/libp2p/specs/blob/master/relay/circuit-v2.md
-// A program sends `hop` messages to a relay. The relay sends `stop` messages to the peer behind it.
+// A peer or client sends `hop` messages to a relay. The relay sends `stop` messages to the target peer of a relayed connection.
 
 import type { Connection, Stream } from '@libp2p/interface'
 import { lpStream } from '@libp2p/utils'

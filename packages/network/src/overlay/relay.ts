@@ -53,7 +53,7 @@ export interface RelayLoad {
 interface Circuit {
   readonly stream: Stream
   readonly target: Connection
-  /** The IP address from which a stranger opened the circuit. Undefined if a member opened it. */
+  /** If a stranger (a non-member) opened this relayed connection, the stranger's IP address. Undefined if a member opened it. */
   readonly stranger: string | undefined
 }
 
@@ -129,7 +129,8 @@ export class Relay {
       return sendStatus(stream, relayStatuses.full)
     }
     this.#reservations.set(peer, connection)
-    // The member's earlier connection is dead. End its circuits now, so that their other ends reconnect.
+    // If the member has reconnected, its earlier connection is dead. Abort the circuits (relayed connections) that still use it, so that
+    // the programs at their other ends reconnect.
     for (const each of this.#circuits)
       if (each.target === before && before !== connection) each.stream.abort(new Error('the peer has reconnected'))
     const reservation = encodeRelayMessage([
@@ -139,7 +140,10 @@ export class Relay {
     sendStatus(stream, relayStatuses.ok, [[relayFields.hop.reservation, reservation]])
   }
 
-  /** Connects a stream to a member, and returns the status. The caller sends the response for any status other than `ok`. */
+  /**
+   * Connects a stream to a member, and returns the relay protocol's status code. This method sends the response for `ok`. For any other
+   * status, the caller must send it.
+   */
   async #connect(stream: Stream, { remotePeer, remoteAddr }: Connection, member: string): Promise<number> {
     const target = this.#reservations.get(member)
     if (target?.status !== 'open' || stream.status !== 'open') return relayStatuses.noReservation
@@ -171,8 +175,8 @@ export class Relay {
   }
 
   /**
-   * Whether the limits allow one more circuit. Clients and other strangers may use half of each limit, so that capacity remains for
-   * members. One machine may use half of that share.
+   * Whether the limits allow one more relayed connection. Clients and other non-members may together use half of each limit, so that
+   * capacity remains for members. Non-members on one machine may use a quarter of each limit.
    */
   #hasCapacityFor({ target, stranger }: Circuit): boolean {
     const fits = (circuits: readonly Circuit[], limit: number): boolean => {

@@ -19,7 +19,7 @@ const relaysWanted = 2
 const addressesPerRelayMax = 2
 /**
  * The delay before requesting a reservation from the same neighbour again. It is short if the relay does not know yet that this peer is
- * admitted. It is long if the neighbour is full or is no relay.
+ * admitted. It is long if the neighbour's relay has no free capacity, or if the neighbour runs no relay.
  */
 const retryMs = { soon: 1500, late: 60_000, full: 60_000 }
 
@@ -32,8 +32,8 @@ export interface RelayReservationsInit {
 
 /**
  * Holds reservations at two relays, through which others can reach this peer. Every peer does so, because it cannot know whether a firewall
- * blocks some machines from dialling it. libp2p's own relay discovery would also use strangers as relays, and never retries after a
- * rejection.
+ * blocks some machines from dialling it. libp2p's own relay discovery is not used, because it would accept strangers as relays, and never
+ * retries after a rejection.
  */
 export class RelayReservations {
   readonly #init: RelayReservationsInit
@@ -59,7 +59,7 @@ export class RelayReservations {
     return this.#relays.size < relaysWanted
   }
 
-  /** Whether this peer has no relay, and a full one has recently refused it. */
+  /** Whether this peer has no relay, and a relay without free capacity has recently refused it a reservation. */
   wasRefusedByFullRelay(): boolean {
     return this.relayAddresses().length === 0 && performance.now() < this.#fullAtMs + 2 * retryMs.full
   }
@@ -98,7 +98,10 @@ export class RelayReservations {
   }
 }
 
-/** Requests a relay reservation. Returns the relay's addresses, or after a rejection the key of the retry delay in `retryMs`. */
+/**
+ * Requests a relay reservation, and returns the relay's addresses. If the relay refuses, returns a key of `retryMs`, which selects the
+ * delay before the next attempt.
+ */
 async function requestReservation(connection: Connection): Promise<readonly string[] | keyof typeof retryMs> {
   const { stream, answer } = await sendRelayRequest(connection, relayProtocols.hop, [
     [relayFields.hop.type, relayMessageTypes.hop.reserve]

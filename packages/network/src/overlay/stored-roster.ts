@@ -19,8 +19,9 @@ interface RestoredAnnouncement extends StoredAnnouncement {
 }
 
 /**
- * Evaluates the admission of each stored announcement against the current trust documents, and passes it to `restore`. It rewrites the
- * records whose certificates it had to verify, so nothing else may write announcements meanwhile.
+ * Loads each stored announcement, checks against the current trust documents whether its peer is admitted, and passes the announcement to
+ * `restore`. If a certificate had to be verified, the stored record is rewritten to cache the result. So no other code may write
+ * announcements while this function runs.
  */
 export async function loadStoredRoster(
   { store, judge, log, signal }: StoredRosterInit,

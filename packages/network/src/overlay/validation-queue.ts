@@ -16,7 +16,10 @@ interface PeerQueue {
   readonly waiting: QueuedValidation[]
 }
 
-/** The queue yields to the event loop after starting this many validations, which take a few milliseconds. So the peer keeps serving calls. */
+/**
+ * The queue yields to the event loop after starting this many validations, so that the peer keeps serving calls. Such a batch takes a few
+ * milliseconds.
+ */
 const startsPerTickMax = 8
 
 /**

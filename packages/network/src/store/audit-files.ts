@@ -19,7 +19,10 @@ export interface AuditFileContents {
   readonly tornBytes: number
   /** The first invalid line, counted from 1. An incomplete last line does not count as invalid. */
   readonly flaw: { readonly line: number; readonly text: string } | undefined
-  /** The highest sequence number of trust documents (the field `set`) in any valid line. Valid lines after a damaged line count too. */
+  /**
+   * The highest value of the field `set` in any valid line, including valid lines after a damaged one. `set` is a counter that increases
+   * with each change of the stored trust documents.
+   */
   readonly set: number
 }
 

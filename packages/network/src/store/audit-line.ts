@@ -17,8 +17,8 @@ export const auditEvents = [
   'started',
   'stopped',
   /**
-   * A trust document or descriptor was stored, either as valid or as evidence of a fork. The field `set` is the sequence number of the
-   * stored documents after this change.
+   * A trust document or descriptor was stored, either as valid or as evidence of a fork. The entry's field `set` is a counter that
+   * increases with each change of the stored documents.
    */
   'trusted',
   /** The peer crashed after storing new trust documents, but before logging them. */
@@ -45,7 +45,7 @@ export const auditEvents = [
 
 type AuditEvent = (typeof auditEvents)[number]
 
-/** The content of a log line. An entry about a version contains the version number and a prefix of the chain id (R1). */
+/** The content of a log line. An entry about a version contains the version number and a prefix of its chain id (the hash of its history, R1). */
 export interface AuditEntry {
   readonly event: AuditEvent
   readonly [field: string]: Json
@@ -100,7 +100,7 @@ export function parseAuditLine(
   if (hash === undefined) return 'it does not end with a hash'
   if (hash !== computeLineHash(before.hash, bytes.subarray(0, bytes.length - hashSuffixLength)))
     return 'its hash does not match its text and the line before'
-  // A correct hash does not make the content trustworthy, because anyone can compute it.
+  // Validate the content even though the hash is correct, because anyone can compute a correct hash.
   const parsed = parseEntry(bytes)
   if (parsed === undefined) return 'it is not a valid entry'
   const { seq, at: _at, hash: _hash, ...entry } = parsed

@@ -23,7 +23,7 @@ interface AuditLogStartState {
   readonly bytes: number
   readonly head: AuditHead
   readonly set: number
-  /** The first entry to write, which records the condition of the log when it was opened. */
+  /** The entry to write first after opening the log, if any. It records that the log is new, had an incomplete last line, or was damaged. */
   readonly mark: AuditEntry | undefined
   readonly problem: string | undefined
 }
@@ -53,8 +53,8 @@ async function inspectNewestFile(directory: string, known: AuditHead | undefined
           ? `it ends with line ${head.seq}, although the peer has written line ${known?.seq ?? head.seq + 1}`
           : `line ${other.seq} is not the one that the peer has written`
     const after = missing ? known : head
-    // Continue with a line number above all those in the damaged file. Files are named by line number, so reusing one could overwrite a
-    // file.
+    // Continue with a line number above all those in the damaged file. Each file is named after the number of its first line, so a reused
+    // number could overwrite an existing file.
     const beyond = { seq: Math.max(after.seq, file.firstSeq + texts.length), hash: after.hash }
     return { file: undefined, bytes: 0, set, ...buildDamageReport(beyond, basename(file.path), text) }
   }
@@ -81,8 +81,8 @@ const detailLengthMax = 300
 export class AuditLog {
   readonly #init: AuditLogInit
   /**
-   * The highest sequence number of trust documents (`set`) in the log at startup. If the peer's store has a lower number, the store has
-   * lost data.
+   * The highest value of `set` in the log at startup. `set` is a counter that increases with each change of the stored trust documents. If
+   * the peer's store has a lower value, the store has lost data.
    */
   readonly setAtStart: number
   /** Describes, for the operator, any damage found when the log was opened. After damage, logging continues in a new file. */

@@ -29,8 +29,8 @@ export class AuditRejectionLimiter {
   }
 
   /**
-   * Returns the log entries for a rejected document, plus a count of any rejections suppressed before it. Empty if the rate limit
-   * suppresses this rejection too.
+   * Returns the log entry for a rejected document. If the rate limit has suppressed earlier rejections, an entry with their count comes
+   * first. Returns no entries if the rate limit suppresses this rejection.
    */
   record(from: string, code: string, detail: string): readonly AuditEntry[] {
     const nowMs = this.#now()

@@ -27,7 +27,7 @@ export interface DataDirectory {
    * latest run (§13).
    */
   readonly bootEpoch: number
-  /** Stores the epoch, so that the next startup uses a higher epoch. Resolves when the value is on disk. */
+  /** Stores a boot epoch (the count of starts), so that the next startup uses a higher one. Resolves when the value is on disk. */
   keepEpoch(epoch: number): Promise<void>
   readonly store: PeerDatabase
   readonly audit: AuditLog
@@ -52,8 +52,8 @@ export async function openDataDirectory(
 ): Promise<DataDirectory> {
   const paths = dataPaths(root)
   await withDiskErrors(root, () => makeDirectory(root))
-  // Refuse to run as root in another user's directory. Check the owner of both files, because that user could delete the key and leave a
-  // command in the settings, which root would then run.
+  // Refuse to run as root in another user's directory. Check the owner of the configuration file as well as that of the identity key. The
+  // user could delete the key to evade the check, and put a command into the configuration, which root would then run.
   for (const owned of [paths.identityKey, paths.config]) assertNotRootInUserDirectory(root, owned)
   await assertSupportedDataFormat(root)
   await assertNotRestoring(root)

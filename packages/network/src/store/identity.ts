@@ -28,7 +28,7 @@ export async function readOrCreateIdentityKey(identityKey: string): Promise<Priv
     const identity = privateKeyFromProtobuf(bytes)
     if (identity.type === 'Ed25519' && (await isMatchingKeyPair(identity))) return identity
   } catch {
-    // An unreadable key falls through to the error below, like a key of the wrong type.
+    // Ignore the parse error. The error thrown below covers both an unreadable key and a key of the wrong type.
   }
   throw new InstarError(
     'DataDirectoryDamaged',

@@ -12,14 +12,14 @@ import * as z from 'zod'
  */
 const directoryFormat = 3
 
-/** The oldest directory format that this release reads. It must not exceed the format of the previous release series. */
+/** The oldest directory format that this release of Instar reads. It must not exceed the format of the previous release series. */
 const directoryFormatMin = 3
 
 const markerSchema = z.object({ format: z.int(), instar: z.string() })
 
 /**
- * Refuses a data directory whose format is too new or too old for this release. Changes nothing. `name` is the directory's name in the
- * error message.
+ * Refuses a data directory whose format is too new or too old for this release of Instar. Changes nothing. `name` is the directory's name
+ * in the error message.
  *
  * @throws InstarError OtherRelease, DataDirectoryDamaged
  */
@@ -82,7 +82,7 @@ async function readReleaseMarker(root: string): Promise<z.infer<typeof markerSch
   try {
     return markerSchema.parse(JSON.parse(await readFile(dataPaths(root).release, 'utf8')))
   } catch {
-    // A new directory has no marker file, and the next start replaces a damaged marker file.
+    // Ignore a missing or damaged marker file. A new directory has none yet, and the next start replaces a damaged one.
     return undefined
   }
 }

@@ -23,26 +23,32 @@ export interface StoredTrust {
   /** The verified documents, in the order in which they were stored. */
   readonly documents: readonly StoredDocument[]
   /**
-   * The network's newest version according to these documents, and its chain id, the hash of its history (R1). Before version 1, these are
-   * 0 and the network id.
+   * The network's newest version according to these documents. `chainId` is the hash of that version and all earlier ones (R1). Before
+   * version 1 exists, `version` is 0 and `chainId` is the network id.
    */
   readonly version: number
   readonly chainId: string
-  /** A number that grows with each change of the trust documents. If a store returns a lower number than before, it has lost data. */
+  /**
+   * A counter that increases with each change of the trust documents. If the store returns a lower value than it did before, the store has
+   * lost data.
+   */
   readonly set: number
 }
 
 export interface StoredAnnouncement {
   readonly peer: string
   readonly envelope: Uint8Array
-  /** The version that the peer says it runs, and a prefix of that version's chain id, the hash of its history (R1). */
+  /** The version that the announcing peer says it runs. `chainId` is a prefix of the hash of that version and all earlier ones (R1). */
   readonly version: number
   readonly chainId: string
   /** When the announcement arrived, by the clock of this peer (§13). */
   readonly receivedAtMs: number
   /** The time since which the announcing peer has been silent. Absent if that peer was live. */
   readonly silentSinceMs?: number
-  /** The fingerprint of the admission keys under which this peer has verified the envelope's certificate. Instar 0.4.0 ignores it. */
+  /**
+   * The fingerprint of the admission keys that were in force when this peer verified the announcement's certificate. Instar 0.4.0 ignores
+   * this field.
+   */
   readonly verifiedUnder?: string
 }
 
@@ -56,8 +62,8 @@ type TrustedSet = Omit<StoredTrust, 'documents'> & { readonly documents: readonl
 
 const trustedSetKey = 'set'
 /**
- * The key of a separate list for the pages of the admission document. Instar 0.4.0 does not start if the main list of trust documents has a
- * document that it cannot read (§16).
+ * The database key of the list of admission pages (the overflow pages of the admission document). They are listed apart from the other
+ * trust documents, because Instar 0.4.0 cannot read them, and would not start if the main list contained one (§16).
  */
 const pagesKey = 'pages'
 const knownPeersKey = 'all'
@@ -143,7 +149,10 @@ export class PeerDatabase {
     return read
   }
 
-  /** Yields the stored announcements, and lets other work run between slices. Skips damaged records, because a later sync fetches them again. */
+  /**
+   * Yields the stored announcements in batches, and lets other work run between batches. Skips damaged records, because a later sync
+   * fetches them again.
+   */
   async *iterateAnnouncementSlices(): AsyncGenerator<readonly StoredAnnouncement[]> {
     const iterator = this.#db.reader.iterator({ ...announcementRange, highWaterMarkBytes: 256 * 1024 })
     try {

@@ -1,7 +1,7 @@
 import pLimit from 'p-limit'
 
 const batchIntervalMs = 100
-/** Encoding a batch blocks the event loop, so the batch size limits how long calls are delayed. */
+/** The maximum number of records in one batch. Encoding a batch blocks the event loop, so a larger batch would delay calls for longer. */
 const batchKeysMax = 256
 
 /** Collects the keys of changed records, and writes them in batches. The first change after an idle period is written immediately. */

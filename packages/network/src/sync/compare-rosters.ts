@@ -20,7 +20,10 @@ export function toRosterStamp({
   return [peer, epoch, seq, silentMs === 0]
 }
 
-/** Returns the stamps that two members compare in a sync: one for the announcement of each admitted peer, including this peer. */
+/**
+ * Returns the stamps (short identifiers of announcements) that two members compare in a sync. There is one stamp for each admitted peer,
+ * including this peer.
+ */
 export function listRosterStamps(announcements: Announcements): RosterStamp[] {
   return listOwnStamp(announcements).concat(announcements.passedOn().map(toRosterStamp))
 }
@@ -31,7 +34,10 @@ function listOwnStamp(announcements: Announcements): RosterStamp[] {
   return statement === undefined ? [] : [toRosterStamp({ statement, silentMs: 0 })]
 }
 
-/** A `compare` request, and the fraction of all roster buckets that it covers. Buckets whose hashes are already equal count as covered. */
+/**
+ * A request to compare rosters. `share` is the fraction of all roster buckets that are covered: the buckets that the request lists, and
+ * those whose hashes were found to be equal.
+ */
 interface Comparison {
   readonly request: RosterCompareRequest
   readonly share: number
@@ -43,14 +49,16 @@ export function buildCompareRequest(announcements: Announcements, digest: readon
   if (bucketCount === 0) return undefined
   const heard = announcements.listAll()
   const own = Map.groupBy(listOwnStamp(announcements), ([peer]) => computeRosterBucketIndex(peer, bucketCount))
-  // Also list the peers that only the neighbour considers admitted. Otherwise the neighbour would send their announcements in every exchange.
+  // Include the members that this peer does not currently consider admitted, because the neighbour may. If they were left out, the
+  // neighbour would send their announcements in every exchange.
   const byBucket = Map.groupBy(heard.filter(isKnownMember), ({ statement }) =>
     computeRosterBucketIndex(statement.peer, bucketCount)
   )
-  // First list the ticket's peers whose announcements are still missing, so that other peers cannot crowd them out of the response.
+  // Start with the peers from this peer's ticket whose announcements are still missing. Listed peers have priority in the response, so
+  // other announcements cannot crowd them out.
   const unheard = [...announcements.namedPeers].filter(peer => announcements.findAnnouncement(peer) === undefined)
   const known = unheard.map((peer): RosterStamp => [peer, 0, 0, false])
-  // Shuffle the buckets. If not all stamps fit into one request, later exchanges then compare other buckets.
+  // Shuffle the buckets. If their stamps do not all fit into one request, the random order lets later exchanges compare the other buckets.
   const order = [...digest.keys()]
   shuffle(order)
   const buckets: number[] = []
@@ -77,7 +85,10 @@ export function buildCompareRequest(announcements: Announcements, digest: readon
   }
 }
 
-/** Builds a `compare` request that names no bucket, so that the response has only the failure reports that this peer lacks. */
+/**
+ * Builds a `compare` request that asks only for the failure reports (announcements of failed or inconclusive versions) that this peer
+ * lacks. It lists no roster bucket, so the response contains no other announcements.
+ */
 export function buildFailureReportsRequest(
   announcements: Announcements,
   heard: readonly ReceivedAnnouncement[] = announcements.listAll()
@@ -101,11 +112,12 @@ function hashReport({ statement }: ReceivedAnnouncement): string {
 
 /**
  * Builds the response to a `compare` request: the announcements that the requesting peer lacks, up to the size limit of a message. Failure
- * reports from all buckets come first, followed by the peers listed in the request. The rest are in random order, because a newcomer
- * chooses its version from this sample (§14).
+ * reports (announcements of failed or inconclusive versions) from all buckets come first. The announcements of the peers that the request
+ * lists come next. The rest are in random order, because a newcomer chooses its version from this sample (§14).
  *
- * @param sent - the reports already sent to the requesting peer, used if the request has no list of reports. This function adds to the set.
- *   Without either list, reports get no priority, so that the response is a random sample.
+ * @param sent - the failure reports already sent to the requesting peer. It is used if the request does not list the reports that the peer
+ *   has. This function adds the reports that it sends. If `sent` and the request's list are both missing, failure reports get no priority,
+ *   so that the response is a random sample.
  */
 export function buildDifferencesResponse(
   announcements: Pick<Announcements, 'passedOn'>,
@@ -126,7 +138,7 @@ export function buildDifferencesResponse(
     return known.has(peer) ? 'listed' : 'others'
   })
   const { reports = [], listed = [], others = [] } = groups
-  // The requesting peer is most likely to lack the newest reports.
+  // Sort the newest failure reports first, because the requesting peer is most likely to lack them.
   reports.sort((a, b) => b.receivedAtMs - a.receivedAtMs)
   const lacking: ReceivedAnnouncement[] = []
   const disputed: RosterStamp[] = []
@@ -136,8 +148,8 @@ export function buildDifferencesResponse(
     const [, epoch = 0, seq = 0, isLive] = known.get(statement.peer) ?? []
     const lead = statement.epoch - epoch || statement.seq - seq
     const isDisputed = epoch > 0 && isLive !== (silentMs === 0) && statement.hasStopped !== true
-    // The two sides disagree on whether this peer is live. Do not report that if the peer is live here with a newer announcement, which
-    // corrects the other side anyway.
+    // Report that the two sides disagree on whether the announcing peer is live. Skip the report if this side considers that peer live and
+    // has a newer announcement from it, because sending the announcement settles the disagreement.
     if (isDisputed && (lead === 0 || (lead > 0 && silentMs > 0))) disputed.push(toRosterStamp(heard))
     if (lead <= 0 || bytes > syncPageBytesMax) continue
     bytes += heard.envelope.length
@@ -158,10 +170,16 @@ export function mayBeTruncatedResponse({ announcements }: RosterDifferences): bo
   return announcements.length >= stampsPerMessageMax || bytes + envelopeBytesMax > syncPageBytesMax
 }
 
-/** The sample of announcements for a new peer begins with this many certified peers of each class, so that no small class is missed. */
+/**
+ * A new peer receives a sample of announcements. The sample begins with up to this many peers from each class, so that small classes are
+ * represented too. A peer's class is taken from its certificate.
+ */
 const sampleSizePerClass = 20
 
-/** Returns the peers in random order, but with some of each class first, and with live peers before silent ones. */
+/**
+ * Orders peers so that the start of the list is a good sample. A few peers of each class come first. Live peers come before silent
+ * (unreachable or stopped) ones. Otherwise the order is random.
+ */
 export function orderPeersForSampling<Peer extends { readonly admission: PeerAdmission }>(
   peers: readonly Peer[],
   isLive: (peer: Peer) => boolean
@@ -172,7 +190,7 @@ export function orderPeersForSampling<Peer extends { readonly admission: PeerAdm
   const classes = Map.groupBy(shuffled, ({ admission }) =>
     admission.by === 'certificate' ? admission.class : undefined
   )
-  // Take one peer from each class, round-robin, because only a few hundred announcements fit into a message.
+  // Take peers from the classes round-robin. Only a few hundred announcements fit into a message, and every class should be among them.
   const first = Array.from({ length: sampleSizePerClass }, (_, turn) =>
     [...classes.values()].flatMap(members => members[turn] ?? [])
   ).flat()

@@ -1,7 +1,7 @@
 // In a private network, a peer must verify that the other side is a member before it reveals anything about members. So each hello message
-// of a sync carries a credential. A certificate itself reveals members, so a peer presents its own only to the peers of its ticket, to the
-// peers in its roster, and to peers that have presented theirs. A newcomer therefore always knows a member before it identifies itself to
-// that member.
+// of a sync carries a credential. A certificate itself reveals members, so a peer presents its certificate only to peers that are listed in
+// its ticket or its roster, or that have presented their certificate first. A newcomer therefore identifies itself only to members that it
+// already knows.
 
 import { setAndEvictOldest } from '@instar/core'
 import { effectiveAdmissionRules, isPrivateNetwork, isValidAuthorPass, type TrustState } from '@instar/signer'
@@ -10,7 +10,10 @@ import type { MembershipPrivacy } from '../overlay/privacy.js'
 import { rejectBackdatedAdmission } from '../admission/admission-checker.js'
 import type { AdmissionService } from '../admission/admission-service.js'
 
-/** A member's certificate in base64, or the pass of an author's temporary peer. Both are valid only for the peer that they name. */
+/**
+ * A peer's proof that it may take part: a member's certificate in base64, or a pass that an author has signed for a temporary peer. Each is
+ * valid only for the peer that it names.
+ */
 export interface SyncCredential {
   readonly certificate?: string | undefined
   readonly pass?: string | undefined
@@ -21,14 +24,17 @@ export interface SyncCredentialsInit {
   readonly trusted: () => TrustState
   readonly admission: Pick<AdmissionService, 'evaluateAdmission' | 'ownCertificate'>
   readonly announcements: Pick<Announcements, 'isAdmitted' | 'findAnnouncement' | 'namedPeers'>
-  /** Returns the pass of this peer, if it is an author's temporary peer. */
+  /** If this peer is a temporary peer that an author runs, returns its pass: a signed permission that replaces a member's certificate. */
   readonly pass?: (() => string | undefined) | undefined
   readonly wallMs: () => number
 }
 
 interface PresentedCredential {
   readonly credential: SyncCredential
-  /** The cached expiry time of the credential, or 0 if it is invalid. `by` holds the trust documents that it was verified against. */
+  /**
+   * The cached result of verifying the credential. `untilMs` is its expiry time, or 0 if it is invalid. `by` holds the trust documents that
+   * it was verified against.
+   */
   judged?: { readonly by: TrustState; readonly untilMs: number }
 }
 
@@ -60,8 +66,8 @@ export class SyncCredentials implements MembershipPrivacy {
   }
 
   /**
-   * Whether a peer has presented a certificate that has expired, but is neither revoked nor backdated. Such a peer still runs the service,
-   * so it must still receive halts.
+   * Whether a peer is a lapsed member: it has presented a certificate that has expired, but is neither revoked nor backdated. Such a peer
+   * still runs the service, so it must still receive halts (orders that stop a version).
    */
   isLapsed(peer: string): boolean {
     const { admission, announcements, wallMs } = this.#init
@@ -91,7 +97,10 @@ export class SyncCredentials implements MembershipPrivacy {
     return this.#init.wallMs() < this.#validUntilMs(peer, credential)
   }
 
-  /** Whether a credential proves that a peer is a support member or an author. */
+  /**
+   * Whether a credential proves that a peer may read this peer's name and failure output. Only authors and support members (members that
+   * are trusted with such details) may.
+   */
   allowsReadingDetails(peer: string, credential: SyncCredential): boolean {
     const isSupport = effectiveAdmissionRules(this.#init.trusted()).support.has(peer)
     return (isSupport || credential.pass !== undefined) && this.isValid(peer, credential)
@@ -122,14 +131,14 @@ export class SyncCredentials implements MembershipPrivacy {
     if (!this.isOpenNetwork()) setAndEvictOldest(this.#treatsAsStranger, peer, isWithheld, peersMax)
   }
 
-  /** Whether a peer's last response has treated this peer as a stranger. */
+  /** Whether the other peer treated this peer as a stranger (a non-member) in its last response. */
   isRefusedBy(peer: string): boolean {
     return this.isPrivate() && this.#treatsAsStranger.get(peer) === true
   }
 
   /**
-   * Whether all known peers that have responded treat this peer as a stranger. This peer then cannot get the trust documents that would
-   * explain why.
+   * Whether this peer is treated as a stranger (a non-member) by all known peers that have responded. In that case, they also withhold the
+   * trust documents that would show why it is not admitted.
    */
   isRefusedByAll(): boolean {
     const { announcements } = this.#init
@@ -156,7 +165,8 @@ export class SyncCredentials implements MembershipPrivacy {
   #validUntilMs(peer: string, { certificate, pass }: SyncCredential): number {
     const { trusted, admission } = this.#init
     if (pass !== undefined) return isValidAuthorPass(trusted(), peer, pass) ? Infinity : 0
-    // Use the same rule as for calls: a member is not locked out because a clock is behind, or because `member gone` was run for it.
+    // Apply the same admission rule as for calls. A member is still accepted if a clock is behind, or if the member was declared lost with
+    // `instar member gone`.
     const judged = admission.evaluateAdmission({ peer, epoch: Infinity, certificate })
     return judged.by === 'certificate' ? judged.untilMs : 0
   }

@@ -32,16 +32,22 @@ export interface SyncExchangeRunnerInit extends Omit<
   readonly refusals?: RejectionCounter
   readonly random?: () => number
   readonly log: Logger
-  /** Runs if this release cannot read the messages of a member. */
+  /** Runs if this release of Instar cannot read the messages of a member. */
   onUnreadable?(what: string): void
-  /** Runs when a peer has no more documents for this peer. See `SyncPullResult.isNewcomer`. */
+  /**
+   * Runs when a sync with a peer has finished, and no documents are left to fetch from it. `isNewcomer` is true if that peer is listed in
+   * this peer's ticket, and may not have joined the network yet.
+   */
   onComplete(peer: string, isNewcomer: boolean): void
 }
 
 /** The timeout of a request for another peer's details. It is short, because an operator waits for the response. */
 const detailsTimeoutMs = 4000
 
-/** Why an exchange runs. Each purpose has its own queue, so that a halt does not wait behind the pages of a large roster. */
+/**
+ * What an exchange is meant to fetch: everything, or mainly trust documents. Each purpose has its own queue, so that an urgent document
+ * such as a halt does not wait behind the transfer of a large roster.
+ */
 type Purpose = 'all' | 'documents'
 
 interface PullInProgress {
@@ -107,8 +113,9 @@ export class SyncExchangeRunner {
     overlay.on('left', peer => this.#synced.delete(peer))
     // A peer that has sent a new document is no longer suspected of false claims.
     trust.onChange((_, from) => this.#falseClaims.clear(from))
-    // In a private network, gossip does not reach strangers or lapsed members, so sync with them directly. A member that new admission keys
-    // have turned into a stranger needs those keys to rejoin. A lapsed member needs the halts.
+    // In a private network, gossip reaches neither strangers nor lapsed members (whose certificates have expired), so sync with them
+    // directly. A stranger may be a former member that lost its admission when the admission keys changed, and it needs the new keys to
+    // rejoin. A lapsed member still needs to receive halts.
     trust.onChange(({ role }) => {
       const isFor = (peer: string): boolean =>
         role === 'root' || role === 'targets' || (role === 'halt' && this.#init.credentials?.isLapsed(peer) === true)
@@ -132,7 +139,8 @@ export class SyncExchangeRunner {
    * If the exchange fails, the promise rejects, and this peer tries another neighbour. A peer that sent invalid data or was too slow is
    * banned.
    *
-   * @param wanted - with `documents`, an exchange in a large network fetches no announcements except failure reports
+   * @param wanted - `documents` asks mainly for trust documents. In a large network, the exchange then fetches only the announcements that
+   *   report failures
    */
   pullFrom(peer: string, wanted: Purpose = 'all'): Promise<TrustHeads> {
     const purpose = wanted === 'documents' && this.#maySkipRoster(peer) ? wanted : 'all'
@@ -164,7 +172,10 @@ export class SyncExchangeRunner {
     this.#followUps.noteMissedGossip(peer)
   }
 
-  /** Syncs over each open connection to a neighbour, so that two running copies of that neighbour discover each other (§13). */
+  /**
+   * Syncs over each open connection to a neighbour. If the neighbour's data directory was copied, two processes can run with the same peer
+   * id, and these syncs let them discover each other (§13).
+   */
   pullFromCopies(peer: string): void {
     const limit = signalWithTimeout(this.#stopped.signal, this.#limits.exchangeMs)
     const exchange = (stream: Stream) =>
@@ -257,7 +268,7 @@ export class SyncExchangeRunner {
     } else {
       this.#falseClaims.clear(peer)
     }
-    // Fetch the rest in a new exchange, so that exchanges with other peers can run in between.
+    // Fetch the remaining data in a new exchange, so that exchanges with other peers can run in between.
     if (pulled.outcome === 'more') this.pullInBackground(peer)
     else if (pulled.outcome === 'withheld') this.#synced.delete(peer)
     else {
@@ -282,7 +293,8 @@ export class SyncExchangeRunner {
       stream.abort(thrown as Error)
       this.#exchange.addresses.forget(peer)
       this.#exchange.rosters.forget(peer)
-      // Ban only for invalid data. A slow peer does little harm here, because it can open only a few streams.
+      // Ban the other peer only for invalid data, not for being slow. A slow peer does little harm in an inbound exchange, because it can
+      // open only a few streams.
       if (thrown instanceof PeerLied || thrown instanceof PeerIsNewer) this.#handleFailure(peer, thrown)
     } finally {
       served.end()
@@ -305,7 +317,10 @@ export class SyncExchangeRunner {
     }
   }
 
-  /** Whether the peer is admitted. A peer of the ticket counts too, because a newcomer cannot check certificates yet. */
+  /**
+   * Whether the peer is admitted. A peer that is listed in the ticket is treated as admitted too, because this peer cannot check
+   * certificates while it is still new.
+   */
   isAdmitted(peer: string): boolean {
     const { announcements } = this.#init
     return announcements.namedPeers.has(peer) || announcements.isAdmitted(peer)

@@ -34,12 +34,18 @@ export interface SyncExchangeInit {
   readonly now?: () => number
   /** Provides the certificates to send to the other peer, and accepts certificates from that peer. */
   readonly certificates?: Pick<AdmissionService, 'listCertificatesToSend' | 'receiveCertificate' | 'confirmAsWitness'>
-  /** Decides which peers may get the command lines of programs, and this peer's name and failure output. Without it, no peer gets them. */
+  /**
+   * Decides which peers may receive sensitive data: the command lines of programs, this peer's name, and the output of its failures. If
+   * omitted, no peer receives this data.
+   */
   readonly credentials?: SyncCredentials
-  /** Returns this peer's name and failure output, which only support members and authors get. */
+  /**
+   * Returns this peer's name and the output of its failures. They are sent only to authors and support members (members that may read other
+   * peers' errors).
+   */
   details?(): PeerSupportDetails
   onClock?(peer: string, theirMs: number): void
-  /** Runs if the other peer seems to have documents that are missing here. */
+  /** Runs if the other peer seems to have trust documents that this peer lacks. */
   onAhead(peer: string): void
   /** Runs if the other peer has stopped treating this peer as a stranger. */
   onAccepted(peer: string): void
@@ -52,13 +58,16 @@ export interface SyncPullResult {
    * none. `withheld`: the network is private, and the other peer treats this peer as a stranger.
    */
   readonly outcome: 'all' | 'more' | 'nothing' | 'withheld'
-  /** True if the other peer is named in this peer's ticket, and may not have joined yet. It then knows few other peers, or none. */
+  /**
+   * True if the other peer is listed in this peer's ticket, but may not have joined the network yet. Such a newcomer knows few other peers,
+   * or none.
+   */
   readonly isNewcomer: boolean
 }
 
 /**
- * Selects the announcements that a sync exchange fetches: only failure reports (`reports`), or one page of those that differ (`page`). With
- * `nextPage`, the rosters are already known to differ, so neither side hashes its whole roster.
+ * Selects the announcements that a sync exchange fetches. `reports`: only those that report failures. `page`: one page of those that differ
+ * between the two rosters. `nextPage`: like `page`, but the rosters are already known to differ, so neither side hashes its whole roster.
  */
 export type AnnouncementFetchScope = 'reports' | 'page' | 'nextPage'
 
@@ -72,7 +81,8 @@ export async function initiateSyncExchange(
   const { announcements, overlay, rosters } = init
   const wasUnknown = !overlay.privacy.maySeeMembers(peer)
   const heard = announcements.findAnnouncement(peer)
-  // If two copies of the other peer are running, send it the newest announcement with its id, so that each copy discovers the other (§13).
+  // If two processes are running with the other peer's id, include the newest announcement from that id. The process that did not sign it
+  // then discovers its duplicate (§13).
   const ofCopy = heard?.statement.run?.other === undefined ? undefined : heard.envelope
   await frames.send(
     buildHello(init, peer, {
@@ -88,13 +98,15 @@ export async function initiateSyncExchange(
   if (wasUnknown) learnAddresses(init, hello, peer)
   // Process announcements last. The new trust documents are needed to check whether the senders are admitted.
   await ingestHelloPayload(init, hello, peer)
-  // Request another exchange. The other peer has only just proven its membership, so this peer's hello did not include its own announcement.
+  // Request another exchange. This peer sent its hello before the other peer had proved its membership, so the hello left out this peer's
+  // announcement.
   if (wasUnknown && overlay.privacy.isPrivate() && overlay.privacy.maySeeMembers(peer))
     return { ...pulled, outcome: 'more', isNewcomer: false }
   if (hello.isWithheld === true && pulled.outcome === 'all')
     return { ...pulled, outcome: 'withheld', isNewcomer: false }
-  // Find out whether the other peer had joined when it sent its hello: it then puts its own announcement first. A stored announcement alone
-  // does not prove that, because gossip may have delivered it after the hello.
+  // Find out whether the other peer had joined the network when it sent its hello. A peer that has joined puts its own announcement first
+  // in the hello. An announcement that was stored during this exchange is no proof by itself, because gossip may have delivered it after
+  // the hello.
   const [first, own] = [hello.announcements[0], announcements.findAnnouncement(peer)?.envelope]
   const hasJoined =
     heard !== undefined || (first !== undefined && own !== undefined && Buffer.compare(first, own) === 0)
@@ -132,8 +144,9 @@ async function pullDocuments(
       hasNewDocument ||= verdict.verdict === 'accept'
     }
     taken ||= hasNewDocument
-    // Stop if a page contained no new, usable document. Other neighbours may supply the rest. But continue if this peer's documents changed
-    // meanwhile: otherwise a neighbour could cut this exchange short by delivering the same page first.
+    // Stop if a page contained no new, usable document, because other neighbours may supply the rest. But continue if this peer's documents
+    // have changed since the request. The page may then be a duplicate only because another neighbour delivered it first, which must not
+    // end this exchange.
     if (!hasNewDocument && JSON.stringify(trust.heads()) === JSON.stringify(heads)) break
   }
   return { heads: hello.heads, outcome: taken || !trust.isBehind(hello.heads) ? 'all' : 'nothing' }
@@ -161,7 +174,7 @@ export async function serveSyncExchange(
     if (message === undefined) return
     if (message.type === 'documents' || message.type === 'output' || message.type === 'differences')
       throw new PeerLied(`it sent ${message.type} without a request`)
-    // Comparing rosters is expensive, so allow it only once: the response ends the exchange.
+    // Comparing rosters is expensive, so allow only one comparison per exchange: return after sending the response.
     if (message.type === 'compare') {
       if (init.overlay.privacy.maySeeMembers(peer)) return frames.send(init.rosters.respond(peer, message, hasJoined))
       return frames.send({ type: 'differences', announcements: [], silences: [], disputed: [] })
@@ -177,13 +190,15 @@ export async function serveSyncExchange(
       })
       continue
     }
-    // Allow only one hello. It is expensive to process, and the rate limit counts exchanges, not messages.
+    // Allow only one hello message per exchange. A hello is expensive to process, and repeated ones would bypass the rate limit, which
+    // counts only exchanges.
     if (messages > 0) throw new PeerLied('it sent a hello in the middle of an exchange')
     processHello(init, message, peer)
     hasJoined = message.announcements.length > 0
     const response = buildHelloResponse(init, message, peer)
     await ingestHelloPayload(init, message, peer)
-    // Try to confirm the last certificate in the hello, which is where a peer puts its own provisional certificate.
+    // A peer that has joined with an invitation has a provisional certificate, which a witness must confirm. The peer sends that
+    // certificate last in its hello. Confirm it if this peer is its witness.
     const last = message.certificates.at(-1)
     const confirmed = last && (await init.certificates?.confirmAsWitness(last))
     await frames.send(
@@ -216,8 +231,8 @@ function buildHelloResponse(init: SyncExchangeInit, hello: SyncHello, peer: stri
   const own = announcements.ownEnvelope()
   const stated = own && readStoredAnnouncement(own)
   const hasOwn = hello.known.some(([, epoch, seq]) => epoch === stated?.epoch && seq === stated.seq)
-  // Send the other peer the last announcement with its own id. If it was restored from a backup or copied, it needs that to number its next
-  // announcement.
+  // Send the other peer the newest announcement that this peer has from it. A peer that was restored from a backup or copied needs this
+  // announcement to choose the number of its next one.
   const theirs = announcements.findAnnouncement(peer)?.envelope
   const hasTheirs = theirs !== undefined && hello.announcements.some(each => Buffer.compare(each, theirs) === 0)
   return buildHello(init, peer, {
@@ -273,8 +288,8 @@ function processHello(init: SyncExchangeInit, hello: SyncHello, peer: string): v
 }
 
 function learnAddresses(init: SyncExchangeInit, hello: SyncHello, peer: string): void {
-  // An empty peer list means that the sender treats this peer as a stranger. It has then ignored the addresses sent to it, so they must be
-  // sent again later.
+  // An empty peer list means that the sender treats this peer as a stranger. The sender has then ignored the addresses that this peer sent.
+  // Clear the record of them, so that they are sent again later.
   if (hello.peers.length === 0) init.addresses.forget(peer)
   if (!acceptsPeerInfoFrom(init, peer)) return
   init.overlay.addKnownPeers(hello.peers, peer)
@@ -282,8 +297,8 @@ function learnAddresses(init: SyncExchangeInit, hello: SyncHello, peer: string):
 }
 
 /**
- * Whether this peer accepts addresses and announcements from the sender. A private network accepts none from strangers, because members
- * would then reveal themselves to the peers that a stranger names.
+ * Whether this peer accepts addresses and announcements from the sender. In a private network, a peer accepts none from strangers.
+ * Otherwise a stranger could name any peers, and members would reveal themselves to those peers.
  */
 function acceptsPeerInfoFrom({ overlay, announcements }: SyncExchangeInit, peer: string): boolean {
   return overlay.privacy.maySeeMembers(peer) || announcements.namedPeers.has(peer)

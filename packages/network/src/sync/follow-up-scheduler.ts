@@ -1,8 +1,9 @@
 // One sync exchange fetches one page of announcements. Follow-up exchanges run if announcements are still missing after a page (a gap), or
 // if this peer has missed gossip. They run one at a time, round-robin over the neighbours (§13).
 //
-// During a roll-out, two rosters always differ by the gossip in flight. A sync would fetch those announcements at several times the cost.
-// So no follow-up runs while the gap is smaller than the number of announcements gossiped in the last few seconds.
+// During a roll-out, two rosters always differ by the gossip in flight. Fetching those announcements by sync would cost several times more
+// than waiting for the gossip. So no follow-up runs while the gap is smaller than the number of announcements gossiped in the last few
+// seconds.
 
 import { TokenBuckets } from '@instar/core'
 import { waitAtMost } from '@instar/rpc'
@@ -11,35 +12,41 @@ import type { syncLimits } from '../overlay/limits.js'
 interface SyncFollowUpSchedulerInit {
   readonly limits: typeof syncLimits
   readonly rosterSize: () => number
-  /** Runs one exchange, which calls `notePage` if it compares the rosters. */
+  /** Runs one sync exchange with a peer. If the exchange compares the rosters, it reports the result through `notePage`. */
   readonly pull: (peer: string) => Promise<unknown>
 }
 
 /** The result of one roster comparison with a neighbour. */
 interface PageResult {
-  /** The admitted members for which the comparison delivered an update. */
+  /** The admitted members about which the comparison delivered newer information. */
   readonly members: readonly string[]
   /**
-   * An estimate of how many announcements this peer lacked. It is 0 if none is still missing, and `Infinity` if gossip will not deliver the
-   * missing ones.
+   * An estimate of how many announcements this peer lacked before the comparison. It is 0 if the comparison has delivered them all. It is
+   * `Infinity` if some are still missing, and gossip will not deliver them.
    */
   readonly gap: number
 }
 
-/** The totals of an unfinished sync with one neighbour. */
+/** The running totals over all exchanges of an unfinished sync with one neighbour. */
 interface SyncProgress {
   readonly members: Set<string>
   readonly exchanges: number
   readonly gap: number
 }
 
-/** The time constant with which the count of recent gossip decays. Gossip is in flight for about a second. */
+/**
+ * The count of recently gossiped announcements decays exponentially, with this time constant. For comparison, gossip needs about a second
+ * to spread.
+ */
 const gossipDecayMs = 4000
 const repairMsPerMember = 0.2
 const recheckMs = 100
-/** A slow exchange delays the next one by at most this time. */
+/** The maximum time for which the next follow-up exchange waits for a slow one to finish. */
 const slowExchangeWaitMs = 2000
-/** The fraction of a neighbour's rate limit that follow-up exchanges may use. The rest remains for fetching documents. */
+/**
+ * The fraction of a neighbour's rate limit for sync exchanges that follow-up exchanges may use. The rest is reserved for fetching trust
+ * documents.
+ */
 const rateShare = 0.75
 
 /** Schedules further sync exchanges with a neighbour while announcements are still missing. */
@@ -84,20 +91,23 @@ export class SyncFollowUpScheduler {
     const countBefore = members.size
     for (const member of page.members) members.add(member)
     // Continue only while the neighbour delivers updates for enough distinct members. Count members, not announcements, because a malicious
-    // peer can sign any number of its own.
+    // peer can sign any number of announcements about itself.
     const hasEarned = members.size > Math.max(countBefore, exchanges * this.#init.limits.membersPerExchange)
     if (page.gap === 0 || !hasEarned) return
     this.#unfinished.set(peer, { members, exchanges: exchanges + 1, gap: page.gap })
     this.#schedule(0)
   }
 
-  /** Requests an exchange with a neighbour whose gossip this peer has missed. All requests made before the exchange starts are merged into it. */
+  /**
+   * Schedules a sync exchange with a neighbour whose gossip this peer has missed. Further calls before that exchange starts do not schedule
+   * another one.
+   */
   noteMissedGossip(peer: string): void {
     this.#missed.add(peer)
     this.#schedule(0)
   }
 
-  /** Whether the last comparison with a neighbour has left a gap that gossip will not close. */
+  /** Whether the last roster comparison with a neighbour showed that this peer still lacks announcements that gossip will not deliver. */
   isFarBehind(peer: string): boolean {
     return this.#unfinished.get(peer)?.gap === Infinity
   }
@@ -136,7 +146,8 @@ export class SyncFollowUpScheduler {
     this.#running.add(peer)
     await Promise.allSettled([pull(peer)])
     this.#running.delete(peer)
-    // End the sync with this neighbour if the exchange did not compare the rosters. After a failure, the exchange runner tries another neighbour.
+    // If the exchange did not compare the rosters, stop the follow-ups with this neighbour. If the exchange has failed, the exchange runner
+    // tries another neighbour.
     if (this.#unfinished.get(peer) === before) this.#unfinished.delete(peer)
   }
 }

@@ -23,11 +23,12 @@ interface Slot {
 }
 
 /**
- * Limits incoming sync exchanges, per peer and in total. When all slots are taken, a new exchange evicts the oldest exchange if that one
- * has run for several seconds. Slow readers therefore cannot block other peers.
+ * Limits incoming sync exchanges, per peer and in total. Each running exchange occupies one of a fixed number of slots. When all slots are
+ * taken, a new exchange evicts the oldest one, provided that the oldest has run for several seconds. Slow readers therefore cannot block
+ * other peers.
  *
- * Some slots are reserved for connections that this peer dialled. An admitted peer evicts a stranger's exchange at once. Otherwise strangers
- * could hold all slots, and so hide the network's failures from a returning peer.
+ * Some slots are reserved for connections that this peer dialled. An admitted peer's exchange evicts a stranger's exchange without that
+ * delay. Otherwise strangers could occupy all slots, and a peer that returns after being offline would not learn of failed upgrades.
  */
 export class InboundSyncLimiter {
   readonly #init: InboundSyncLimiterInit
@@ -47,7 +48,7 @@ export class InboundSyncLimiter {
 
   /**
    * @param dialled - whether this peer opened the connection
-   * @param cut - aborts the exchange if a new exchange needs its slot
+   * @param cut - aborts the exchange when it is evicted to make room for a new exchange
    * @returns undefined if the exchange is refused
    */
   begin(

@@ -29,7 +29,7 @@ export const reportsPerRequestMax = 4000
 export const peersPerHelloMax = 32
 const certificatesMax = 4
 
-/** The lowest and highest version of the message format that this release supports (§16). */
+/** The lowest and highest version of the message format that this release of Instar supports (§16). */
 const supportedFormats = [1, 1] as const
 
 type Header<Type> = Readonly<Extract<z.infer<typeof headerSchema>, { type: Type }>>
@@ -37,8 +37,8 @@ type Header<Type> = Readonly<Extract<z.infer<typeof headerSchema>, { type: Type 
 export interface SyncHello extends Omit<Header<'hello'>, 'formats' | 'certificates'> {
   readonly heads: TrustHeads
   /**
-   * The sender's own signed announcement. The receiver's latest announcement follows if another process with the receiver's id may have
-   * signed it.
+   * The sender's own signed announcement. If a second process with the receiver's peer id may be running, the latest announcement from that
+   * id is included too, so that the receiver can detect its duplicate.
    */
   readonly announcements: readonly Uint8Array[]
   readonly certificates: readonly Uint8Array[]
@@ -56,10 +56,13 @@ export interface PullDocumentsRequest extends Header<'pull'> {
   readonly heads: TrustHeads
 }
 
-/** A peer's name and failure output, which it sends only to support members and authors. All other peers get neither field. */
+/**
+ * A peer's name and the output of its failures. The peer sends them only to authors and support members (members that may read other peers'
+ * errors). For any other requester, both fields are absent.
+ */
 export interface PeerSupportDetails {
   readonly name?: string | undefined
-  /** Absent if the peer's operator does not share its output. */
+  /** The details of the peer's failures. Absent if the peer's operator has chosen not to share them. */
   readonly shared?: SharedFailureOutput | undefined
 }
 
@@ -114,21 +117,30 @@ const helloSchema = z.object({
   type: z.literal('hello'),
   formats: z.tuple([z.int(), z.int()]),
   network: z.string().max(64),
-  /** The newest version that the sender knows, and its chain id, the hash of its history (R1, §6). */
+  /** The newest version that the sender knows. `chainId` is the hash of that version and all earlier ones (R1, §6). */
   version: z.int().min(0),
   chainId: z.string().max(64),
   /** The sender's wall clock, in milliseconds since 1970. Peers compare it with their own, in order to detect a wrong clock. */
   clockMs: z.int().min(0),
   heads: z.unknown(),
   peers: z.array(peerSchema).max(peersPerHelloMax),
-  /** The hashes of the sender's roster. A request has at most one. A response has one for each bucket, or none if the rosters are equal. */
+  /**
+   * Hashes of the sender's roster (its list of peers and their announcements). A request has at most one hash, which covers the whole
+   * roster. A response has one hash for each bucket of the roster, or none if the two rosters are equal.
+   */
   digest: z.array(z.string().max(64)).max(rosterBucketsMax),
-  /** In a request: the stamp of the receiver's announcement, if the sender already has one. The response then omits that announcement. */
+  /**
+   * Used only in a request. If the sender already has an announcement from the receiver, this is its stamp (short identifier). The response
+   * then omits that announcement.
+   */
   known: stampsSchema,
   certificates: z.array(certificateSchema).max(certificatesMax).default([]),
-  /** Absent if the sender knows that the network is not private. */
+  /** The sender's proof that it is a member or an author. It is left out if the sender knows that the network is not private. */
   credential: credentialSchema.optional(),
-  /** Set if the network is private, and the sender treats the receiver as a stranger. The hello then contains nothing about members. */
+  /**
+   * Set if the network is private, and the sender treats the receiver as a stranger (a non-member). This hello message then contains
+   * nothing about members.
+   */
   isWithheld: z.boolean().optional()
 })
 
@@ -139,16 +151,22 @@ const headerSchema = z.discriminatedUnion('type', [
     type: z.literal('compare'),
     bucketCount: z.int().min(1).max(rosterBucketsMax),
     buckets: z.array(z.int()).max(rosterBucketsMax),
-    /** The stamps of the announcements that the sender already has in these buckets. */
+    /** The stamps (short identifiers) of the announcements that the sender already has in the listed buckets. */
     known: stampsSchema,
-    /** A hash of each failure report that the sender has, in any bucket. Absent if the sender needs a random sample, or has too many reports. */
+    /**
+     * A hash of each failure report (an announcement of a failed or inconclusive version) that the sender already has, in any bucket. It is
+     * left out if the sender is still joining and needs a random sample of announcements, or if the list would be too long.
+     */
     reports: z.array(z.string().max(64)).max(reportsPerRequestMax).optional()
   }),
   z.object({
     type: z.literal('differences'),
     /** For each announcement: how many seconds its peer has been silent, or 0 if it is live. */
     silences: z.array(z.int().min(0)).max(stampsPerMessageMax),
-    /** The sender's stamps for the peers that one side considers live and the other side silent. */
+    /**
+     * The sender's stamps (short identifiers of announcements) for the peers whose liveness is disputed: one side considers them live, and
+     * the other side considers them silent.
+     */
     disputed: stampsSchema
   }),
   z.object({ type: z.literal('pull'), heads: z.unknown(), credential: credentialSchema.exactOptional() }),

@@ -17,7 +17,10 @@ const neighboursMax = 64
 export interface NeighbourClocksInit {
   readonly wallMs: () => number
   readonly monoMs: () => number
-  /** Whether to include a neighbour's clock in the comparison. Peers that are not admitted could lie about the time. */
+  /**
+   * Whether to include a neighbour's clock in the comparison. It should exclude peers that are not admitted, because they could lie about
+   * the time.
+   */
   readonly counts: (peer: string) => boolean
 }
 
@@ -67,8 +70,8 @@ export class NeighbourClocks {
   }
 
   /**
-   * Whether so many peers disagree with this peer's clock that it must stop renewing trust documents. Without renewal no upgrade starts, so
-   * a minimum share of the live peers must disagree, as for every other way to stop upgrades.
+   * Whether so many peers disagree with this peer's clock that it must stop renewing trust documents. Stopping the renewal eventually
+   * blocks all upgrades. So it requires the same minimum share of the live peers as every other way to block upgrades.
    *
    * @param countLivePeers counts the admitted peers that are not silent. It is called only if the clocks differ
    */

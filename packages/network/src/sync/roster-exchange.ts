@@ -33,12 +33,18 @@ const yieldEveryMs = 4
 /** Digests are cached only briefly, because a certificate can expire without a change to the roster. */
 const digestCacheTtlMs = 10_000
 
-/** The part of sync exchanges that compares rosters, in both directions. One instance serves all neighbours. */
+/**
+ * Compares rosters (the lists of known peers and their announcements) during a sync exchange. It both sends and serves the requests. One
+ * instance handles all neighbours.
+ */
 export class RosterExchange {
   readonly #init: RosterExchangeInit
   #cached: { digests: RosterDigests; revision: number; own: Uint8Array | undefined; untilMs: number } | undefined
   #lastTurn: Promise<unknown> = Promise.resolve()
-  /** The failure reports that each neighbour has received. Instar 0.4.0 does not list them in its requests. */
+  /**
+   * The failure reports (announcements of failed or inconclusive versions) already sent to each neighbour. They are tracked here because
+   * Instar 0.4.0 does not say in its requests which reports it has.
+   */
   readonly #sent = new Map<string, WeakSet<Announcement>>()
 
   constructor(init: RosterExchangeInit) {
@@ -62,7 +68,10 @@ export class RosterExchange {
     return this.#cached.digests
   }
 
-  /** Returns the response to a neighbour's request. A neighbour that has not joined gets a random sample (§14). */
+  /**
+   * Returns the response to a neighbour's request to compare rosters. A neighbour that has not joined the network yet receives a random
+   * sample of announcements (§14).
+   */
   respond(peer: string, request: RosterCompareRequest, hasJoined: boolean): RosterDifferences {
     if (hasJoined && !this.#sent.has(peer)) this.#sent.set(peer, new WeakSet())
     return buildDifferencesResponse(
@@ -78,7 +87,7 @@ export class RosterExchange {
     this.#sent.delete(peer)
   }
 
-  /** Fetches one page of the announcements in which a neighbour's digest differs. */
+  /** Compares this peer's roster with a neighbour's digest (the hashes of its roster), and fetches one page of the announcements that differ. */
   async pullPage(peer: string, digest: readonly string[], sendRequest: SendCompareRequest): Promise<void> {
     const { smallRosterMax, turnMs, turnWaitMs } = this.#init.limits
     if (digest.length <= computeRosterBucketCount(smallRosterMax)) return this.#compare(peer, digest, sendRequest)
@@ -86,7 +95,8 @@ export class RosterExchange {
     const [previous, turn] = [this.#lastTurn, Promise.withResolvers<undefined>()]
     this.#lastTurn = turn.promise
     await waitAtMost(turnWaitMs, previous)
-    // If this neighbour responds slowly, let the next one start in parallel. The time for verifying the response does not count towards this timeout.
+    // If this neighbour responds slowly, let the query to the next neighbour start in parallel. The timer stops when the response arrives,
+    // so the time for verifying the response does not count.
     const timer = setTimeout(turn.resolve, turnMs, undefined)
     try {
       await this.#compare(peer, digest, request => sendRequest(request).finally(() => clearTimeout(timer)))
@@ -138,16 +148,16 @@ export class RosterExchange {
     const renewed = await this.ingestAnnouncements(peer, page.announcements, page.silences)
     const members = [...renewed, ...this.#resolveLivenessDisputes(page)]
     const live = new Set(request.known.flatMap(([each, , , isLive]) => (isLive ? each : [])))
-    // Gossip during a roll-out is about live members. If most updates in the page are about unknown or silent members, gossip in flight
-    // cannot explain the gap.
+    // Estimate whether gossip will deliver the announcements that are still missing. Gossip during a roll-out comes from live members. So
+    // if most updates in this page are about unknown or silent members, the rosters do not differ merely because gossip is still in flight.
     const mayBeGossip = 2 * members.filter(each => live.has(each)).length >= members.length
     const gap = mayBeGossip ? members.length / share : Infinity
     followUps.notePage(peer, { members, gap: share < 1 || mayBeTruncatedResponse(page) ? gap : 0 })
   }
 
   /**
-   * Passes on to the liveness tracker the peers that only the neighbour considers live. Returns the members that were silent, and now count
-   * as live.
+   * Reports to the liveness tracker the peers that the neighbour considers live, but this peer considers silent. Returns those of them that
+   * this peer now considers live.
    */
   #resolveLivenessDisputes({ disputed }: RosterDifferences): string[] {
     if (disputed.length === 0) return []

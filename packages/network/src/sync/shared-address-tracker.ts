@@ -8,8 +8,8 @@ export class SharedAddressTracker {
   readonly #shared = new Map<string, Set<number>>()
 
   /**
-   * Selects the peers whose addresses the neighbour lacks, and marks them as shared. The first peer of the list is always included, so that
-   * lost addresses are eventually sent again.
+   * Selects the peers whose addresses the neighbour lacks, and marks them as shared. The first entry of `peers` is included even if it was
+   * shared before. So addresses that the neighbour has lost are eventually sent again.
    */
   takeUnshared(
     neighbour: string,

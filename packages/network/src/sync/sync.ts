@@ -24,7 +24,7 @@ export class SyncService {
   readonly #init: SyncServiceInit
   readonly #runner: SyncExchangeRunner
   readonly #lastClaimPullAtMs = new Map<string, number>()
-  /** The peers of the ticket that had not joined yet at the last sync with them. */
+  /** The peers listed in this peer's ticket that had not yet joined the network when this peer last synced with them. */
   readonly #notJoined = new Set<string>()
   readonly #listeners = new Set<(peer: string, isNewcomer: boolean) => void>()
   #details: (() => PeerSupportDetails) | undefined
@@ -52,8 +52,9 @@ export class SyncService {
       if (peer === overlay.peerId) for (const each of overlay.neighbours()) this.#runner.pullInBackground(each)
     })
     this.#init.announcements.onReceived((statement, from, admission) => this.#onHeard(statement, from, admission))
-    // Queue a follow-up for every admitted neighbour, so that one neighbour that withholds the certificate cannot hide the announcement.
-    // Strangers get only a rate-limited sync, outside that queue.
+    // A gossiped announcement was dropped, for example because its certificate is unknown. Queue a follow-up sync with every admitted
+    // neighbour that relayed it, so that a single neighbour cannot hide the announcement by withholding the certificate. For a stranger,
+    // start a rate-limited sync instead, which does not use that queue.
     this.#init.announcements.onMissedGossip((_, from) => {
       if (this.#runner.isAdmitted(from)) this.#runner.noteMissedGossip(from)
       else this.#pullThrottled(from, `the certificate of ${from}`)
@@ -82,7 +83,10 @@ export class SyncService {
     return this.#runner.requestDetails(peer)
   }
 
-  /** Sets the function that provides this peer's name and failure output when a support member or an author requests them. */
+  /**
+   * Sets the function that provides this peer's name and the output of its failures. Only authors and support members (members that may
+   * read other peers' errors) can request these details.
+   */
   setDetailsProvider(details: () => PeerSupportDetails): void {
     this.#details = details
   }
@@ -102,10 +106,12 @@ export class SyncService {
 
   #onHeard({ peer, newest, run }: Announcement, from: string, admission: PeerAdmission): void {
     const { trust, overlay } = this.#init
-    // This peer of the ticket has now joined, so sync with it again. A new peer waits for such a sync before it joins (§14).
+    // If the announcing peer is listed in the ticket and has only now joined the network, sync with it again. A new peer waits for such a
+    // sync before it joins too (§14).
     if (this.#notJoined.delete(peer)) this.#runner.pullInBackground(peer)
     // Sync if the announcement names a newer version than this peer knows (R3).
-    // An honest neighbour relays false claims too, so limit the syncs for each peer that makes such a claim.
+    // The claim may be false even if the neighbour that relayed it is honest. So rate-limit these syncs per claiming peer, not per
+    // neighbour.
     if (newest > trust.newest().version) {
       if (from === peer) this.#runner.pullInBackground(from, 'documents')
       else this.#pullThrottled(from, peer)
@@ -116,7 +122,10 @@ export class SyncService {
     if (run?.other !== undefined && overlay.neighbours().has(peer)) this.#runner.pullFromCopies(peer)
   }
 
-  /** Fetches documents from a neighbour because of a claim that anyone can invent. Runs at most once in ten seconds for each claimant. */
+  /**
+   * Fetches trust documents from a neighbour after an unverified claim that newer ones exist. Anyone can invent such a claim, so this runs
+   * at most once in ten seconds for each claimant.
+   */
   #pullThrottled(from: string, claimant = from): void {
     const nowMs = this.#nowMs()
     if (nowMs - (this.#lastClaimPullAtMs.get(claimant) ?? -Infinity) < claimThrottleMs) return
@@ -126,7 +135,8 @@ export class SyncService {
 
   #onComplete(peer: string, isNewcomer: boolean): void {
     if (isNewcomer) {
-      // Sync again as soon as the peer has joined, which may have happened during this exchange.
+      // Sync again as soon as the other peer has joined the network. If its announcement is already here, it has joined during this
+      // exchange, so sync now.
       if (this.#init.announcements.findAnnouncement(peer) === undefined) this.#notJoined.add(peer)
       else this.#runner.pullInBackground(peer)
     }

@@ -1,11 +1,14 @@
 import { instarVersion } from '@instar/core'
 
-/** The problem expires after this long without unreadable data. While its cause persists, every sync delivers such data again. */
+/**
+ * The problem is cleared if no unreadable data has arrived for this long. It is not cleared while its cause persists, because every sync
+ * then delivers unreadable data again.
+ */
 const problemTtlMs = 600_000
 
 /**
- * Records that a newer release of Instar has sent data that this release cannot read (§16). Report only data that key holders or members
- * have signed or sent, so that strangers cannot raise the problem.
+ * Records that a newer release of Instar has sent data that this release cannot read (§16). Callers must report only data that comes from
+ * key holders or members, so that strangers cannot trigger a false warning.
  */
 export class UnreadableDataTracker {
   readonly #monoMs: () => number

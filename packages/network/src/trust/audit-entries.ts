@@ -4,12 +4,18 @@ import type { AuditEntry } from '../store/audit-line.js'
 
 const chainIdPrefixLength = 16
 
-/** Returns the network's newest version and a prefix of its chain id, the hash of its history (R1). Empty before version 1. */
+/**
+ * Returns the fields with which an audit entry names the network's newest version: its number, and a prefix of its chain id (the hash of
+ * its history, R1). Returns an empty object before version 1 exists.
+ */
 export function buildNewestVersionFields(state: TrustState): { readonly version?: number; readonly chainId?: string } {
   return buildVersionFields(state, listTrustedUpgrades(state).length)
 }
 
-/** Returns the audit entries for a change in trust. New versions and timestamps get no entry, because their documents are already logged. */
+/**
+ * Returns the audit entries for a change in trust. A new version or timestamp needs no entry here, because the document that introduced it
+ * is logged separately.
+ */
 export function toAuditEntries(fact: TrustStateEvent, state: TrustState): readonly AuditEntry[] {
   switch (fact.fact) {
     case 'forked':

@@ -1,7 +1,10 @@
 import { omitUndefined, parseDescriptorOrOutline } from '@instar/core'
 import type { TrustHeads, TrustState } from '@instar/signer'
 
-/** Whether a trust document is, or may be, the descriptor of a program. Such a descriptor contains command lines, which strangers must not get. */
+/**
+ * Whether a trust document is, or may be, the descriptor of an upgrade to a program (existing software). Such a descriptor contains the
+ * program's command lines, which only members may see.
+ */
 export function isMembersOnlyDocument(document: Uint8Array): boolean {
   let isPrivate = membersOnlyCache.get(document)
   if (isPrivate === undefined) {

@@ -8,11 +8,14 @@ import {
   type TrustState
 } from '@instar/signer'
 
-/** The keys with which a peer renews trust documents. If several peers have such keys, `index` and `signers` let them take turns. */
+/**
+ * The keys with which a peer renews trust documents. If several peers have such keys, `signers` is their number, and each has its own
+ * `index`, so that their renewals do not conflict.
+ */
 export interface OnlineKeysOptions {
   /** A folder with a snapshot key and a timestamp key. Its other keys are not used. */
   readonly directory: string
-  /** Asks for the passphrase of the keys, once while the peer starts. */
+  /** Provides the passphrase of the keys. It is used once, while the peer starts. */
   readonly passphrase?: PassphraseSource
   /**
    * This signer's index, from 0 to `signers` − 1. The signer uses only document numbers where `number % signers === index`, so two signers
@@ -25,7 +28,7 @@ export interface OnlineKeysOptions {
 export interface OnlineSigner {
   readonly index: number
   readonly signers: number
-  /** Returns the keys that the newest root document allows. @throws InstarError KeyNotAuthorized */
+  /** Returns this signer's keys that the newest root document authorizes. @throws InstarError KeyNotAuthorized */
   selectKeys(state: TrustState): OnlineKeys
 }
 

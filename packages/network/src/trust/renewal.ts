@@ -178,7 +178,7 @@ export class TrustRenewal {
     for (const document of documents) {
       const verdict = await trust.submit(document, 'renewal')
       if (verdict.verdict === 'accept') continue
-      // Another peer has signed in the meantime, so the documents are renewed.
+      // Another peer has renewed the documents in the meantime, so nothing is left to do.
       if (verdict.verdict === 'ignore' && trust.state() !== state) return
       throw new InstarError('NotTrusted', `the new document was refused (${verdict.code}: ${verdict.detail})`)
     }

@@ -99,7 +99,7 @@ export class TrustChangeReporter {
     const { run, decisions } = state.named
     const firstChanged = this.#reported.findIndex(({ chainId }, i) => run[i]?.chainId !== chainId)
     // After a key rotation, versions can temporarily drop out of the trusted list. Keep them marked as reported, because they may return. A
-    // version is gone for good only if a fork decision has rejected it.
+    // version is removed permanently only if the decision that resolves a fork has rejected it.
     if (firstChanged >= 0 && (run[firstChanged] !== undefined || decisions.has(firstChanged + 1)))
       this.#reported = this.#reported.slice(0, firstChanged)
     for (const named of run.slice(this.#reported.length)) {
@@ -108,8 +108,8 @@ export class TrustChangeReporter {
       const parsed = parseDescriptorOrOutline(bytes)
       const flaw = parsed.verdict === 'accept' ? this.#validateDescriptor(parsed.value, named) : parsed.detail
       if (parsed.verdict !== 'accept' || flaw !== undefined) {
-        // The authors signed a descriptor that this release cannot use. The peer does not upgrade to this version, and logs the error after
-        // every change to the trust documents.
+        // The authors signed a descriptor that this release of Instar cannot use. The peer does not upgrade to the descriptor's version,
+        // and logs the error after every change to the trust documents.
         this.#init.log.error({ version: named.version, flaw }, 'a signed descriptor cannot be used')
         return
       }
@@ -141,8 +141,8 @@ export class TrustChangeReporter {
 }
 
 /**
- * Returns a stable id for the end of a halt. If a signed `resume` order ended the halt, the id is that order's time. Otherwise the id
- * consists of the numbers of the documents that invalidated the halt.
+ * Returns a stable id for the event that lifted a halt (an order that stops a version). If a signed `resume` order lifted the halt, the id
+ * is that order's time. Otherwise newer trust documents have invalidated the halt, and the id consists of their revision numbers.
  */
 function computeHaltEndId(state: TrustState, version: number): string {
   const { roots, targets, halt } = state

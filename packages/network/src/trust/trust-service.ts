@@ -40,7 +40,7 @@ export interface TrustServiceInit {
   readonly now?: () => number
   readonly log: Logger
   onFact(fact: TrustChangeFact): void
-  /** Runs if this release cannot read a correctly signed document. */
+  /** Runs if this release of Instar cannot read a correctly signed document. */
   onUnreadable?(what: string): void
   /** While an update of Instar is on trial, returns the release of Instar to which the peer may roll back. */
   previousRelease?(): string | undefined
@@ -90,16 +90,16 @@ export class TrustService {
   }
 
   /**
-   * Like {@link submit} for each document in order, but stores the valid ones in one atomic write. A crash therefore never leaves a release
-   * half stored, with the missing documents only on the author's machine.
+   * Like {@link submit} for each document in order, but stores the valid ones in one atomic write. Otherwise a crash could store only some
+   * documents of a release, and the rest would exist only on the author's machine.
    */
   submitTogether(documents: readonly Uint8Array[], from: string): Promise<readonly Verdict<DocumentInfo>[]> {
     return this.#serialize(() => this.#verifyAndStore(documents, from))
   }
 
   /**
-   * Whether a document must wait until this peer commits its update of Instar. That applies to a descriptor that the previous release
-   * cannot run, because the peer may still roll back to that release (§16).
+   * Whether a document must wait because an update of Instar is still on trial at this peer. A descriptor must wait if the previous release
+   * of Instar cannot run it, because the peer may still roll back to that release (§16).
    */
   mustAwaitUpdateCommit(document: Uint8Array): boolean {
     const previous = this.#init.previousRelease?.()
@@ -165,8 +165,9 @@ export class TrustService {
   }
 
   /**
-   * Refuses to start if the stored trust documents are older than this peer's earlier documents (R19). That can happen when a damaged
-   * LevelDB silently loses records. The check compares the documents' sequence number (`set`) with the highest number in the audit log.
+   * Refuses to start if the stored trust documents are older than documents that this peer has had before (R19). That can happen when a
+   * damaged LevelDB silently loses records. `set` is a counter that increases with each change of the documents. The check compares it with
+   * the highest value in the audit log.
    */
   #assertNoRollback(set: number): void {
     const { setAtStart } = this.#init.audit
@@ -196,7 +197,8 @@ export class TrustService {
     const documents = stored.documents.map(each => each.bytes)
     this.#trusted = restoreTrust(this.#init.network, documents)
     const kept = new Set(listDocumentsToStore(this.#trusted).map(({ info }) => info.hash))
-    // Ignore dropped admission pages. Instar 0.4.0 may have replaced the admission document since they were stored, without deleting them.
+    // A stored document that no longer verifies means damage, unless it is a page of the admission document. Instar 0.4.0 may have replaced
+    // the admission document without deleting its old pages.
     const dropped = stored.documents.find(each => !kept.has(each.hash) && each.role !== 'admission-page')
     if (dropped !== undefined)
       throw createDamagedTrustError(`${dropped.role} ${dropped.version} does not verify any more`, {

@@ -28,7 +28,7 @@ import { extract, pack, type Header, type Pack } from 'tar-stream'
 import * as z from 'zod'
 
 const digestEntryName = 'SHA256'
-/** All tar programs ignore a PAX record with this name. */
+/** The name of the PAX record (an extended tar header) that stores an entry's exact metadata. All tar programs ignore a record with this name. */
 const paxRecordName = 'comment'
 
 const entrySchema = z.strictObject({
@@ -86,7 +86,7 @@ async function addFolderEntries(archive: Pack, folder: string): Promise<void> {
     if (entry.type === 'file') await pipeline(hashChunks(createReadStream(source), hash), archive.entry(header))
     else await new Promise(resolve => archive.entry(header, resolve).on('error', resolve))
   }
-  // The pipeline of the whole archive reports errors.
+  // Ignore this entry's error. The `pipeline` call that writes the whole archive reports it.
   archive.entry({ name: digestEntryName }, hash.digest('hex')).on('error', () => undefined)
   archive.finalize()
 }
@@ -109,7 +109,7 @@ async function buildEntry(
 }
 
 /**
- * Unpacks an archive that {@link packFolder} has written into an empty folder, and writes nothing outside it. Use the folder only if this
+ * Unpacks an archive from {@link packFolder} into an empty folder. Nothing is written outside that folder. Use the folder only if this
  * function succeeds.
  *
  * @throws InstarError BadInput if the file is truncated, changed or not a backup; DiskFull, AccessDenied
@@ -119,7 +119,7 @@ export async function unpackFolder(file: string, folder: string, opened?: FileHa
   const hash = createHash('sha256')
   const extracted = new Map<string, ArchiveEntry>()
   const reading = pipeline(opened?.createReadStream() ?? createReadStream(file), createGunzip(), archive)
-  // The loop below gets the same error.
+  // Ignore the rejection here, because the loop below throws the same error.
   reading.catch(() => undefined)
   try {
     let digest: string | undefined

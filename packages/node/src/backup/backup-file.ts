@@ -41,8 +41,8 @@ import { backupIndexFileName, type BackupIndex } from './copy-peer.js'
 import { loadJsonObject, mergeRestoredSettings, type SettingDifferences } from './restored-settings.js'
 
 /**
- * Verifies the folder that `copyPeer` has created, packs it into a backup file, and deletes the folder.
- * @param asOwner runs each step that uses the folder
+ * Verifies the folder that `copyPeerForBackup` has created, packs it into a backup file, and deletes the folder.
+ * @param asOwner runs each step that accesses the folder with the permissions of the folder's owner
  * @throws InstarError StateDamaged, DataDirectoryDamaged
  */
 export async function writeBackup(
@@ -52,7 +52,7 @@ export async function writeBackup(
   asOwner: RunAsOwner = work => work()
 ): Promise<void> {
   try {
-    // Open the databases first, because a damaged one must not replace the last good backup.
+    // Check first that the copied databases can be opened. A backup with a damaged database must not replace the last good backup.
     await asOwner(async () => {
       await readStateMeta(dataPaths(folder).state)
       await useAndClose(await PeerDatabase.open(dataPaths(folder).store), store => store.readTrust())
@@ -68,7 +68,10 @@ export interface RestoreBackupInit {
   readonly file: string
   /** An open handle of `file`, if the caller has one. */
   readonly opened?: FileHandle
-  /** What happens to queued calls that the peer may have sent after the backup. Needed only if there are such calls. */
+  /**
+   * Whether to send or drop the calls in the backup's outbox. The peer may already have sent them after the backup was made. This option is
+   * required only if there are such calls.
+   */
   readonly queuedCalls?: 'send' | 'drop' | undefined
   /** Runs after all checks. If it returns false, nothing is restored. */
   readonly confirm: (index: BackupIndex & SettingDifferences) => Promise<boolean>
@@ -84,9 +87,10 @@ export interface RestoredBackup extends BackupIndex, SettingDifferences {
 const { signal: never } = new AbortController()
 
 /**
- * Restores a backup into an empty data directory, or over the same stopped peer. Nothing is deleted.
+ * Restores a backup into an empty data directory, or over the data directory of the peer that it was made from. That peer must be stopped.
+ * Replaced files are moved aside, not deleted.
  *
- * @throws InstarError BadInput if the backup is damaged or foreign; DataDirectoryInUse, DiskFull, AccessDenied
+ * @throws InstarError BadInput if the backup is damaged, or belongs to another peer or network; DataDirectoryInUse, DiskFull, AccessDenied
  */
 export async function restoreBackup(init: RestoreBackupInit): Promise<RestoredBackup> {
   const paths = dataPaths(init.dataDirectory)
@@ -114,8 +118,8 @@ export async function restoreBackup(init: RestoreBackupInit): Promise<RestoredBa
     })
     await syncChangedEntries(unpacked.root, never)
     await writeFileSynced(paths.restoring, '', 'w')
-    // Close the old data directory, which releases its lock; the marker file now keeps peers from starting. An open database would
-    // otherwise write into the restored folder that replaces its own.
+    // Close the old data directory before its files are replaced. Otherwise its open database would write into the restored folder. Closing
+    // also releases the lock, but the marker file `restoring` now keeps peers from starting.
     await old?.close()
     old = undefined
     const aside = await replaceFiles(paths, unpacked, index, init.now())
@@ -147,7 +151,7 @@ async function assertSamePeer(
   index: BackupIndex,
   file: string
 ): Promise<void> {
-  // If the identity key is damaged, the peer's id is unknown, so only the network is compared.
+  // If the identity key is damaged, the peer's id is unknown, so check only that the backup belongs to the same network.
   const key = existsSync(identityKey) ? await readOrCreateIdentityKey(identityKey).catch(() => undefined) : undefined
   const isSameNetwork = ((await loadJsonObject(config))?.['network'] ?? index.network) === index.network
   if (isSameNetwork && (key === undefined || peerIdFromPrivateKey(key).toString() === index.peer)) return
@@ -171,17 +175,18 @@ async function applyQueuedCallsChoice(
 }
 
 /**
- * Copies the old directory's epoch, certificates and newer trust documents into the restored one. A restore must not undo a halt, a key
- * revocation (R19) or a renewed membership, or reuse the numbers of announcements.
+ * Copies the boot epoch (the count of starts), the certificates and any newer trust documents from the old data directory into the restored
+ * one. Otherwise a restore could undo a halt, a key revocation (R19) or a renewed membership, or make the peer reuse the numbers of its
+ * announcements.
  */
 async function carryOverNewerRecords(old: DataDirectory, restored: DataDirectory): Promise<void> {
   await restored.keepEpoch(Math.max(old.bootEpoch, restored.bootEpoch))
-  // If these records are damaged, the backup replaces them, like all other files.
+  // Ignore read errors. If the old directory's records are damaged, the records from the backup are used instead.
   const certificates = await old.store.readValue(ownCertificatesKey).catch(() => undefined)
   if (certificates !== undefined) await restored.store.writeValue(ownCertificatesKey, certificates)
   const present = await old.store.readTrust().catch(() => undefined)
   const backedUp = await restored.store.readTrust()
-  // Admission pages are not compared, because a newer admission document may have none.
+  // Skip the pages of the admission document in this comparison. A newer admission document may have no pages, and would then wrongly look older.
   const isCovered = ({ role, version }: { role: string; version: number }) =>
     role === 'admission-page' || present?.documents.some(each => each.role === role && each.version >= version)
   if (present !== undefined && backedUp?.documents.every(isCovered) === true) await restored.store.writeTrust(present)
@@ -222,13 +227,13 @@ async function replaceFiles(
   const folders = dataFolder === undefined ? volumes : [dataFolder, ...volumes]
   for (const each of folders) {
     await emptyAdoptedFolder(resolveFolderPath(paths, each), each, never)
-    // Files that are set aside on another disk stay there, and get a symbolic link here.
+    // If the folder is on another disk, its replaced files stay on that disk. Put a symbolic link to them next to the other replaced files.
     const store = findFolderBinding(resolveFolderPath(paths, each))?.store
     if (store !== undefined) await symlink(store, join(aside, `${each.volume ?? 'data'}.snapshots`))
   }
   for (const each of volumes) await replaceVolume(each, paths, unpacked, dataPaths(aside))
   const present = (await readStoredStops(paths)).journal.findLast(each => each.type === 'running')
-  // The folders of kept volumes, which are never copied, stay unchanged.
+  // The folders of kept volumes stay unchanged. A kept volume is never copied, so the backup does not contain it.
   await new FolderVolumes(paths, () => ({})).detachAll(present?.version ?? version, {
     version,
     space: dataFolder?.space

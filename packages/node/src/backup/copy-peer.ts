@@ -1,6 +1,6 @@
-// A backup has two steps. The running peer copies its files into a folder of its data directory. The command then packs that folder,
-// because the peer may lack permission to write where the operator wants the file. The copy is crash-consistent, as if the peer had been
-// killed, except that the service has stopped cleanly.
+// A backup has two steps. The running peer copies its files into a folder of its data directory. The `instar` command then packs that
+// folder, because the peer may lack permission to write where the operator wants the file. The copy is crash-consistent, as if the peer had
+// been killed, except that the service has stopped cleanly.
 
 import { existsSync } from 'node:fs'
 import { copyFile, mkdir, realpath, writeFile } from 'node:fs/promises'
@@ -48,13 +48,16 @@ export interface BackupIndex {
   readonly databases?: readonly string[]
   readonly dataFolder?: BackedUpFolder
   readonly volumes?: readonly BackedUpFolder[]
-  /** A description of which data of a program the backup covers. */
+  /** A text that says which parts of a program's data the backup includes. */
   readonly coverage?: string
 }
 
-/** A consistent copy of a peer. The caller deletes the folder. If it does not, the peer's cleanup does so after a day. */
+/**
+ * A consistent copy of a peer's files, in a folder of its data directory. The caller should delete the folder. Otherwise the peer's cleanup
+ * deletes it after a day.
+ */
 export interface PeerCopy {
-  /** The name of the folder in the data directory. */
+  /** The name of the folder that holds the copy. The folder is inside the data directory. */
   readonly folder: string
   readonly version: number
   readonly pauseMs: number
@@ -79,7 +82,7 @@ export async function copyPeerForBackup(init: CopyPeerInit, signal: AbortSignal)
   const program = present()
   assertNotReplicated(program)
   const from = directory.paths
-  // The copy contains the peer's key, so it must not lie in the scratch folder, which a class can read.
+  // The copy contains the peer's private key. So keep it out of the scratch folder, which the service's code can read.
   const folder = `backup-${randomBytes(6).toString('hex')}.new`
   const to = dataPaths(join(from.root, folder))
   const whileClosed = async (work: () => Promise<BackupIndex>) =>
@@ -142,7 +145,7 @@ function runningProgram({ log, lineage, running }: Readonly<PeerState>): Program
   return lineage && classAtVersion(log, lineage, running).upgrade.program
 }
 
-/** Begins to copy the folder volumes, as `beginStateBackup` does for the state. Returns a function that finishes the copies. */
+/** Begins to copy a program's volumes that are folders, by calling `beginStateBackup` for each. Returns a function that finishes the copies. */
 async function beginVolumeBackups(names: readonly string[], from: DataPaths, to: DataPaths, signal: AbortSignal) {
   const begun = new Map<string, () => Promise<BackedUpFolder | undefined>>()
   for (const name of names)
@@ -168,8 +171,8 @@ function assertNotReplicated(program: Program | undefined): void {
 }
 
 /**
- * Copies the store and the audit log so that they match, because each detects if the other is older. The copy is repeated until no line was
- * logged during it.
+ * Copies the store and the audit log as a consistent pair. This is necessary because the peer reports damage if either is older than the
+ * other. The copy is repeated until no audit line was written while copying.
  */
 export async function copyStoreAndAuditLog(
   { paths, audit }: DataDirectory,

@@ -1,6 +1,6 @@
-// A restore must not bring back access that the operator has removed since the backup. So an existing peer keeps all its own settings, and
-// the service's configuration values that control access, such as endpoints and mounts. The other values are restored, because the restored
-// data may depend on them.
+// A restore must not bring back access that the operator has removed since the backup. So a restore over an existing peer keeps all current
+// settings of the peer itself. It also keeps those configuration values of the service that control access, such as endpoints and mounts.
+// The service's other values come from the backup, because the restored data may depend on them.
 
 import { existsSync } from 'node:fs'
 import { copyFile, readFile } from 'node:fs/promises'
@@ -19,22 +19,26 @@ import { readStoredStops } from '../engine/stored-stops.js'
 import { Journal } from '../storage/journal.js'
 import type { BackupIndex } from './copy-peer.js'
 
-/** The names of the settings and values in which a backup differs from the present peer. */
+/**
+ * The names of the settings and configuration values that differ between a backup and the peer that it is restored over. Those in `staying`
+ * keep their current values, and those in `returning` get the backup's values.
+ */
 export interface SettingDifferences {
   readonly staying: readonly string[]
   readonly returning: readonly string[]
-  /** One sentence for each volume that the restore binds to a different folder. */
+  /** One sentence for each volume (a named folder of the program) whose location the restore changes. */
   readonly rebound: readonly string[]
   /**
-   * The databases that only this peer's program uses, but whose rows are not in the backup. The peer cannot know which of their rows are
-   * older, so it changes none (R26).
+   * The databases that only this peer's program uses, but whose rows are not in the backup. The restore leaves these databases unchanged,
+   * because the peer cannot know which of their rows existed at the time of the backup (R26).
    */
   readonly uncoveredDatabases: readonly string[]
 }
 
 /**
- * Writes the current settings that survive a restore into an unpacked backup, and returns the differences. Also returns the volumes to
- * restore, without those that the operator has since marked as kept.
+ * Some of the peer's current settings must survive a restore. This function writes them into the unpacked backup, and returns how the
+ * backup's settings differed. It also returns the volumes to restore. These exclude volumes that the operator has since marked as kept
+ * (never copied or restored).
  */
 export async function mergeRestoredSettings(
   present: DataPaths,
@@ -76,7 +80,10 @@ function listOwnDatabases(values: Readonly<Record<string, unknown>>): string[] {
     .map(([name]) => name.slice('database.'.length))
 }
 
-/** Writes the peer's current holds and policy into the journal of a backup. Returns the names of the rules that differ. */
+/**
+ * Appends the operator's current holds (blocks on upgrades) and policy to the journal of an unpacked backup. Returns the names of the
+ * policy rules that differ from those in the backup.
+ */
 async function carryOverPolicy(present: DataPaths, unpacked: DataPaths): Promise<string[]> {
   const old = await readStoredStops(unpacked)
   const entries = carryOverOperatorStops(await readStoredStops(present), old)

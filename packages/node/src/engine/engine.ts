@@ -28,7 +28,10 @@ export interface EngineInit {
    */
   readonly perform: (effect: Effect) => void
   readonly onEntries?: (entries: readonly JournalEntry[]) => void
-  /** Runs after each input to the core. Announcements that cause no effect are coalesced into one call, in the next turn of the event loop. */
+  /**
+   * Runs after each input to the core. For announcements that cause no effect, the callback is deferred: it runs once for all of them, in
+   * the next turn of the event loop.
+   */
   readonly onChange: () => void
   readonly wallMs: () => number
   /** Returns the monotonic time in milliseconds. */
@@ -38,7 +41,7 @@ export interface EngineInit {
   readonly journalRetryMs?: number
 }
 
-/** If the journal is longer than this, it can be compacted. */
+/** The journal is compacted only if it is larger than this. */
 const journalBytesMax = 1024 * 1024
 const journalRetryMsDefault = 2000
 
@@ -57,7 +60,10 @@ export class Engine {
   #change: NodeJS.Immediate | undefined
   #queueTail: Promise<void> = Promise.resolve()
 
-  /** `input` throws InvariantViolation if an event contradicts the core's state. The process must restart after this error. */
+  /**
+   * Creates the engine. Its method `input` throws InvariantViolation if an event contradicts the core's state. The process must restart
+   * after that error.
+   */
   constructor(init: EngineInit) {
     this.#init = init
     this.#state = createPeerState(init.config)
@@ -104,7 +110,8 @@ export class Engine {
   compact(): void {
     if (this.#stopped || this.#init.journal.bytes <= journalBytesMax || this.#state.lineage === undefined) return
     const entries = buildCompactedJournal(this.#state, { wallMs: this.#init.wallMs(), monoMs: this.#init.monoMs() })
-    // Compaction runs after the queued writes. Later entries may duplicate data in the compacted journal, which is harmless.
+    // The compaction runs after the journal writes that are already queued. Entries written after it may repeat data that the compacted
+    // journal already contains, which is harmless.
     this.#queueTail = this.#queueTail.then(() =>
       this.#init.journal
         .compact(entries.map(toJournalRecord))
@@ -126,7 +133,7 @@ export class Engine {
     const result = step(this.#state, { now: { wallMs: this.#init.wallMs(), monoMs: this.#init.monoMs() }, ...fact })
     this.#state = result.state
     this.#routes = undefined
-    // Fast path: most announcements produce only a `wake` effect for the timer that is already set.
+    // Fast path: most announcements cause only a `wake` effect, which would set the timer to the time that it already has.
     const isSameWake = this.#state.idleUntilMonoMs === idleUntilMonoMs
     if (fact.fact === 'announcement' && isSameWake && result.effects.every(({ effect }) => effect === 'wake'))
       return this.#reportChangeSoon()

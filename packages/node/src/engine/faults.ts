@@ -27,7 +27,7 @@ export class FaultInjector {
   #holds: readonly Hold[]
   #faults: readonly Fault[]
   #held: CoreEvent[] | undefined
-  /** The version of the most recent host switch. */
+  /** The target version of the most recent switch to another host process. */
   #switching: number | undefined
 
   constructor(specs: readonly string[], actions: FaultActions) {
@@ -63,7 +63,7 @@ export class FaultInjector {
     return released
   }
 
-  /** Call it after each step of the core. It starts a delay if a version has reached the chosen phase. */
+  /** Starts the delay of a `hold:<phase>@<version>` fault if the version has reached that phase. Call this method after each step of the core. */
   afterStep(phaseOf: (version: number) => Phase | undefined): void {
     const hold = this.#holds.find(each => phaseOf(each.version) === each.phase)
     if (hold === undefined) return
@@ -73,7 +73,7 @@ export class FaultInjector {
   }
 
   #trigger(fault: Fault | undefined): void {
-    // Trigger each fault only once. A peer survives the killing of its hosts, and may reach the same trigger point again.
+    // Trigger each fault only once. If only the host processes are killed, the peer survives, and may reach the same trigger point again.
     if (fault !== undefined && this.#actions.kill(fault.victim, fault.word) && fault.victim === 'hosts')
       this.#faults = this.#faults.filter(each => each !== fault)
   }
@@ -97,7 +97,7 @@ interface Hold {
 
 /** The functions that carry out a fault. Unit tests replace them. */
 interface FaultActions {
-  /** Returns false if there was no process to kill. */
+  /** Kills the processes that `victim` selects. Returns false if there was no process to kill. */
   readonly kill: (victim: Victim, word: string) => boolean
   readonly print: (line: string) => void
 }
@@ -160,13 +160,13 @@ function versionOf(effect: Effect): number | undefined {
 function killNow(victim: Victim, word: string): boolean {
   const hosts = victim === 'peer' ? [] : listDescendantPids(process.pid)
   if (victim === 'hosts' && hosts.length === 0) return false
-  // Print this first, because the process may be dead afterwards.
+  // Print the message before killing, because the kill may end this process.
   printNow(`${word} takes effect${hosts.length === 0 ? '' : `, with it the processes ${hosts.join(' ')}`}`)
   for (const pid of hosts)
     try {
       process.kill(pid, 'SIGKILL')
     } catch {
-      // The process has already exited, together with its sandbox.
+      // Ignore the error: the process has already exited, together with its sandbox.
     }
   if (victim !== 'hosts') process.kill(process.pid, 'SIGKILL')
   return true

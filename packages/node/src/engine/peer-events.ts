@@ -14,11 +14,11 @@ interface Events {
   readonly statusChanged: []
   /** A new problem needs the operator's attention. The event describes the problem in one sentence. */
   readonly problem: [sentence: string]
-  /** A second copy of this peer is running. The two copies must agree on which of them accepts commands. */
+  /** A second process is running with this peer's identity. The two copies must agree on which of them accepts commands. */
   readonly copyAnswered: []
   /** Another peer's announcement has arrived, or was restored at startup. */
   readonly announcement: [statement: Announcement]
-  /** `MemberWatch` has a new list. */
+  /** The list of members that the service sees in `ctx.members` has changed (see `MemberWatch`). */
   readonly membersChanged: []
   /** This peer presents a different certificate from now on. */
   readonly certificateChanged: []
@@ -26,9 +26,9 @@ interface Events {
   /** A simulation object has failed because the database is damaged. */
   readonly stateDamaged: [plan: number]
   readonly fault: [fault: Omit<MethodFault, 'count' | 'lastWallMs'>]
-  /** The host reports which contract revisions have timers. */
+  /** The host process reports the contract revisions that have timers. A revision is the version that last changed the class's contract. */
   readonly timers: [revisions: readonly number[]]
-  /** The results of these runs of watched queries are stale. */
+  /** The results of these watched queries may have changed. Each number identifies one execution of a query. */
   readonly stale: [runs: readonly number[] | 'all']
   readonly stage: [version: number | undefined, detail: SwitchStageDetail]
   /** Reports how long calls were paused during a host switch. */

@@ -38,7 +38,10 @@ export interface EffectRunnerInit {
   /** Measures the disk and memory of this machine. Never rejects. */
   readonly measure: () => Promise<MachineMeasurement>
   readonly cleaner: Cleaner
-  /** Returns a description of the problem if the data or Instar's own files were changed outside the peer. No failure is then blamed on a version. */
+  /**
+   * Returns a description of the problem if something other than the peer has changed the service's data or Instar's own files. While such
+   * a problem exists, failures are not blamed on the version.
+   */
   readonly machineProblem: () => string | undefined
   readonly compactJournal: () => void
   readonly probe: (probe: Extract<Effect, { effect: 'probe' }>) => Promise<ProbeOutcome>
@@ -46,7 +49,7 @@ export interface EffectRunnerInit {
   readonly checkDatabases: (program: Pick<Program, 'volumes'>) => Promise<DatabaseCheckOutcome>
   readonly stateRehearsals: Pick<StateRehearsals, 'run'>
   readonly announcements: Pick<Announcements, 'announce' | 'deleteStored'>
-  /** Adds this peer's timeline to its announcement. */
+  /** Adds this peer's timeline (its steps in the latest roll-out, with their times) to its announcement. */
   readonly withSteps: (content: AnnouncementContent) => AnnouncementContent
   readonly input: (fact: CoreEvent) => void
   readonly log: Logger
@@ -119,7 +122,7 @@ export class EffectRunner {
         void announcements.deleteStored(effect.peers)
         return undefined
       case 'updateInstar':
-        // The updater listens for this effect.
+        // Nothing to do here: the updater of Instar listens for this effect and carries it out.
         return undefined
       case 'persist':
       case 'wake':
@@ -151,7 +154,8 @@ export class EffectRunner {
       this.#reportOutcome(id, { of: 'fetchBundle', ok: true })
       return
     }
-    // Abort a fetch that has stalled. The core then announces that it is blocked, and fetches again if it still needs the bundle.
+    // Abort a fetch that has stalled. The core then announces that this peer's upgrade is blocked, and starts a new fetch if the bundle is
+    // still needed.
     const stall = new AbortController()
     const watch = setInterval(() => {
       const progress = exchange.progress().get(bundle)
@@ -184,7 +188,8 @@ export class EffectRunner {
   }
 
   async #rehearse(id: number, plans: readonly HostPlan[], cancelled: AbortSignal): Promise<void> {
-    // Check for a machine problem before the rehearsal too. It may cause the rehearsal to fail, and be fixed before that failure is reported.
+    // Check for a machine problem (files changed outside the peer) before the rehearsal as well as after it. Such a problem could make the
+    // rehearsal fail, but be fixed before the second check.
     const problem = this.#init.machineProblem()
     const signal = AbortSignal.any([this.#init.signal, cancelled])
     try {
@@ -225,7 +230,7 @@ export class EffectRunner {
     const { driver, onStage, onPause, signal, input, log } = this.#init
     const problem = this.#init.machineProblem()
     const result = await driver.switchTo(plan, {
-      // A stopping peer does not cancel the switch here, because `Driver.stop` does so.
+      // This signal does not abort when the peer stops, because `Driver.stop` cancels the switch in that case.
       signal: cancelled,
       onStage: (stage, detail) => {
         onStage(version, detail)
@@ -245,7 +250,7 @@ export class EffectRunner {
         ...(result.writesOutside && { writesOutside: true }),
         building
       })
-      // Report the old states after the switch result, because measuring their sizes is slow.
+      // Report the result of the switch first, and the retained old states only afterwards, because measuring their sizes is slow.
       const states = await driver.keepStates('all')
       if (states !== undefined && !signal.aborted) input({ fact: 'oldStates', states })
       return
@@ -269,8 +274,9 @@ export class EffectRunner {
 }
 
 /**
- * Errors that are not the new version's fault, so this peer does not warn other peers. Some errors go away by themselves: damaged bundles
- * are fetched again, and disk space may free up. This peer's operator must fix the rest.
+ * The codes of errors that are not the new version's fault. This peer does not warn other peers about the version after such an error. Some
+ * of these errors go away by themselves: damaged bundles are fetched again, and disk space may free up. This peer's operator must fix the
+ * others.
  */
 const transientErrorCodes: ReadonlySet<ErrorCode> = new Set([
   'DiskFull',
@@ -296,7 +302,7 @@ function classifyFailure(error: InstarError, machineProblem: string | undefined)
     transient: transientErrorCodes.has(code),
     ...(code === 'DatabaseFailed' && { databaseFailed: true, restoreFailed: detail['restoreFailed'] === true }),
     needsConfig: code === 'ConfigNeeded',
-    // `step` is the version whose transform failed.
+    // In an upgrade across several versions, `step` is the version whose transform failed.
     ...(typeof detail['step'] === 'number' && { step: detail['step'] })
   }
 }

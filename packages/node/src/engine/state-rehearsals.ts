@@ -24,7 +24,10 @@ import { sampleClocks, wallMs } from '../clock.js'
 type Plans = Omit<RehearsedPlans, 'stateVersion'>
 
 export interface StateRehearsalsInit {
-  /** Returns a description of the problem if the data or Instar's own files were changed outside the peer. No failure is then blamed on a version. */
+  /**
+   * Returns a description of the problem if something other than the peer has changed the service's data or Instar's own files. While such
+   * a problem exists, failures are not blamed on the version.
+   */
   readonly machineProblem: () => string | undefined
   readonly rehearse: (
     plans: Plans,
@@ -106,7 +109,8 @@ export class StateRehearsals {
         this.#init.onProgress(version, progress)
       })
       .then(outcome => {
-        // With a machine problem, even a successful rehearsal is discarded, because it may have run on the wrong data.
+        // If there is a machine problem (files were changed outside the peer), discard even a successful rehearsal, because it may have run
+        // on the wrong data.
         const problem = this.#init.machineProblem() ?? problemBefore
         return problem === undefined ? outcome : createTransientFailure(problem)
       })
@@ -150,7 +154,8 @@ export async function rehearseForOperator(
   const inconclusiveReason = progress && describeInconclusiveVersion(engine.state, progress)
   if (inconclusiveReason !== undefined)
     throw new InstarError('TransformFailed', `Version ${version} is ${fullTextOf(inconclusiveReason)}.`)
-  // Prefer the core's copy of the count report, because only that copy records which data losses are accepted.
+  // `count` compares the amount of data before and after the migration. Prefer the core's copy of it, because only that copy records which
+  // data losses are accepted.
   const count = result.report.count && (progress?.rehearsal.passed?.count ?? result.report.count)
   return { version, ...result.report, ...omitUndefined({ count }) }
 }

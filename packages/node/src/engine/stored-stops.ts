@@ -15,8 +15,8 @@ const stopsSchema = z
   .partial()
 
 /**
- * Reads the operator's local stops, such as holds, from the journal and the configuration file of a stopped peer. It skips damaged parts,
- * because damage is a common reason for a restore.
+ * Reads the operator's local restrictions on upgrades, such as holds, from the journal and the configuration file of a peer that is not
+ * running. Damaged parts are skipped, because a restore calls this function, and damage is a common reason for a restore.
  */
 export async function readStoredStops({ journal, config }: DataPaths): Promise<StoredOperatorStops> {
   const bytes = (await readFile(journal).catch(ignoreMissingFile)) ?? new Uint8Array()

@@ -47,8 +47,8 @@ export async function findBrokenListener(parts: ListenerCheckParts): Promise<str
 }
 
 /**
- * Requests the contract as the client library does: with a token, and at a public peer also without one. Returns a message if the request
- * is refused.
+ * Requests the service's contract in the same way as the client library. It sends the request with a token, and if the peer is public also
+ * without one. Returns a message if a request is refused.
  */
 async function findRefusedClient(
   parts: ListenerCheckParts,
@@ -56,7 +56,7 @@ async function findRefusedClient(
   secret: string
 ): Promise<string | undefined> {
   const { rpc, config, engine } = parts
-  // The library cannot call a program without a contract, and the request would start a host process for it.
+  // Skip a program that has no contract. The client library cannot call such a program, and the request would start a host process for it.
   if (findFacade(parts, at)?.methods.length === 0) return undefined
   const id = 'instar-check'
   const header = createCallHeader({ ...at, version: engine.state.running }, contractMethodName, readyCheckTimeoutMs)
@@ -96,8 +96,8 @@ function listProgramTargets(
 }
 
 /**
- * Lists the health checks for a class's listeners. Each calls the class's probe, or else requests its contract, which also involves the
- * host process.
+ * Lists the health checks for a class's listeners. Each check calls the class's probe (its health query) if possible. Otherwise it requests
+ * the class's contract, which also tests the host process.
  */
 async function listClassTargets(parts: ListenerCheckParts, at: RunningClass): Promise<CheckTarget[]> {
   const { engine, endpoints, driver, signal } = parts

@@ -1,5 +1,5 @@
-// The only module that uses both the class driver and the program driver. A peer runs either a class or a program, and its first host plan
-// determines which.
+// The only module that uses both the class driver and the program driver. A peer runs either a class or a program. The first host plan (the
+// core's instruction on what to run) determines which.
 
 import type { HostPlan } from '@instar/core'
 import type { Driver } from '@instar/driver'
@@ -30,7 +30,10 @@ type SharedDriverInit = Pick<ProgramDriverInit, 'tables' | 'scratch' | 'dataProb
   readonly members: MemberSource
 }
 
-/** Creates the driver of programs with its parts, and the `driver` through which the peer runs its service. */
+/**
+ * Creates the program driver and its helper components. Also creates `driver`, through which the peer runs its service, whether that is a
+ * class or a program.
+ */
 export function createDrivers(foundation: PeerFoundation, { folderOf, members, ...shared }: SharedDriverInit) {
   const { config, serviceConfig, directory, log, events, input, sandbox, whyNoSandbox, keys } = foundation
   const { paths } = directory
@@ -46,7 +49,7 @@ export function createDrivers(foundation: PeerFoundation, { folderOf, members, .
   const volumes = new FolderVolumes({ ...paths, keys }, () => serviceConfig.values)
   const containers = new ContainerFileOwnership(paths)
   const databaseWatch = new DatabaseWatch(() => serviceConfig.values)
-  /** The last lines of the program or migration that failed last. */
+  /** The last lines of output from the program or migration that failed most recently. */
   const failed: { output?: ProgramOutput } = {}
   const environment = createLiveEnvironment(
     {

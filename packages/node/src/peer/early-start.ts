@@ -1,5 +1,6 @@
-// In a large network, the service starts before the stored roster is loaded (§11). Everything that reads the roster starts after the load:
-// the lifecycle rules, the network, the control API, the events, and a service that reads the members.
+// In a large network, the service starts before the stored roster (the list of the other peers) is loaded (§11). Everything that reads the
+// roster starts only after it is loaded: the lifecycle rules, the network, the control API, the events, and any service that reads the list
+// of members.
 
 import { readFile } from 'node:fs/promises'
 import { setTimeout as delay } from 'node:timers/promises'
@@ -13,11 +14,14 @@ import {
 } from '@instar/core'
 import type { PeerParts } from './parts.js'
 
-/** A roster of up to this many members is loaded before the service starts, because that takes less time than the start of a host. */
+/**
+ * If the roster (the list of the other peers) has at most this many members, it is loaded before the service starts. Loading such a roster
+ * takes less time than starting a host process.
+ */
 export const smallRosterMembersMax = 200
 /**
- * The longest time that the roster load waits for the service to start, so that they do not compete for the CPU. The limit keeps a slow
- * program from delaying its peer's connection to the network.
+ * The longest time for which loading the roster is delayed while the service starts, so that the two do not compete for the CPU. The limit
+ * keeps a slow program from delaying its peer's connection to the network.
  */
 const headStartMs = 10_000
 /** After the service has started, the roster load waits this long, so that queued calls are served first. */
@@ -27,8 +31,8 @@ const heldCallsGraceMs = 250
 const membersAccessPattern = /(?:\.\s*|\[\s*["'`])members\b|[{,]\s*members\s*(?::\s*[\w$]+\s*)?[,}]/
 
 /**
- * Begins to start the service before the roster is loaded, if the start needs no decision of the core and the service does not read the
- * members. Returns whether the start has begun.
+ * Starts the service early, before the roster (the list of the other peers) is loaded. It does so only if the start needs no decision of
+ * the core, and the service does not read the list of members. Returns whether the start has begun.
  */
 export async function maybeServeBeforeRosterLoad({
   engine,
@@ -44,9 +48,9 @@ export async function maybeServeBeforeRosterLoad({
 }
 
 /**
- * Whether a service may use `{members}` or `ctx.members`. No descriptor declares the use of `ctx.members`, and it cannot wait for the
- * roster, so this function searches the code for it. A false positive only delays the start. After a false negative, `ctx.members` throws
- * until the roster is loaded.
+ * Whether a service might read the list of members, through the placeholder `{members}` or through `ctx.members`. `ctx.members` cannot wait
+ * until the roster is loaded, and no descriptor declares its use. So this function searches the service's code for it. A false positive
+ * only delays the start. After a false negative, `ctx.members` throws until the roster is loaded.
  */
 export async function mayReadMembers(plan: HostPlan, textOf: (code: CodeRef) => Promise<string>): Promise<boolean> {
   if (listPlanPrograms(plan).some(program => findMembersPlaceholders(program).length > 0)) return true

@@ -98,7 +98,8 @@ function buildListenerInit(parts: HttpParts, endpoint = mainEndpointName): Omit<
     isGrpc,
     ...(endpoint !== mainEndpointName && { endpoint }),
     http2: {
-      // A peer that has just joined does not know yet whether its service uses gRPC. So accept HTTP/2 too, and let callers of either protocol wait.
+      // A peer that has just joined does not know yet whether its service uses gRPC. So the peer accepts HTTP/2 too, and lets callers of
+      // either protocol wait until it knows.
       isExpected: () => plan() === undefined || isGrpc(),
       serve: (socket, admission, init) => new GrpcConnection(socket, admission, init)
     },

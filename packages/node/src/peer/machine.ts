@@ -44,7 +44,10 @@ export async function measureMachine({ directory, stateSize, log }: MeasureMachi
   }
 }
 
-/** Returns the free space on the disk that gets the snapshots. If the peer's own disk is nearly full, that disk counts instead. */
+/**
+ * Returns the free space on the disk that stores the snapshots. If the disk with the peer's state is nearly full, returns the free space on
+ * that disk instead.
+ */
 async function measureFreeBytesForStates(directory: string): Promise<number> {
   const own = await measureFreeDiskBytes(directory)
   return own < (await computeDiskReserveBytes(directory)) ? own : measureFreeDiskBytes(snapshotStoreOf(directory))
@@ -81,7 +84,7 @@ async function readText(path: string): Promise<string | undefined> {
   try {
     return await readFile(path, 'utf8')
   } catch (thrown) {
-    // The system has no such files, or this is the root group, which has no limit.
+    // Either the system has no cgroup files, or this is the root cgroup, which has no limit.
     if (errorCodeOf(thrown) === 'ENOENT' || errorCodeOf(thrown) === 'EACCES') return undefined
     throw thrown
   }

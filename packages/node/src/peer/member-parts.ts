@@ -5,12 +5,12 @@ import type { ProgramGate } from '@instar/program'
 import { sampleClocks } from '../clock.js'
 import type { PeerFoundation } from './foundation.js'
 
-/** For each kind of endpoint, a function that creates its protocol at the first use. */
+/** For each kind of endpoint, a function that creates the protocol handlers when they are first needed. */
 export type MemberProtocols = Record<ProxiedKind, () => Promise<MemberProtocol>>
 
 /**
- * Creates the component that carries calls between members' programs. The listeners are created later than the driver, so they register
- * their protocols afterwards with `connectMembers`.
+ * Creates the component that carries calls between members' programs. The driver needs this component before the listeners exist. So the
+ * listeners register their protocols later, with `connectMembers`.
  */
 export function createMemberCalls(foundation: PeerFoundation, watch: MemberWatch, health: CallHealthMonitor) {
   const { config, directory, overlay, engine, events, log } = foundation
@@ -43,9 +43,9 @@ export function createMemberCalls(foundation: PeerFoundation, watch: MemberWatch
 }
 
 /**
- * Creates the gate for TCP connections from other members. For a replicated program, it admits them whenever the program's port is open. A
- * cluster member needs the others to become ready, and may hand over its work while it stops. This is safe, because a replicated program
- * never rolls back to older files.
+ * Creates the gate that admits TCP connections from other members. If the program is replicated, the gate admits connections whenever the
+ * program's port is open. The reason is that a cluster member cannot become ready without the other members, and may hand over its work
+ * while it stops. Admitting these connections is safe, because a replicated program never rolls back to older files.
  */
 export function createClusterGate(
   { engine }: PeerFoundation,

@@ -69,8 +69,8 @@ export async function createNetworkParts(foundation: PeerFoundation) {
   const run = await DuplicatePeerGuard.open({
     store,
     log,
-    // Correct the start time only by the clocks of admitted neighbours. The time must not be forged, because upgrades do not wait for a
-    // peer that started later.
+    // Use only the clocks of admitted neighbours to correct this peer's start time. A stranger must not be able to falsify that time,
+    // because other peers do not delay an upgrade for a peer that has started long after they became ready.
     startedMs: () => wallMs() - monoMs() - (clocks.findClockDifference(isAdmitted)?.aheadMs ?? 0),
     id: randomBytes(8).toString('hex'),
     onChange: problem => {
@@ -154,10 +154,11 @@ export async function createNetworkParts(foundation: PeerFoundation) {
   trust.onChange(() => details.changed())
   function fetchDescriptors(): void {
     if (trust.missingDescriptors().length === 0 && !credentials.isPrivate()) return
-    // This fails only if the peer stops.
+    // Ignore the error, because this call fails only if the peer stops.
     pullFromAllNeighbours({ overlay, sync }, foundation.signal).catch(() => undefined)
   }
-  // When an update of Instar is committed, fetch the descriptors that need the new release. The peer has ignored them during the trial.
+  // When an update of Instar is committed, fetch the descriptors that require the new release of Instar. The peer has ignored those
+  // descriptors during the update's trial.
   let wasOnTrial = false
   events.on('stateChanged', () => {
     const isOnTrial = previousRelease() !== undefined
@@ -173,8 +174,8 @@ export async function createNetworkParts(foundation: PeerFoundation) {
     onOwnChange: () => {
       announcements.certificateChanged()
       events.emit('certificateChanged')
-      // Sync now that this peer has a new certificate. Its neighbours have withheld the descriptors of programs so far, and in a private
-      // network they accept a new certificate only through a sync.
+      // This peer has a new certificate, so sync with its neighbours. They have withheld the descriptors of programs so far. Also, in a
+      // private network they accept a new certificate only through a sync.
       fetchDescriptors()
     },
     pickPageSource: () => pickPageSource(announcements),

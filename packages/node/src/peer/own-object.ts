@@ -15,7 +15,10 @@ import type { Engine } from '../engine/engine.js'
 
 /** Options for all calls to a peer's own service. */
 export interface OwnObjectOptions {
-  /** A version that serves the contract to call. By default, the peer finds the served contract with the same methods and types. */
+  /**
+   * Identifies the contract to call, by a version that has this contract. By default, the peer finds the served contract with the same
+   * methods and types.
+   */
   readonly version?: number
   /** Time limit of each call and of the first result of `watch`, including retries. Default 10 s. */
   readonly deadlineMs?: number
@@ -38,7 +41,8 @@ export function createOwnServiceStub<C extends Contract>(
   const { engine, rpc, signal } = init
   const { peer } = engine.state.config
   const className = contract.name
-  // Resolve the contract's id only once. A later contract that looks the same would otherwise make the lookup ambiguous, and break a running program.
+  // Resolve the contract's id only once. Otherwise a later contract with the same methods and types would make the lookup ambiguous, and
+  // break an application that is already running.
   let contractId: string | undefined
   const at = (): CalledClass => {
     if (engine.state.isWithoutService)
@@ -67,7 +71,8 @@ export function createOwnServiceStub<C extends Contract>(
 const nameVersionHint = 'name its version with peer.object(contract, { version })'
 
 /**
- * Returns the id of the contract that the caller means: that of the given version, or the served one with the same methods and types.
+ * Returns the id of the contract that the caller means: the contract of `version` if that is given, and otherwise the served contract with
+ * the same methods and types.
  * @throws CallError NotYet if the peer may serve the contract later, or InvalidInput if only a version can identify it
  */
 function findContractId({ engine, driver }: OwnObjectInit, contract: Contract, version: number | undefined): string {
@@ -107,8 +112,8 @@ function createNotYetError(message: string): CallError {
 }
 
 /**
- * Chooses the version to call. It prefers the newest committed one, because a rollback cannot remove it. If no version is served, it still
- * returns one, so that the router's error tells the caller why.
+ * Chooses the version to call. The newest committed version is preferred, because a rollback cannot remove it. If no version with this
+ * contract is served, an unserved version is returned, so that the router's error tells the caller why the call fails.
  */
 function chooseVersion(engine: OwnObjectInit['engine'], className: string, contractId: string): CalledClass {
   const versions = listVersionsWithContract(engine.state.log, className, contractId)

@@ -1,5 +1,6 @@
 // The events of a peer that is embedded in an application. They are derived from the peer's state, like the events of the `notify` command.
-// The peer compares states only while a listener exists, and calls listeners outside the engine's step.
+// To detect events, the peer compares its state with the previous state, but only while a listener exists. Listeners are never called in
+// the middle of a step of the engine.
 
 import { isDeepStrictEqual } from 'node:util'
 import { classAtVersion, messageOf, type PeerState } from '@instar/core'
@@ -18,19 +19,19 @@ import {
 export interface VersionChange {
   readonly version: number
   readonly title: string
-  /** Describes the event for people, with its cause if it has one. */
+  /** A human-readable description of the event, including the event's cause if there is one. */
   readonly text: string
 }
 
-/** An admitted peer with a service. */
+/** A member of the network that runs a service. */
 export interface NetworkMember extends Member {
   readonly className: string
-  /** The name that its operator has given to the member, if this peer may know it. */
+  /** The member's name, as its operator has set it. Undefined if this peer is not allowed to know the name. */
   readonly name: string | undefined
   readonly groups: readonly string[]
 }
 
-/** The events of a peer. Those about versions describe only this peer. */
+/** The events of a peer. The `version:` events describe only what happens at this peer, and not at other members. */
 export interface PeerEventMap {
   /** The peer has verified a new version, which may also be one for another class or channel. */
   'version:discover': CustomEvent<VersionChange>
@@ -72,7 +73,10 @@ export class PeerEventTarget extends TypedEventEmitter<PeerEventMap> {
   readonly #sources: EventSources
   readonly #guarded = new WeakMap<object, (event: Event) => void>()
   #isStarted = false
-  /** The versions and members at the last comparison. Each is undefined while its events have no listener. */
+  /**
+   * The versions and the members as they were at the last check for changes. Each of the two fields is undefined while no listener is
+   * registered for its events.
+   */
   #versions: { readonly position: VersionPosition; readonly reported: ReportedEvents } | undefined
   #members: ReadonlyMap<string, NetworkMember> | undefined
 
@@ -96,7 +100,7 @@ export class PeerEventTarget extends TypedEventEmitter<PeerEventMap> {
       .map(({ member, ...rest }) => ({ ...rest, ...member, labels: { ...member.labels }, groups: [...member.groups] }))
   }
 
-  /** Adds a listener for later changes. */
+  /** Adds a listener. It receives only the events that happen from now on. */
   override addEventListener<Type extends EventType>(
     type: Type,
     listener: EventHandler<PeerEventMap[Type]> | null,

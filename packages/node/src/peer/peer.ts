@@ -37,11 +37,14 @@ import { assertPeerClassUnchanged } from './same-class.js'
 import { awaitEarlyServiceStart, maybeServeBeforeRosterLoad, smallRosterMembersMax } from './early-start.js'
 import { listSandboxWarnings } from '../operator/status/upgrade-warnings.js'
 
-/** Clients can wait for the process to exit. If it is still alive this long after the peer has stopped, their responses are completed anyway. */
+/**
+ * A client that stops the peer can wait for the process to exit. If the process is still alive this long after the peer has stopped, the
+ * responses to such clients are completed anyway.
+ */
 const releaseClientsAfterMs = 10_000
 /**
- * The longest time that a stop waits for a first start to end. Systemd kills the peer after ten minutes, and the program also needs time to
- * save its data.
+ * The longest time for which a stopping peer waits for its program's first start (the period after an upgrade in which the program may
+ * still be migrating its data) to end. Systemd kills the peer after ten minutes, and the program also needs time to save its data.
  */
 const firstStartWaitMsMax = 300_000
 const lowCallsPerSecond = 100
@@ -116,7 +119,7 @@ export class Peer extends PeerEventTarget {
   #wantsRestart = false
   #hasListeners = false
 
-  /** @param stopping - controls the `signal` of the parts */
+  /** @param stopping - the controller that aborts `parts.signal` when the peer stops */
   constructor(parts: PeerParts, stopping: AbortController) {
     super(parts)
     this.peerId = parts.overlay.peerId
@@ -148,7 +151,7 @@ export class Peer extends PeerEventTarget {
     }
   }
 
-  /** Ends running calls, leaves the network and closes all files. Can be called twice. */
+  /** Terminates the calls in progress, leaves the network and closes all files. Calling it again is safe. */
   stop(): Promise<void> {
     this.#wantsRestart = false
     this.#ending ??= this.#stopParts()
@@ -166,8 +169,8 @@ export class Peer extends PeerEventTarget {
   }
 
   /**
-   * Returns a typed stub for this peer's own service, whose `ctx.caller` is this peer. Calls are retried until their deadline, also
-   * while the peer joins or switches. A command runs only once (§12). `stop` ends each `watch` without an error.
+   * Returns a typed stub for this peer's own service. In calls through the stub, `ctx.caller` is this peer. Calls are retried until their
+   * deadline, also while the peer joins or switches. A command runs only once (§12). `stop` ends each `watch` without an error.
    */
   object<C extends Contract>(contract: C, options: OwnObjectOptions = {}): ClientOf<C> {
     return createOwnServiceStub(this.#parts, contract, options)
@@ -206,7 +209,10 @@ export class Peer extends PeerEventTarget {
     return roster.size > smallRosterMembersMax && callsPerSecond < lowCallsPerSecond
   }
 
-  /** Returns a warning for each removed setting, missing sandbox and public listener, also if the setting comes from an earlier start. */
+  /**
+   * Returns warnings about obsolete settings, a missing sandbox and public listeners. Settings that were saved at an earlier start cause
+   * warnings too.
+   */
   warnings(): string[] {
     const { config, serviceConfig, whyNoSandbox, signer } = this.#parts
     const listeners = [
@@ -242,7 +248,7 @@ export class Peer extends PeerEventTarget {
     await mkdir(paths.state, { recursive: true, mode: 0o700 })
     await removeDirectory(paths.scratch)
     await mkdir(paths.scratch, { mode: 0o700 })
-    // Rehearsals also leave copies on other disks. The peer must start even if such a disk fails.
+    // Rehearsals also leave copies on other disks. Remove those copies too, but ignore errors, because the peer must start even if such a disk fails.
     await Promise.allSettled([
       symlinkSafeFs.remove(join(snapshotStoreOf(paths.state), 'scratch')),
       parts.volumes.discardCopy()
@@ -280,7 +286,8 @@ export class Peer extends PeerEventTarget {
     this.#assertNotStopped()
     await overlay.start()
     renewal?.start()
-    // The first peer of a network has no neighbour to fetch documents from, so it can sign new trust documents immediately.
+    // A peer normally catches up with its neighbours before it renews trust documents. The first peer of a network has no neighbour, so it
+    // can sign new trust documents immediately.
     if (config.bootstrap.length === 0 && overlay.knownPeers(1).length === 0) renewal?.markCaughtUp()
     await this.#maybeStartListeners()
     for (const warning of this.warnings()) log.warn(warning)
@@ -337,8 +344,8 @@ export class Peer extends PeerEventTarget {
 
   #followNeighbours(): void {
     const { overlay, engine, sync, rpc, events } = this.#parts
-    // Report a neighbour to the core only after a sync with it. Before that, a peer that was cut off still considers all others silent, and
-    // may have missed a halt.
+    // Report a neighbour to the core only after syncing with that neighbour. If this peer was cut off, then until the sync it still
+    // considers all other peers silent, and may have missed a halt.
     const synced = new Set<string>()
     const report = (): void => {
       if (!this.#stopping.signal.aborted) engine.input({ fact: 'neighbours', peers: [...synced] })
@@ -354,10 +361,12 @@ export class Peer extends PeerEventTarget {
       report()
     })
     overlay.on('neighbour', () => events.emit('statusChanged'))
-    // Clients learn the addresses of peers only from the hello.
+    // Clients learn the addresses of peers only from the hello (this peer's first message on each connection), so update the hello when a
+    // neighbour connects or moves.
     overlay.on('neighbour', () => rpc.addressesChanged())
     overlay.on('moved', () => rpc.addressesChanged())
-    // The hello also says which peers are members, and a new neighbour's certificate arrives after its address.
+    // The hello (this peer's first message on each connection) also says which peers are members. A new neighbour's certificate arrives
+    // later than its address, so update the hello again when the admitted neighbours change.
     let members = ''
     events.on('announcement', ({ peer }) => {
       if (!overlay.neighbours().has(peer)) return
@@ -367,7 +376,7 @@ export class Peer extends PeerEventTarget {
     })
   }
 
-  /** Gives the core its journal and the version of the state on disk. @throws InstarError StateDamaged */
+  /** Starts the core, and passes it the journal and the version of the state on disk. @throws InstarError StateDamaged */
   async #startCore({ isLoadingRoster }: { readonly isLoadingRoster: boolean }): Promise<void> {
     const { config, directory, journal, log, engine, trust, bundles, stateTables } = this.#parts
     await stateTables.checkNewTables(this.#stopping.signal, 0)
@@ -399,8 +408,8 @@ export class Peer extends PeerEventTarget {
   }
 
   /**
-   * Delays the peer's stop until the service's first start has ended, while the service keeps serving. An earlier stop could leave its data
-   * half migrated (R25).
+   * Delays the peer's stop until the service's first start (the period after an upgrade in which it may still be migrating its data) has
+   * ended. The service keeps serving meanwhile. An earlier stop could leave the data half migrated (R25).
    */
   async #awaitFirstStart(): Promise<void> {
     const { log, programs, engine } = this.#parts
@@ -409,7 +418,8 @@ export class Peer extends PeerEventTarget {
       log.warn('the peer stops within a first start, so its next start asks the operator to check the data')
       engine.input({ fact: 'firstStartEnded', version: engine.state.running, outcome: 'stopped' })
     })
-    // Ignore a failed write. The journal then still shows an unfinished first start, which is safe.
+    // Ignore a failed write to the journal. The journal then still says that the program may be migrating its data (an unfinished first
+    // start), which is the safe assumption.
     await engine.settled().catch(() => undefined)
   }
 
@@ -462,8 +472,8 @@ export class Peer extends PeerEventTarget {
 }
 
 /**
- * Returns the certificate of the network's first peer. Undefined if the network has several classes and the operator has not chosen a
- * class.
+ * Returns the certificate of the network's first peer for the chosen class. Undefined if the network has several classes and the operator
+ * has not chosen a class.
  */
 function selectGenesisCertificate(
   { certificates }: GenesisSeed,

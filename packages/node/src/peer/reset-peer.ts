@@ -21,10 +21,10 @@ import { Journal } from '../storage/journal.js'
 
 export interface PeerResetResult {
   readonly peer: string
-  /** The folder that the old state and journal were moved to. */
+  /** The folder to which the old state and the journal were moved. */
   readonly aside: string
   readonly moved: readonly string[]
-  /** The folder that the peer had adopted in place. Its files stay there, and the peer no longer uses them. */
+  /** The existing data folder that the peer had adopted and used at its original location. Its files stay there, and the peer no longer uses them. */
   readonly adopted: string | undefined
   /** The options for public access that the reset has removed, such as `--http-public`. */
   readonly closed: readonly string[]
@@ -39,8 +39,8 @@ export interface ResetPeerInit {
 
 /**
  * Resets a stopped peer, so that it joins the network like a new one (§6). The service's state and the journal are moved to another folder,
- * and not deleted. The peer keeps its identity, trust documents, bundles, audit log and local stops. If this process is killed, the reset can be
- * repeated.
+ * and not deleted. The peer keeps its identity, trust documents, bundles, audit log and local stops (such as an operator's hold on a
+ * version). If this process is killed, the reset can be repeated.
  *
  * @throws InstarError BadInput if there is no peer, DataDirectoryInUse, DataDirectoryDamaged, KeyUnsafe, DiskFull, AccessDenied
  */
@@ -73,8 +73,8 @@ export async function resetPeer({ dataDirectory, now = Date.now }: ResetPeerInit
     const kept = [...(joinsAsNewcomer ? [reset] : []), ...carryOverOperatorStops(present, { ...present, journal: [] })]
     await withDiskErrors(aside, async () => {
       await mkdir(aside, { recursive: true, mode: 0o700 })
-      // Move the state before the journal. A crash in between leaves a journal without a state. That is safe, because the peer then refuses
-      // to start.
+      // Move the state away before the journal. A crash between the two moves leaves a journal without a state. That is safe, because the
+      // peer then refuses to start.
       for (const path of [paths.databases, paths.state, paths.stateBinding, paths.volumes, paths.httpKeys])
         if (await moveInto(aside, path)) moved.push(basename(path))
       await syncPath(aside)
@@ -93,8 +93,8 @@ function findLastRunVersion(journal: readonly JournalEntry[]): number | undefine
 }
 
 /**
- * Copies the journal to the folder `aside`, and replaces it atomically, so that a kill cannot lose a local stop such as a hold. Returns
- * whether there was a journal.
+ * Copies the journal to the folder `aside`, and then replaces the journal. The replacement is atomic, so that killing the process cannot
+ * lose a local stop, such as an operator's hold on a version. Returns whether there was a journal.
  */
 async function replaceJournal(path: string, entries: readonly JournalEntry[], aside: string): Promise<boolean> {
   const wasThere = await pathExists(path)

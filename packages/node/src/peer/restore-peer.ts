@@ -36,7 +36,7 @@ export interface RestorePreview {
   readonly version: number
   /** The wall-clock time at which the peer stopped using the old state. Restoring that state loses the effects of all later calls. */
   readonly sinceMs: number
-  /** Says which data of a program the old state covers. */
+  /** A text that says which parts of a program's data the old state includes. */
   readonly coverage?: string
   readonly states: ReadonlyArray<Pick<OldState, 'version' | 'sinceMs'>>
 }
@@ -115,7 +115,8 @@ interface SimulatedStartInit extends Pick<PeerPartsInit, 'config' | 'seed' | 'di
 }
 
 /**
- * Simulates a start of the peer, and returns the core's resulting state and journal entries. This also completes an interrupted restore.
+ * Simulates a start of the peer, and returns the core's resulting state and journal entries. If an earlier restore was interrupted, the
+ * simulated start also completes it.
  */
 async function simulateStart({ peer, config, seed, directory, journal, tables, nowMs }: SimulatedStartInit) {
   const { paths, store, audit, bootEpoch: epoch } = directory

@@ -29,8 +29,8 @@ export async function assertPeerClassUnchanged(
     .flatMap(each => (each.verdict === 'accept' ? each.value.classes : []))
   const names = new Set([first])
   for (const { oldClass, newClass } of upgrades) if (oldClass !== undefined && names.has(oldClass)) names.add(newClass)
-  // Skip the check if the peer trusts no version, which can happen during a key rotation. It must still be able to start with a later name
-  // of its class.
+  // Skip the check if the peer trusts no version, which can happen during a key rotation. The later names of the peer's class are then
+  // unknown, but the peer must still be able to start with such a name.
   if (names.has(askedClass) || upgrades.length === 0) return
   throw new InstarError(
     'BadInput',

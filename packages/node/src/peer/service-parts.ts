@@ -60,13 +60,13 @@ function createHostParts(foundation: PeerFoundation, { run, trust, admission }: 
   const { paths } = directory
   const { network } = config
 
-  // Code and state on disk
+  // The components that manage the code and the state on disk.
   const isUpdate = (bundle: string): boolean =>
     engine.state.trusted.some(({ descriptor }) => Object.values(descriptor.instar?.files ?? {}).includes(bundle))
   const bundles = new BundleStore({
     directory: paths.bundles,
-    // A crafted manifest could probe the content of the installation folder. So reuse its files only for updates of Instar, whose authors
-    // may run code outside the sandbox anyway.
+    // With a crafted manifest, an author could find out what Instar's installation folder contains. So reuse files from that folder only
+    // for updates of Instar, whose authors may run code outside the sandbox anyway.
     similarFolderOf: bundle => (config.selfUpdate && isUpdate(bundle) ? installationFolder : undefined),
     onDamaged: (bundle, detail) => {
       log.error({ bundle, detail }, 'a bundle is damaged on disk and is fetched again')
@@ -89,7 +89,7 @@ function createHostParts(foundation: PeerFoundation, { run, trust, admission }: 
   })
   events.on('pause', () => dataWatch.requestStamp())
 
-  // The host process
+  // The components that run and monitor the host process.
   const health = new CallHealthMonitor({
     state: () => engine.state,
     input,
@@ -140,7 +140,8 @@ function createHostParts(foundation: PeerFoundation, { run, trust, admission }: 
     queue: config.queue,
     record: hostRecord,
     sandbox: foundation.sandbox,
-    // The peer itself copies a program's state, so translators must not be able to plant links in that copy.
+    // The peer itself copies a program's state into the scratch folder. So hide that folder from a program's translators (its simulation
+    // objects), which could otherwise plant symlinks in the copy.
     folders: ({ object }) => ({ bundles: paths.bundles, scratch: object.program ? undefined : paths.scratch }),
     health,
     onBroken: error => {
@@ -160,7 +161,7 @@ function createHostParts(foundation: PeerFoundation, { run, trust, admission }: 
     onBuilt: (plan, revision) => input({ fact: 'simulationBuilt', plan: plan.plan, revision }),
     dieAfterCommand: faults?.hostDiesAfterCommand
   })
-  // The sandbox mounts a release read-only, so only a peer without a sandbox needs a writable folder.
+  // The sandbox mounts a release's files read-only. So only a peer without a sandbox needs a writable folder with these files.
   const folderOf = (bundle: string): Promise<string> =>
     bundles.programFolder(bundle, foundation.sandbox === undefined ? 'writable' : 'readOnly')
   const drivers = createDrivers(foundation, {
@@ -249,7 +250,7 @@ function createBundleExchange(
   })
 }
 
-// Call handling
+// The components that handle calls.
 function createCallParts(foundation: PeerFoundation, parts: NetworkParts, { host, hostStats, driver }: HostParts) {
   const { config, log, signal, events, refusals, overlay, engine, input } = foundation
   const { trust, admission, credentials, histories, pullInBackground, run } = parts
@@ -274,8 +275,8 @@ function createCallParts(foundation: PeerFoundation, parts: NetworkParts, { host
   })
   const filter: HelloFilter = (own, peer, theirs) => {
     if (credentials.maySeeMembers(peer) || (theirs !== undefined && access.hasCredential(peer, theirs))) return own
-    // A new peer may make a call before it has the root document, which says whether the network is private. Sending the full hello is safe
-    // then, because it knows only the peers in its ticket.
+    // A new peer may make a call before it has the root document, which says whether the network is private. Such a peer can safely send
+    // its full hello message, because it knows no peers except those in its ticket.
     if (!credentials.isPrivate() && credentials.selectOwnCredential(peer).certificate !== undefined) return own
     return config.public ? omitMembersFromHello(own) : undefined
   }
@@ -315,7 +316,7 @@ function createCallParts(foundation: PeerFoundation, parts: NetworkParts, { host
   })
   events.on('stale', runs => rpc.subscriptions.invalidate(runs))
   events.on('certificateChanged', () => rpc.sendHello())
-  // Send the hello again, because a client may have connected before this peer knew its token.
+  // Send the hello message again, because a client may have connected before this peer knew the client's token.
   trust.onChange(({ role }) => {
     if (role === 'admission' && credentials.isPrivate()) rpc.addressesChanged()
   })
@@ -339,7 +340,7 @@ function createCallParts(foundation: PeerFoundation, parts: NetworkParts, { host
   return { access, rpc, load, metrics }
 }
 
-// The parts that carry out the core's decisions
+// The components that carry out the core's decisions.
 function createEffectParts(foundation: PeerFoundation, { announcements, history }: NetworkParts, hostParts: HostParts) {
   const { directory, log, signal, events, overlay, engine, input } = foundation
   const { bundles, exchange, stateSize, scratch, runner, driver } = hostParts
@@ -382,7 +383,7 @@ function createEffectParts(foundation: PeerFoundation, { announcements, history 
     rehearse: (plans, signal, onProgress) => driver.rehearseState({ ...plans, signal, onProgress }),
     onProgress: (version, progress) => events.emit('rehearsing', version, progress)
   })
-  // If a version is halted, also end a rehearsal that an operator has started (P1).
+  // If a version is halted, also cancel any rehearsal of that version that an operator has started (P1).
   events.on('stateChanged', () => stateRehearsals.cancelIf(version => isVersionForbidden(engine.state, version)))
   const performer = new EffectRunner({
     cleaner,

@@ -6,9 +6,9 @@ import { withDiskErrors, type DataPaths } from '@instar/disk'
 import { loadTextOrEmpty } from '../storage/launcher-files.js'
 
 /**
- * Replaces the first listen address with port 0 by one with the port of the previous start, if that port is free. An update of Instar
- * restarts peers without their operators. If the ports changed, tickets would stop working, and peers that restart together could not find
- * each other.
+ * Keeps the peer's port stable across restarts. In the first listen address that has port 0, it substitutes the port of the previous start,
+ * if that port is free. This matters because an update of Instar restarts peers without their operators. If the ports changed, tickets
+ * would stop working, and peers that restart together could not find each other.
  */
 export async function withStablePort(listen: readonly string[], { launcher }: DataPaths): Promise<readonly string[]> {
   const open = listen.find(each => each.endsWith('/tcp/0'))
@@ -29,7 +29,7 @@ async function probeFreePort(host: string | undefined, port: number): Promise<nu
     await once(server.listen(port, host), 'listening')
     return (server.address() as AddressInfo).port
   } catch {
-    // The port is taken. If the address itself is wrong, the start of the network reports that.
+    // The port is probably taken. If the address itself is wrong instead, the peer reports that later, when it starts listening.
     return undefined
   } finally {
     server.close()

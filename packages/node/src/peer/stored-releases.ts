@@ -13,12 +13,13 @@ export interface PeerVersionPosition {
   readonly className?: string | undefined
   readonly channel?: string | undefined
   readonly running?: number | undefined
-  /** The version to which a trial would roll back, or else the running one. */
+  /** During a trial, the version to which the peer would roll back. Otherwise the running version. */
   readonly floor?: number | undefined
 }
 
 /**
- * Returns the trust documents and the position of a stopped peer, also before its first start. Undefined if it has no network yet.
+ * Returns a stopped peer's trust documents and its position in the version log. This also works for a peer that has never started. Returns
+ * undefined if the peer has no network yet.
  *
  * @throws InstarError like `openDataDirectory`
  */

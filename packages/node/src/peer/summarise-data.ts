@@ -11,8 +11,8 @@ import { toCoreConfig } from './core-config.js'
 
 /**
  * Opens the configuration, the store and the journal of a stopped peer, and starts nothing. Returns one line with the running version and
- * the halts that this release of Instar finds there. The old and the new release compare their lines before an update, so the format must
- * never change.
+ * the halts that this release of Instar finds there. Before an update of Instar, the lines from the old and the new release are compared,
+ * so the format must never change.
  *
  * @throws InstarError like `createPeer`
  */

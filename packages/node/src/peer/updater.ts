@@ -39,8 +39,8 @@ type CandidateTask = Extract<UpdateTask, { readonly bundle: string }>
 
 const heartbeatMs = 1000
 /**
- * The minimum timeout of the test download, which shows that a candidate release can still fetch updates. The timeout grows with
- * `updateSilenceMs`.
+ * The minimum timeout of the test download, with which a candidate release of Instar proves that it can still fetch updates. The actual
+ * timeout grows with `updateSilenceMs`.
  */
 const fetchTimeoutMsMin = 30_000
 const rehearsalMsMax = 600_000
@@ -86,14 +86,14 @@ export class InstarUpdater {
     return { bundles, unstarted, failure: candidate && failures[await loadTextOrEmpty(this.#paths.attempts)] }
   }
 
-  /** Whether the launcher has started this release because the committed one does not start. */
+  /** Whether the launcher has fallen back to this release of Instar, because the committed release fails to start. */
   async #isFallback(): Promise<boolean> {
     return (await loadTextOrEmpty(this.#paths.starting)) === 'fallback'
   }
 
   /**
-   * Call this when the peer has started. If the launcher has given up a release, the journal has recorded that failure by then, so this
-   * method can delete the launcher's files about it.
+   * Call this when the peer has started. It deletes the launcher's files about a release that the launcher has given up. This is safe,
+   * because the journal has recorded that release's failure by then.
    */
   async start(): Promise<void> {
     const { candidate, currentRelease, previous, starting, attempts, ping, work } = this.#paths
@@ -113,7 +113,7 @@ export class InstarUpdater {
     this.#started.resolve(undefined)
   }
 
-  /** Call this after an orderly stop, which the launcher must not count as a crash. */
+  /** Call this after the peer has stopped normally, so that the launcher does not count the exit as a crash. */
   async stop(): Promise<void> {
     if (this.#startMs !== undefined) await rm(this.#paths.attempts, { force: true })
   }
@@ -165,7 +165,7 @@ export class InstarUpdater {
 
   /**
    * Lets the candidate release open a copy of the peer's data. The running release then opens the same copy, which shows that a rollback
-   * would work.
+   * would work after the candidate has written to the data.
    */
   async #rehearse(task: CandidateTask): Promise<Reason | undefined> {
     const { bundles, signal, config } = this.#init
@@ -188,8 +188,8 @@ export class InstarUpdater {
         : createFailureReason('writesNewerData', `it writes data that Instar ${instarVersion} cannot read: ${after}`)
     } catch (thrown) {
       const { syscall, killed, stderr = '' } = thrown as { syscall?: string; killed?: boolean; stderr?: string }
-      // A failed system call or a full disk is not the candidate's fault, so throw to retry. An example is a disk mounted with `noexec`, on
-      // which no process can start.
+      // A failed system call or a full disk is not the fault of the candidate release, so throw, which causes a retry. For example, no
+      // process can start from a disk that is mounted with `noexec`.
       if (syscall !== undefined || isDiskFull(copy.root)) throw thrown
       const line =
         killed === true
@@ -212,8 +212,8 @@ export class InstarUpdater {
   }
 
   /**
-   * Restarts the peer with the candidate release. Its last announcement says that it is trying the update, so it keeps its position in the
-   * waves while it is silent.
+   * Restarts the peer with the candidate release. The peer's last announcement says that it is trying the update, so the peer keeps its
+   * position in the waves while it is down.
    */
   async #restart(task: CandidateTask): Promise<void> {
     const { bundles, events, signal } = this.#init
@@ -228,15 +228,15 @@ export class InstarUpdater {
   }
 
   #encodeCandidateFile(task: CandidateTask): string {
-    // Allow twice the duration of the last start in addition, because a start verifies the whole state and can be slow.
+    // Extend the timeout by twice the duration of the last start, because a start verifies the whole state and can be slow.
     const silenceMs = this.#init.config.timing.updateSilenceMs + 2 * (this.#startMs ?? 0)
     const silenceSeconds = Math.ceil(silenceMs / 1000)
     return encodeDeliveredRelease({ ...task, silenceSeconds, platform: thisPlatform, previous: instarVersion })
   }
 
   /**
-   * Checks that the candidate release could install a later repair of itself. It downloads a bundle into an empty store, and prepares a
-   * rehearsal.
+   * Checks that the candidate release of Instar could still install a later update, in case it needs a fix. The check downloads a bundle
+   * into an empty store, and prepares a rehearsal.
    */
   async #proveCanUpdate(
     sources: Extract<UpdateTask, { readonly step: 'prove' }>['sources']
@@ -281,8 +281,8 @@ export class InstarUpdater {
     await rm(attempts, { force: true })
     await syncPath(launcher)
     clearInterval(this.#heartbeat)
-    // Ignore errors, because the rename has already committed the update. If the disk is full now, the next start records the release in
-    // the data directory.
+    // Ignore errors, because the rename has already committed the update. If the release marker cannot be written now, for example on a
+    // full disk, the next start writes it.
     await writeReleaseMarker(root).catch(() => undefined)
   }
 }

@@ -1,6 +1,6 @@
 // A browser tab can keep loading the assets of a release after the peer has stopped running that release. The core does not remember which
-// releases have run, so the peer lists them in a file beside the bundles. The peer creates the file for the first release that has assets.
-// If the file is lost, old tabs only need a reload.
+// releases have run, so the peer lists them in a file beside the bundles. The peer creates this file only when it first runs a release that
+// has assets. If the file is lost, old tabs only need a reload.
 
 import { hash } from 'node:crypto'
 import { readFileSync } from 'node:fs'
@@ -119,8 +119,8 @@ export class AssetReleases {
   }
 
   /**
-   * Maps each served version to the release that supplies its assets. For an old version, that is the last patch with the same contract,
-   * just as for calls.
+   * Maps each served version to the release that supplies its assets. An old version uses the assets of the last patch with the same
+   * contract. Calls are routed by the same rule.
    */
   #servedReleases({ entries }: RoutingTable): Map<number, AssetRelease> {
     const state = this.#init.state()
@@ -198,7 +198,7 @@ function loadReleases(file: string): AssetRelease[] {
     const listed = maybeParseJson(readFileSync(file, 'utf8')) as AssetRelease[]
     return listed.filter(each => typeof each.version === 'number' && typeof each.bundle === 'string')
   } catch {
-    // Most peers have no such file, and a damaged one counts as empty.
+    // Return an empty list if the file is missing, as it is at most peers, or if it is damaged.
     return []
   }
 }

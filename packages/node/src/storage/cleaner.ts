@@ -15,7 +15,10 @@ import type { Logger } from 'pino'
 /** A bundle, an old state or a file on the disk of this peer. */
 export interface DiskItem {
   readonly kind: 'bundle' | 'state' | 'file'
-  /** One of these: the id of a bundle, the version and date of an old state, or the path of a file in the data directory. */
+  /**
+   * The item's name. For a bundle, it is the id. For an old state, it is the version and the date. For a file, it is the path in the data
+   * directory.
+   */
   readonly name: string
   readonly bytes: number
 }
@@ -24,7 +27,7 @@ export interface DiskItem {
 export interface UnneededDiskItem extends DiskItem {
   /** The generation number of the state. Set only for kind `state`. */
   readonly generation?: number
-  /** True if the state is set aside instead of deleted. That frees no space. */
+  /** True if the state is set aside (moved to another folder and kept) instead of deleted. Setting it aside frees no space. */
   readonly isSetAside?: boolean
   /** The earliest wall-clock time at which the item may be removed. Absent if it can be removed now. */
   readonly fromMs?: number
@@ -53,7 +56,7 @@ export interface CleanerInit {
   readonly scratch: ScratchFolder
   readonly wallMs: () => number
   readonly log: Pick<Logger, 'info' | 'warn'>
-  /** Returns the bundles whose assets open browser tabs may still load. The cleaner keeps these bundles, although the core does not need them. */
+  /** Returns the bundles with web assets that browser tabs may still load. The cleaner keeps these bundles, although the core does not need them. */
   readonly neededByPages: () => readonly string[]
   /** Runs after every cleanup, and receives the old states that still exist. */
   readonly onStates: (states: readonly OldState[]) => void

@@ -28,8 +28,8 @@ export interface DataFolderMonitorInit {
 
 const checkIntervalMs = 1000
 /**
- * How often the peer writes a new stamp (a growing counter) into its data. After a crash, the peer detects a restored copy only if the copy
- * is older than the last stamp.
+ * How often the peer writes a new stamp (a growing counter) into its data. After a crash, the peer can detect that its data was replaced by
+ * a copy only if the copy is older than the last stamp.
  */
 const stampIntervalMs = 60_000
 
@@ -47,8 +47,8 @@ export class DataFolderMonitor {
   #lastStampCount = 0
   #hadProblem = false
   /**
-   * The file descriptor of the open data folder. It distinguishes a folder that the service has deleted and recreated from a folder that
-   * was moved or unmounted.
+   * The file descriptor of the open data folder. With it, the monitor can tell whether the service has deleted and recreated the folder, or
+   * whether the folder was moved or unmounted.
    */
   #folderDescriptor: number | undefined
 
@@ -82,12 +82,15 @@ export class DataFolderMonitor {
     }
   }
 
-  /** Makes the next check write a stamp. */
+  /** Makes the next check write a stamp (a growing counter) into the data, even if none is due. */
   requestStamp(): void {
     this.#stampDueMs = 0
   }
 
-  /** Checks the data once. Reports a problem if the previous check also found one, or else writes a stamp if one is due. Never rejects. */
+  /**
+   * Checks the data once. A problem is reported only if the previous check also found one. If there is no problem, writes a stamp when one
+   * is due. Never rejects.
+   */
   check(): Promise<void> {
     return (this.#runningCheck ??= this.#ignoreErrors(() => this.#check()).finally(
       () => (this.#runningCheck = undefined)
@@ -126,7 +129,7 @@ export class DataFolderMonitor {
 
   async #writeStamp(service: 'running' | 'stopped'): Promise<void> {
     const { stateDirectory, now } = this.#init
-    // Do not stamp a directory without a database, because the operator may be about to restore a backup into it.
+    // Do not write a stamp into a state directory that has no database, because the operator may be about to restore a backup into that directory.
     if (!existsSync(join(stateDirectory, 'CURRENT'))) return
     await writeStamp(stateDirectory, service)
     this.#lastStampCount = findStamp(stateDirectory)?.count ?? 0
@@ -138,16 +141,20 @@ export class DataFolderMonitor {
     this.#folderDescriptor = undefined
   }
 
-  /** Runs `work`, and only logs its errors. A full disk or too many open files must not stop the service, and the last stamp stays valid. */
+  /**
+   * Runs `work`, and logs its errors instead of throwing them. A full disk or too many open files must not stop the service. If a new stamp
+   * cannot be written, the previous one stays valid.
+   */
   #ignoreErrors(work: () => Promise<void>): Promise<void> {
     return work().catch((err: unknown) => this.#init.log.debug({ err }, 'could not stamp the data'))
   }
 }
 
 /**
- * Makes a peer accept its data folder as it is now, although the folder does not match the peer's last stamp. The peer may be running.
+ * Makes a peer accept its data folder as it is now, although the folder does not match the peer's last stamp (the counter with which the
+ * peer detects replaced data). The peer may be running.
  *
- * @param confirm gets the path of the folder. If it returns false, nothing is changed
+ * @param confirm is called with the path of the folder. If it returns false, nothing is changed
  * @throws InstarError BadInput if there is nothing to accept, DataDirectoryDamaged if old and new files of the peer are mixed
  */
 export async function acceptDataFolder(

@@ -5,7 +5,7 @@ import * as z from 'zod'
 
 /**
  * The files that `instar network create` writes for the first peer of a network. That peer has no neighbour to fetch them from, so it
- * imports them from its data directory. It verifies them like any other documents.
+ * imports them from its data directory. The peer verifies them like any other documents.
  */
 export interface GenesisSeed {
   readonly network: string
@@ -40,7 +40,7 @@ const indexSchema = z.strictObject({
   certificates: z.array(z.string().regex(/^[A-Za-z][A-Za-z0-9._-]{0,63}$/)).max(64)
 })
 
-/** Writes the files. `genesis.json` comes last, so a folder that contains it is complete. */
+/** Writes the files of the genesis seed. `genesis.json` is written last, so a folder that contains it is complete. */
 export async function writeGenesisSeed(dataDirectory: string, seed: GenesisSeed): Promise<void> {
   const folder = join(dataDirectory, folderName)
   await mkdir(dataDirectory, { recursive: true, mode: 0o700 })
@@ -66,7 +66,7 @@ export async function writeGenesisSeed(dataDirectory: string, seed: GenesisSeed)
   await writeFileWithParents(join(folder, 'genesis.json'), Buffer.from(`${JSON.stringify(index, undefined, 2)}\n`))
 }
 
-/** Reads the files from a data directory. Undefined if there are none. @throws InstarError DataDirectoryDamaged */
+/** Reads the files of the genesis seed from a data directory. Undefined if there are none. @throws InstarError DataDirectoryDamaged */
 export async function readGenesisSeed(dataDirectory: string): Promise<GenesisSeed | undefined> {
   const folder = join(dataDirectory, folderName)
   const text = await readFile(join(folder, 'genesis.json'), 'utf8').catch(() => undefined)

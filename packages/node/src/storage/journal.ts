@@ -31,7 +31,8 @@ export class Journal {
   }
 
   /**
-   * Opens or creates the journal. An incomplete last record is discarded. That is safe, because the peer acts only on finished writes.
+   * Opens or creates the journal. An incomplete last record is discarded. That is safe, because the peer acts on an entry only after it is
+   * completely written.
    *
    * @throws InstarError JournalDamaged if a complete record is corrupt; the file is left unchanged
    */

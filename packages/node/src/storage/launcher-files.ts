@@ -46,8 +46,8 @@ export async function loadTextOrEmpty(path: string): Promise<string> {
 }
 
 /**
- * Start errors that the machine or its setup causes, not the release. If the launcher fell back to an earlier release, that release might
- * start only because the cause has disappeared meanwhile.
+ * The codes of start errors that are caused by the machine or its setup, and not by the release. The launcher must not fall back to an
+ * earlier release after such an error. The earlier release might start only because the cause has disappeared meanwhile.
  */
 const environmentErrorCodes: ReadonlySet<unknown> = new Set([
   'PortInUse',
@@ -62,8 +62,8 @@ const environmentErrorCodes: ReadonlySet<unknown> = new Set([
 ])
 
 /**
- * Removes the launcher's `starting` file after an error that the operator must fix, such as a port in use. The launcher then does not count
- * the failed start against the release.
+ * Removes the launcher's `starting` file after an error that the operator must fix, such as a port in use. The launcher then does not blame
+ * the release of Instar for the failed start.
  */
 export async function maybeClearStartMarker(dataDirectory: string, thrown: unknown): Promise<void> {
   if (!environmentErrorCodes.has(errorCodeOf(thrown))) return
@@ -90,8 +90,8 @@ export async function isSelfUpdateEnabled({ dataDirectory, settings = [] }: Peer
 }
 
 /**
- * Whether the launcher must run a newer release, delivered by an update, instead of this one. False if the operator has disabled
- * `selfUpdate`, or has installed a release that is at least as new.
+ * Whether an update has delivered a newer release of Instar, which the launcher must run instead of this release. False if the operator has
+ * disabled `selfUpdate`, or has installed a release that is at least as new.
  */
 export async function needsLauncher(start: PeerStartSettings): Promise<boolean> {
   const { candidate, currentRelease } = dataPaths(start.dataDirectory)

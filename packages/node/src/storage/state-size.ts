@@ -41,7 +41,7 @@ export class StateSizeMeter {
     return this.#last
   }
 
-  /** Resolves when the running measurement has ended. */
+  /** Resolves when the measurement in progress has finished. */
   async waitForMeasurement(): Promise<void> {
     return this.#measuring
   }

@@ -51,7 +51,7 @@ const announcementsSchema = z.object({
  * documents to the peer. The peer checks them as if a neighbour had sent them, so an outdated mirror does no harm.
  *
  * Trust documents come first, because they can contain a halt (P1). Descriptors come last, because the peer starts upgrading as soon as it
- * has one. By then the peer has the code, and knows which versions other peers have committed (§14).
+ * has one. By then the peer has the version's code, and knows which versions other peers have committed (§14).
  *
  * @throws InstarError MirrorRefused, OfflineFileInvalid, NotTrusted, Unreachable, Timeout, or an error of the peer
  */
@@ -113,7 +113,7 @@ async function fetchAdmissionPages(
 }
 
 /**
- * Returns the counter of the import result to which a document belongs.
+ * Returns the field of the import result in which a document is counted.
  * @throws InstarError NotTrusted for a document that can never become valid
  */
 function classifyDocumentVerdict({

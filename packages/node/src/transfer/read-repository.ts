@@ -1,5 +1,5 @@
-// tuf-js reads a mirror in the strict order of the TUF standard, so that the mirror cannot mix old and new files. Its result is only a
-// first check: the peer verifies each document again. A running peer never loads this module.
+// tuf-js reads a mirror in the strict order of the TUF standard, so that the mirror cannot mix old and new files. This is only a first
+// check: the peer verifies each document again. A running peer never loads this module.
 import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -25,7 +25,7 @@ export interface MirrorDocuments {
   readonly descriptors: readonly Uint8Array[]
 }
 
-/** tuf-js parses a document before it verifies the signatures. So it gets the same strict size limits that a peer applies (§5). */
+/** tuf-js parses a document before it verifies the signatures. So give tuf-js the same strict size limits that a peer applies (§5). */
 const tufSizeLimits = {
   rootMaxLength: documentBytesMax.root,
   timestampMaxLength: documentBytesMax.timestamp,

@@ -81,7 +81,7 @@ async function loadAnnouncementsForExport({ store }: DataDirectory, checker: Adm
     const statement = readStoredAnnouncement(envelope)
     if (statement === undefined) return []
     const admission = checker.evaluateAdmission(statement)
-    // Report every peer as silent for at least 1 ms, because a stopped peer cannot know that another peer is live now.
+    // Report every other peer as silent for at least 1 ms, because the stopped peer cannot know whether another peer is live now.
     const silentMs = Math.max(1, Math.round(nowMs - silentSinceMs))
     return isAdmissionValid(admission, nowMs) ? [{ envelope, silentMs }] : []
   })

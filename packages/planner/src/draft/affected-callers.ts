@@ -44,7 +44,8 @@ export function findLowestServedVersion(log: VersionLog, className: string, peer
 
 /**
  * Refuses a release whose code calls a contract that is no longer served. That is the case if all reachable peers of the called class have
- * retired the contract, or cannot serve it after the release. Also refuses a program that calls an endpoint which is not open to it.
+ * retired the contract, or cannot serve it after the release. Also refuses a program that calls an endpoint which it is not allowed to
+ * call.
  * @throws InstarError BadInput
  */
 export function assertCalledContractsServed(log: VersionLog, peers: readonly ServingPeer[]): void {
@@ -64,8 +65,9 @@ export function assertCalledContractsServed(log: VersionLog, peers: readonly Ser
 }
 
 /**
- * Asks the author to confirm if the release would end old versions that peers still serve. Derived simulation objects use the direct model,
- * which cannot keep an older twin running (§7). The author has not chosen that model explicitly, and so must decide.
+ * Asks the author to confirm if the release would force peers to stop serving old versions. This can happen because derived simulation
+ * objects use the direct simulation model, which cannot keep the twin of an older upgrade running (§7). The author has not chosen that
+ * model explicitly, and so must decide.
  */
 export function listEndedVersionQuestions(
   log: VersionLog,
@@ -105,8 +107,8 @@ export function listCallerWarnings(log: VersionLog, peers: readonly ServingPeer[
 }
 
 /**
- * Warns if the declared calls of a class will fail. Declared calls delay the retirement of the called contract, but not beyond the
- * `--retire-by` date, and only while a simulation object can serve that contract.
+ * Warns if the calls that a class declares in `calls` will fail. Peers delay retiring a contract while a class declares calls to it. But
+ * this delay ends at the `--retire-by` date, or when no simulation object can serve the contract any more.
  */
 function warnOfCutOffCalls(log: VersionLog, caller: ClassUpgrade, called: CalledClass): string[] {
   const lineage = findLineage(log, called.className, called.version)
@@ -141,8 +143,8 @@ function warnOfPartlyRetiredContract(
 }
 
 /**
- * Warns if the new class omits a contract that the old class declares in `calls`. A subclass inherits the old code, but not its `calls`,
- * and an idle peer would not notice that during the trial.
+ * Warns if the new class omits a contract that the old class declares in `calls`. A subclass inherits the old code that makes these calls,
+ * but not the `calls` declaration. An idle peer would not notice the omission during the trial.
  */
 function warnOfUndeclaredCalls(log: VersionLog, upgrade: ClassUpgrade): string[] {
   const { oldClass = '', newClass, calls = [], simulationCalls = [], past } = upgrade
@@ -161,8 +163,9 @@ function warnOfUndeclaredCalls(log: VersionLog, upgrade: ClassUpgrade): string[]
 }
 
 /**
- * Warns if the members of a program call each other, but the upgrade lacks a translator. During the roll-out, old and new members call each
- * other, and a trial does not count the calls that wait or are refused.
+ * Warns if the members that run a program call each other, but the upgrade lacks a translator (a simulation object for HTTP or gRPC).
+ * During the roll-out, old and new members call each other. A trial would not detect the problem, because it does not count calls that wait
+ * or are refused.
  */
 function warnOfMissingTranslators(log: VersionLog, upgrade: ClassUpgrade): string[] {
   const { oldClass = '', newClass, compatible, future, past } = upgrade
@@ -197,7 +200,8 @@ function warnOfUnpatchedCallers(log: VersionLog, upgrade: ClassUpgrade, peers: r
     const code = resolvePastSimulationCode(log, lineage, log.length, simulated)
     if (simulated.upgrade.past !== 'twin' || code.version === log.length) return []
     const high = previousVersionOnPath(log, lineage, simulated.version)
-    // Calls of even older versions also reach this twin, unless another twin handles them first.
+    // Calls of even older versions also reach this twin, unless the next simulation object in the chain is another twin, which handles
+    // those calls itself.
     const isLast = chain[i + 1]?.upgrade.past !== 'twin'
     const low = Math.min(
       high,

@@ -45,7 +45,7 @@ export function hasSameContracts(log: VersionLog, a: number, b: number): boolean
   return isSameJson(contractsAt(a), contractsAt(b))
 }
 
-/** Whether code that contains the changes of the versions in `parents` can use the state of `sourceVersion` without a transform. */
+/** Whether new code can use the state of `sourceVersion` without a transform. `parents` are the versions whose changes the new code contains. */
 export function canReuseState(log: VersionLog, parents: readonly number[], sourceVersion: number): boolean {
   const ancestry = listVersionsWithAncestors(log, parents)
   const unknown = parents
@@ -62,8 +62,8 @@ export function canReuseState(log: VersionLog, parents: readonly number[], sourc
 }
 
 /**
- * Returns additional source versions from which the new release can upgrade although the author has not named them. They let peers at those
- * versions move to the release's channels. Versions that already have an upgrade path are left out.
+ * Returns further versions from which the new release can upgrade, although the author has not named them as source versions. Peers at
+ * these versions can then move to the release's channels. Versions that already have an upgrade path are left out.
  */
 export function findImpliedSourceVersions(
   log: VersionLog,
@@ -77,7 +77,8 @@ export function findImpliedSourceVersions(
   const places = listServiceMembers(status).flatMap(each =>
     channels.includes(channelOf(each)) ? [each.floor, each.running].filter(at => !hasPath(channelOf(each), at)) : []
   )
-  // An update of Instar has its own version number. A peer that stays on an old release of the service may have advanced to such a number.
+  // An update of Instar has its own version number. A peer that stays on an old release of the service may have advanced to such a number,
+  // so these numbers are candidates too.
   const passed = log
     .map(each => each.version)
     .filter(
@@ -101,8 +102,8 @@ export function findImpliedSourceVersions(
 }
 
 /**
- * Whether a peer of `channel` has an upgrade path from `sourceVersion` to `base`. A new channel uses the upgrade path of the version from
- * which it starts.
+ * Whether a peer of `channel` has an upgrade path from `sourceVersion` to `base`. If `base` was not released to `channel`, as for a new
+ * channel, the upgrade path in one of the channels of `base` is used.
  */
 function hasPathToBase(log: VersionLog, channel: string, sourceVersion: number, base: number): boolean {
   const before = log.slice(0, base)
@@ -112,7 +113,7 @@ function hasPathToBase(log: VersionLog, channel: string, sourceVersion: number, 
   return listChannelUpgradePath(before, followed, sourceVersion).length > 0
 }
 
-/** For a release outside the stable channel, asks the author on which version the code is built, if that is ambiguous. */
+/** Asks the author on which version the code is built, if that is ambiguous. This applies only to a release that is not for the stable channel. */
 export function listBaseVersionQuestions(
   log: VersionLog,
   { channels = {}, supersedes }: ReleasePosition,
@@ -171,7 +172,8 @@ export function listRepairQuestions(log: VersionLog, status: PeerStatus): Releas
     const peers = getting.filter(each => channelOf(each) === channel && takesPartInRollOut(log, each, version))
     const behind = peers.filter(each => each.floor < version)
     const unhealthy = behind.filter(each => describeFailureOrInconclusive(each, version) !== undefined)
-    // Do not ask if only some peers have failed, and either the authors have resumed the version or all other peers have committed it.
+    // Do not ask the author if the version has failed at only some peers, and either the authors have resumed its roll-out or all other
+    // peers have committed it.
     if (
       unhealthy.length < peers.length &&
       (isResumed || (behind.length < peers.length && unhealthy.length === behind.length))
@@ -187,9 +189,9 @@ export function listRepairQuestions(log: VersionLog, status: PeerStatus): Releas
 }
 
 /**
- * Returns a question for each running version whose members would lose their upgrade path through the new release. Members that had no path
- * before cause only a hint, because their change of channel must not block a fix for all other members. In a network without channels, only
- * live members count.
+ * Returns a question for each running version whose members would lose their upgrade path through the new release. Members that already
+ * lacked a path, because they have changed their channel, cause only a hint. They must not block a fix for all other members. In a network
+ * without channels, only live members are checked.
  * @param log all versions, with the new one as the last
  */
 export function checkUpgradePaths(
@@ -246,7 +248,8 @@ export function assertReleaseNotBlocked(log: VersionLog, status: PeerStatus): vo
   const halt = describeVersionHalt(status, findPromotionSource(log, log.length) ?? 0)
   if (halt !== undefined)
     throw createBadInputError(`${halt}. Version ${log.length} has the same code: release a repair instead.`)
-  // Skip the check of upgrade paths for a revert, and in a network with channels, where the author may leave members on an old version.
+  // Skip the check of upgrade paths if the release is a revert. Also skip it in a network with channels, because there the author may leave
+  // members on an old version.
   const [first] = [
     ...listRepairQuestions(log, status),
     ...((reverts ?? channels) ? [] : checkUpgradePaths(log, status, {}).questions)

@@ -60,8 +60,8 @@ export function deriveUpgradeChange(
 }
 
 /**
- * Warns of queued calls that a peer may disallow before its switch. A disallowed call blocks the head of its queue (§9), and no trial
- * detects that.
+ * Warns of queued calls that a receiving peer may reject as `Disallowed` until it has upgraded. Such a call blocks all later calls in its
+ * queue (§9), and no trial detects the blockage.
  */
 function warnOfQueuedCalls({ queued = [] }: ModuleMetadata, refusable: readonly string[] = []): string[] {
   const methods = refusable.filter(each => queued.includes(each))
@@ -72,8 +72,8 @@ function warnOfQueuedCalls({ queued = [] }: ModuleMetadata, refusable: readonly 
 }
 
 /**
- * Determines what a plain class (one without upgrade code) changes. It is a patch if its contract stays the same (§6), and an extension if
- * its contract only grows.
+ * Determines what a plain class (one without upgrade code) changes. The release is a patch if the contract stays the same (§6), and an
+ * extension if the contract only grows.
  * @param isRepair whether the author may have written the class for a superseded version instead of `before`
  * @throws InstarError `BadInput` if the contract differs in another way
  */

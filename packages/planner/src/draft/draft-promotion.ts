@@ -35,7 +35,7 @@ import { finishDraft } from './draft-release.js'
 import { draftOrCollectQuestions, type ReleaseQuestion } from './questions.js'
 import { listMigrationStepQuestions, loadPublishedClassWithSteps } from './steps.js'
 
-/** The author's choices for a promotion. */
+/** The author's options for `instar promote`. */
 export type PromotionChoices = Omit<ReleaseSettings, 'title'> & SourceVersionOptions
 
 /**
@@ -97,7 +97,7 @@ async function draftWithPromotedCode(
     modules.push(...[...new Set(sourceVersions)].map(from => ({ ...module, from })))
   }
   const { title, notes, classes } = versionEntryOf(log, promoted).descriptor
-  // Repeat the declared data losses (`drops`), so that the signers of the promotion see what its channels will lose.
+  // Copy the declared data losses (`drops`) into the promotion, so that its signers see which data the peers in the target channels will lose.
   const drops = changed.flatMap(([name]) => {
     const lineage = findLineage(log, name, promoted)
     return lineage === undefined ? [] : listDeclaredDrops(log, lineage, place.mainBase, promoted)
@@ -124,7 +124,8 @@ function assertPromotable(version: number, { log, status }: PlannerContext): voi
   const bad = channelsOf(versionEntryOf(log, version).descriptor)
     .flatMap(channel => listBadVersions(log, status, channel))
     .find(each => each.version <= version && !each.isResumed)
-  // Check each peer too. `listBadVersions` omits a version whose calls fail after its commit, and a version that other peers are already past.
+  // Also check each peer, because `listBadVersions` omits two cases: a version whose calls fail after its commit, and a version that other
+  // peers are already past.
   const problem = listServiceMembers(status)
     .map(peer =>
       describeFailureOrInconclusive({ ...peer, versions: peer.versions.filter(each => !each.isExcused) }, version)
@@ -150,7 +151,8 @@ function warnIfUntested(version: number, { log, status }: PlannerContext): strin
 }
 
 /**
- * Asks the author about each channel whose newest release has changes that the promoted code lacks, because the promotion would undo them.
+ * Asks the author about each channel whose newest release has changes that the promoted code lacks, because the promotion would undo those
+ * changes.
  * @throws InstarError BadInput if a channel already has the promoted changes, or has another contract
  */
 function listLostChangeQuestions(

@@ -58,19 +58,19 @@ import { assertNoOpenQuestions, draftOrCollectQuestions, type ReleaseQuestion } 
 import { canPeerSkipVersion } from '../roll-out/predictions.js'
 import { listMigrationStepQuestions } from './steps.js'
 
-// Decides what `instar release` publishes, which must be what the author saw (promise A in docs/internals/rules.md). This module does no
-// I/O itself: the caller passes in the functions that read code.
+// Decides what `instar release` publishes. The published release must be the one that was shown to the author (promise A in
+// docs/internals/rules.md). This module does no I/O itself: the caller passes in the functions that read code.
 
 /**
- * A module, a program's folder or an image that the author has named on the command line. `from` is the source version that `--from` gives
- * for it.
+ * A module, a program's folder or an image that the author has named on the command line. `from` is the version from which this code
+ * upgrades, if `--from` names one.
  */
 export type ReleaseSource = { readonly entry: string; readonly from?: number | undefined } & (
   | { readonly readModule: () => Promise<BuiltClass> }
   | { readonly readProgram: (earlier: Program | undefined) => Promise<BuiltProgram> }
 )
 
-/** The author's choices for a release. */
+/** The author's options for `instar release`. */
 export type ReleaseChoices = ReleaseSettings & SourceVersionOptions
 
 /**
@@ -98,7 +98,8 @@ export function draftRelease(
     const modules = withImpliedSourceVersions(code, place, choices, context)
     const bases = [...listReleaseParents(place), ...newestVersions]
     const decided = [...(choices.reads ?? []), ...named]
-    // With `--from <version>`, the author states that the code is not built on a superseded release.
+    // With a plain `--from <version>`, the author states that the code is not built on a superseded release. So `builtOn` keeps its default
+    // in that case.
     const basis = { reads: decided, ...(listNamedBaseVersions(choices).length === 0 && { builtOn: bases }) }
     const isOfVolume = ([name]: readonly string[]) =>
       name === 'data' || code.some(each => each.builtProgram?.program.volumes?.[name ?? ''])
@@ -122,7 +123,7 @@ export function draftRelease(
 }
 
 /**
- * Runs the final checks that a release and a promotion share, and adds their hints to the draft.
+ * Runs the final checks that apply to both a release and a promotion, and adds the resulting hints to the draft.
  * @throws OpenQuestionsError if the author must still answer a question
  */
 export function finishDraft(
@@ -155,8 +156,8 @@ function listProgramPairs({ log, descriptor }: ReleaseDraft): Array<readonly [Pr
 }
 
 /**
- * Asks the author to confirm if a release drops one volume and adds another. After an accidental rename, the service would start with an
- * empty volume, pass all checks and commit.
+ * Asks the author to confirm if a release drops one volume and adds another. If the author has renamed the volume by accident, the service
+ * would start with an empty volume, and the upgrade would still pass all checks and be committed.
  */
 function listVolumeQuestions(draft: ReleaseDraft, { had = {} }: SourceVersionOptions): ReleaseQuestion[] {
   const questions = listProgramPairs(draft).flatMap(([before, after]) => {
@@ -176,8 +177,8 @@ function listVolumeQuestions(draft: ReleaseDraft, { had = {} }: SourceVersionOpt
 }
 
 /**
- * Asks the author to confirm if a mount moves to or from a subfolder of a volume. The service then loses the mounted files, although all
- * volumes stay.
+ * Asks the author to confirm if a mount moves to or from a subfolder of a volume. The service would then no longer see the files that were
+ * mounted before, although the release drops no volume.
  */
 function listSubpathQuestions(
   before: Program,
@@ -221,8 +222,8 @@ async function buildSources(
 }
 
 /**
- * Adds further source versions for the modules that have no `--from`. These are the versions in `--reads`, and the versions of other
- * channels whose state the code can use.
+ * Lets the modules that have no `--from` upgrade from further source versions. The added versions are those in `--reads`, and those
+ * versions of other channels whose state the code can use.
  */
 function withImpliedSourceVersions(
   code: readonly ModuleWithSourceVersion[],
@@ -250,8 +251,8 @@ function withImpliedSourceVersions(
 }
 
 /**
- * Returns the versions whose code the new release continues: the newest unreverted version of each channel, and the included versions of
- * other channels.
+ * Returns the versions on whose code the new release is based. These are the newest version in each channel that was not reverted, and the
+ * versions of other channels that the release includes.
  */
 function findNewestCodeVersions(
   { channels, mainBase, includes }: ReleasePosition,
@@ -285,8 +286,8 @@ function selectSettingsBase(log: VersionLog, newestVersions: readonly number[]):
 }
 
 /**
- * Returns the module and the settings that a released folder inherits from version `base`. Throws if the source version has another
- * contract, because a folder has no upgrade code.
+ * Returns the module and the settings that a released folder inherits from version `base`. Throws if `sourceVersion`, from which the folder
+ * upgrades, has another contract than `base`. A folder has no upgrade code that could change the contract.
  */
 async function loadInheritedProgram(
   { log, published }: PlannerContext,
@@ -306,7 +307,10 @@ async function loadInheritedProgram(
   return published.at(first.newClass, base)
 }
 
-/** Returns hints that name the live peers that will not get the release, because an earlier version has failed there and cannot be skipped. */
+/**
+ * Returns hints that name the live peers that cannot install the release, because an earlier version has failed at those peers and cannot
+ * be skipped.
+ */
 function warnOfBlockedPeers({ log, descriptor }: ReleaseDraft, status: PeerStatus): string[] {
   return channelsOf(descriptor)
     .flatMap(channel => listBadVersions(log, status, channel))
@@ -339,8 +343,8 @@ function describeSettingChanges({ descriptor, log }: ReleaseDraft, status: PeerS
     const after = flattenProgramSettings(descriptor.classes.find(each => each.oldClass === name))
     if (before === undefined || after === undefined) return []
     const shown = (value: unknown): string => (value === undefined ? 'the default' : JSON.stringify(value))
-    // A peer runs the `settled` check of its current version, so a new check does not apply to this upgrade. The current code might always
-    // return an error for the new check's path.
+    // The `settled` check delays an upgrade while the program has work in progress. A peer uses the check of its current version, so a new
+    // check does not apply to this upgrade. The reason is that the current code might always return an error for the new check's path.
     const late = (key: string): string =>
       key === 'settled'
         ? ` This upgrade ${before[key] === undefined ? 'does not wait' : 'uses the old check'}, because a peer uses the check of the version that it currently runs.`

@@ -45,7 +45,7 @@ export type RevertDataChoice = keyof typeof revertDataDescriptions
 
 const acrossUpdateReason = 'no peer rolls its data back across an update of Instar'
 
-/** The author's choices for a revert. */
+/** The author's options for `instar revert`. */
 export interface RevertChoices extends Omit<ReleaseSettings, 'title'> {
   readonly on?: RevertDataChoice | undefined
 }
@@ -58,8 +58,8 @@ export interface RevertTarget {
 }
 
 /**
- * Returns the channels that a revert affects. A halt stops a version in all channels, so these are all channels that have the same newest
- * version.
+ * Returns the channels that a revert affects. A revert halts the newest version, and a halt applies to all channels. So the result contains
+ * every channel that has this version as its newest.
  */
 export function listChannelsToRevert(
   log: VersionLog,
@@ -84,7 +84,8 @@ export function findRevertTarget(
   const mainBase = listChannelUpgradePath(log, channel).findLast(each => each < first) ?? 1
   const place = computeReleasePosition(log, { [channel]: mainBase })
   const members = listChannelMembers(status, channel)
-  // Allow a second revert with `--on`. One kind of rollback can fail at a peer, and the authors then try the other kind.
+  // With `--on`, allow a revert even if the newest version is already a revert. Reverting on the current data or on the snapshot can fail
+  // at a peer, and the authors then try the other choice.
   const isSecondTry = on !== undefined && members.some(each => hasCodeToRevert(log, each.class, each.running, place))
   if (version === 1 || (versionEntryOf(log, version).descriptor.reverts !== undefined && !isSecondTry))
     throw createBadInputError(
@@ -134,8 +135,8 @@ export async function draftRevert(
 }
 
 /**
- * Returns the members of a channel. A member that has begun an upgrade counts as running the new version, because it may announce its trial
- * much later.
+ * Returns the members of a channel. A member that has begun an upgrade is treated as already running the new version, because the member
+ * may not announce its trial until much later.
  */
 function listChannelMembers(status: PlannerContext['status'], channel: string): PeerProgress[] {
   return listServiceMembers(status)
@@ -147,8 +148,8 @@ function listChannelMembers(status: PlannerContext['status'], channel: string): 
 }
 
 /**
- * Whether a revert to `mainBase` must replace the code that a class has at `version`. False if that version is itself a revert to the same
- * old code.
+ * Whether a revert to `mainBase` must replace the code that a class has at `version`. False if `version` is itself a revert that has
+ * already restored the code of `mainBase`.
  */
 function hasCodeToRevert(
   log: VersionLog,
@@ -165,7 +166,7 @@ function hasCodeToRevert(
   )
 }
 
-/** Returns the values of `--on` that work for the peers that run a class at `version`. */
+/** Returns the values of `instar revert --on` that are possible for the peers that run the class `name` at `version`. */
 function listRevertDataChoices(
   log: VersionLog,
   name: string,
@@ -213,7 +214,10 @@ function canRevertPeer(log: VersionLog, { class: name, running, served }: PeerPr
   )
 }
 
-/** Returns the code of version `mainBase` for each class that has changed since, with the source versions that `--on` adds or removes. */
+/**
+ * Returns the code of version `mainBase` for each class that has changed since that version. Each result names a version from which it
+ * upgrades. The choice in `on` adds or removes such source versions.
+ */
 async function loadPreviousModules(
   context: PlannerContext,
   place: ReleasePosition,
@@ -247,8 +251,8 @@ async function draftPreviousCode(
   const { on } = choices
   const modules = await loadPreviousModules(context, place, on)
   const built = await draftUpgrade({
-    // If the state has the old code's own layout, even a program can roll back without loss (`exact`). With `--on current`, the old code
-    // runs on newer data, so the default applies, which takes a snapshot.
+    // If the state still has the layout of the old code, even a program can roll back without loss (`exact`). With `--on current`, the old
+    // code runs on newer data. In that case use the default rollback mode, which takes a snapshot.
     back: on === 'current' ? undefined : 'exact',
     ...choices,
     ...context,

@@ -71,7 +71,7 @@ export interface DraftUpgradeInit extends ReleaseSettings, PlannerContext, Draft
   /** Set if the new version is a revert, which only restores earlier code. */
   readonly reverts?: Descriptor['reverts']
   readonly modules: readonly ModuleWithSourceVersion[]
-  /** The version from which a class inherits its durability. Default: each source version. */
+  /** The version from which a class inherits its durability setting. Default: the version from which that class upgrades. */
   readonly base?: number
 }
 
@@ -171,8 +171,8 @@ function collectDraftHints(
 }
 
 /**
- * Drops the source versions from other channels that lack an upgrade for some class. A version has the same code at all peers, so each
- * class that differs at such a source version needs an upgrade.
+ * Drops each source version from another channel for which some class has no upgrade. A version must have the same code at all peers. So
+ * peers can upgrade from such a source version only if the release upgrades every class that differs there.
  * @throws InstarError BadInput if the release requires a source version that lacks an upgrade
  */
 function dropIncompleteSourceVersions(
@@ -252,7 +252,7 @@ function assertSameTargetContract(modules: readonly ModuleWithSourceVersion[]): 
   }
 }
 
-/** Determines what a module changes for the peers that run version `sourceVersion`. */
+/** Determines what a module changes for the peers that upgrade from version `sourceVersion`. */
 async function deriveClassChange(
   module: ModuleWithSourceVersion,
   sourceVersion: number,
@@ -273,8 +273,8 @@ async function deriveClassChange(
     facts.program !== undefined &&
     known.get(generatedProgramClassName)?.bundle === routelessBundleId &&
     (known.size === 1 || (facts.oldClass ?? facts.newClass) === generatedProgramClassName)
-  // A program that was first released as a folder has a generated class without routes. Its first real module only names the class and
-  // describes routes that the program already has.
+  // If a program was first released as a folder, Instar has generated a class without routes for it. The first module that the author then
+  // writes only names the class, and describes routes that the program already has.
   if (isFirstContract) {
     const compatible = facts.kind === 'class' || facts.compatible
     return deriveUpgradeChange(
@@ -324,14 +324,16 @@ function buildClassUpgrade(built: BuiltClassUpgrade, stated: DescriptorSteps, in
   const { oldClass, newClass, program } = change.fields
   const before = classesAtVersion(init.log, sourceVersion).get(oldClass ?? newClass)
   const inherited = init.base === undefined ? undefined : classesAtVersion(init.log, init.base).get(newClass)
-  // Without `replicated`, a rollback would restore an old copy of the files at one member of the cluster.
+  // Refuse a release that omits `replicated` for a replicated program. A rollback would otherwise restore an old copy of the files at just
+  // one member of the cluster.
   if (serviceTraitsOf(before).isReplicated && program !== undefined && program.replicated === undefined)
     throw createBadInputError(
       `The running version of ${newClass} is a replicated program, but the new one does not say so: add \`replicated: true\`, or \`replicated: false\` if it has left its cluster.`
     )
   const ofClass = stated.find(each => each.className === newClass)
   const steps = listStepsToRun(built, ofClass, init.log)
-  // For a revert, `back: 'exact'` is only a default. Ignore it if migration steps must run, because only a snapshot can undo them.
+  // For a revert, `back: 'exact'` is only a default. Ignore this default if migration steps must run, because only restoring a snapshot can
+  // undo them.
   const rollback = chooseRollbackMode(
     change,
     init.reverts !== undefined && steps.length > 0 ? undefined : init.back,
@@ -357,7 +359,8 @@ function buildClassUpgrade(built: BuiltClassUpgrade, stated: DescriptorSteps, in
     },
     probationMs: init.probation,
     ...omitUndefined({ needs: config === undefined ? init.needs : { ...init.needs, config } }),
-    // The next roll-out stage starts when this stage's trials end. So each trial must last at least the schedule's soak time.
+    // The next stage of a roll-out starts when the trials of the current stage end. So each trial must last at least the schedule's soak
+    // time (the minimum duration of a stage).
     stableMs: Math.max(init.stable, requiredSoakMs(init.schedule.strategy)),
     ...omitUndefined({ health: change.health }),
     retirement: {
@@ -368,7 +371,7 @@ function buildClassUpgrade(built: BuiltClassUpgrade, stated: DescriptorSteps, in
 }
 
 /**
- * Returns warnings about effects on earlier twins that an author may not expect.
+ * Returns warnings about unexpected effects of the new release on earlier twins (upgrades that run the old and the new class side by side).
  *
  * @param log all versions, with the new upgrade as the last one
  * @param lowestServed the lowest version that a live peer serves
@@ -377,7 +380,10 @@ export function listTwinWarnings(log: VersionLog, lowestServed: number): string[
   return [...warnOfSupersededTwins(log), ...warnOfRetiredTwins(log, lowestServed)]
 }
 
-/** Warns if the release supersedes a twin. A peer that serves the twin, but has not upgraded to it, deletes the twin's state. */
+/**
+ * Warns if the release supersedes a twin (an upgrade that runs the old and the new class, each with its own state). A peer that serves the
+ * twin's version, but has not upgraded to it, deletes that version's state.
+ */
 function warnOfSupersededTwins(log: VersionLog): string[] {
   return (log.at(-1)?.descriptor.supersedes ?? [])
     .filter(version => versionEntryOf(log, version).descriptor.classes.some(({ future }) => future === 'twin'))
@@ -387,7 +393,10 @@ function warnOfSupersededTwins(log: VersionLog): string[] {
     )
 }
 
-/** Warns if the release retires an older twin that peers still serve. This happens if the upgrade keeps the contract but has a transform. */
+/**
+ * Warns if the release retires an old version that peers still serve with a twin (the old class, running beside the new one). This happens
+ * if the upgrade keeps the contract but has a transform.
+ */
 function warnOfRetiredTwins(log: VersionLog, lowestServed: number): string[] {
   const version = log.length
   return [...classesAtVersion(log, version).keys()].flatMap(className => {

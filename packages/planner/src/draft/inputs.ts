@@ -14,7 +14,7 @@ import {
 } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
 
-/** The built code of an author's module, or of a class in a published version. `source` is its name in messages. */
+/** The built code of an author's module, or of a class in a published version. `source` is the name by which messages refer to this code. */
 export interface BuiltClass {
   readonly built: BuiltBundle
   readonly facts: ModuleMetadata
@@ -31,7 +31,10 @@ export interface BuiltProgram {
   readonly bundles: readonly ProgramFiles[]
   /** The step files in the folder `migrations`, with their hashes; see `MigrationSteps.files`. */
   readonly steps?: MigrationSteps['files'] | undefined
-  /** The step files that the previous release already contained as ordinary files, because it did not set `migrations`. */
+  /**
+   * The migration step files that the previous release already contained. They were ordinary files there, because that release did not set
+   * `migrations`.
+   */
   readonly shipped?: readonly string[]
   readonly hints: readonly string[]
 }
@@ -53,7 +56,7 @@ export interface UpgradeSettings {
   readonly retireBy?: number | undefined
   readonly stable: number
   readonly health?: DeclaredHealthPolicy | undefined
-  /** The data that the release removes on purpose, besides what its module declares. */
+  /** The data that the release removes on purpose, in addition to the data that its module declares as removed. */
   readonly drops?: readonly string[] | undefined
   readonly probation: number
   readonly needs?: SystemRequirements | undefined
@@ -68,13 +71,13 @@ export interface UpgradeSettings {
 export interface NamedSourceVersion {
   readonly version: number
   /**
-   * The module that upgrades from `version`, or `none` to leave the peers at that version without an upgrade. Absent if the release is
-   * built on that version.
+   * The module that upgrades from `version`, or `none` to leave the peers at `version` without an upgrade. Absent for a plain `--from
+   * <version>`, which says that the release's code is built on `version`.
    */
   readonly entry?: string
 }
 
-/** The command-line options that say on which versions a release is built, and whose data it can read (§4). */
+/** The command-line options that say on which versions a release is built, and which versions' data the release can read (§4). */
 export interface SourceVersionOptions {
   readonly supersedes?: number | 'none' | undefined
   readonly from?: readonly NamedSourceVersion[]
@@ -84,13 +87,16 @@ export interface SourceVersionOptions {
   /** The author allows the release to stop serving this version and all older ones (`--ends`). */
   readonly ends?: number | undefined
   /**
-   * The values of `--had`. Maps a step file to the earlier step or version number that has made the same change, or to `none` if the step
-   * is new. See {@link allOtherStepsKey}.
+   * The values of `--had`, with which the author says that the data has already had a migration step under another name. Maps a step file
+   * to the earlier step or version number that has made the same change, or to `none` if the step is new. See {@link allOtherStepsKey}.
    */
   readonly had?: Readonly<Record<string, string>>
 }
 
-/** The key under which `had` stores a bare `--had none`, which declares that all steps without their own entry are new. */
+/**
+ * The key in the `had` map that stands for a bare `--had none`. With that option, the author declares that all migration steps without
+ * their own entry are new.
+ */
 export const allOtherStepsKey = '*'
 
 /** What the local peer knows about the versions and the members. */
@@ -98,7 +104,7 @@ export interface PlannerContext {
   readonly log: VersionLog
   readonly status: PeerStatus
   readonly published: {
-    /** Returns a class as it is at a version, without the upgrade that introduced it. */
+    /** Returns the class that runs at a version, without the upgrade code that was released with it. */
     at(className: string, version: number): Promise<BuiltClass>
   }
 }

@@ -28,7 +28,7 @@ export function hashContract({ name, methods }: ContractSummary): string {
 }
 
 /**
- * Completes a class upgrade with the contracts that its code calls, and the simulation objects that it replaces.
+ * Adds two things to a class upgrade: the contracts that its code calls, and the earlier simulation objects that the upgrade replaces.
  *
  * @param log all versions, with a draft of the new one as the last
  * @param lowestServed the lowest version that a peer of this class still serves
@@ -52,7 +52,7 @@ export function resolveCalledContracts(
       `Entry ${index + 1} of \`simulations\` in ${source} matches ${version === undefined ? 'no upgrade' : 'several upgrades'} whose old version peers can serve. It needs the two contracts and the model of exactly one: correct or remove it.`
     )
   })
-  // An upgrade that is released a second time becomes a patch, and its simulation object replaces that of its first release.
+  // If the author releases the same upgrade a second time, it becomes a patch. The patch's simulation object replaces the one from the first release.
   const own = upgrade.compatible
     ? replaced(facts)
         .slice(0, 1)
@@ -72,9 +72,9 @@ export function resolveCalledContracts(
 }
 
 /**
- * Refuses a module that looks like an upgrade that is already published. If the upgrade's old and new contracts look the same, the build
- * would treat the module as a new upgrade. Its transform would then convert the state a second time. Only the module's file name
- * distinguishes the two cases.
+ * Refuses a module that seems to be an already published upgrade. If an upgrade's old and new contracts look the same, the build cannot
+ * tell from the contracts that the upgrade has already run. It would treat the module as a new upgrade, whose transform would convert the
+ * state a second time. Only the module's file name distinguishes a repeated upgrade from a new one.
  * @throws InstarError BadInput
  */
 export function assertUpgradeNotRepeated(log: VersionLog, { facts, built, source }: BuiltClass, start: number): void {
@@ -123,8 +123,8 @@ function findMatchingContractIds(log: VersionLog, contract: ContractSummary): Ar
 }
 
 /**
- * Returns the versions up to `start` whose past simulation object has the same model and contracts as the corrected upgrade `mended`. The
- * newest comes first.
+ * Finds the published upgrades that the corrected upgrade `mended` could replace. Returns the versions up to `start` whose past simulation
+ * object has the same simulation model, old contract and new contract as `mended`. The newest comes first.
  */
 function findMatchingUpgrades(
   log: VersionLog,

@@ -31,11 +31,17 @@ import {
 } from '../roll-out/roll-out.js'
 import { createBadInputError, type SourceVersionOptions } from './inputs.js'
 
-/** The position of the next version on the upgrade path of each of its channels. A *base* is the version that it directly follows in a channel. */
+/**
+ * The position of the new release on the upgrade path of each of its channels. The release's *base* in a channel is the version that the
+ * release directly follows there.
+ */
 export interface ReleasePosition {
-  /** The base version in each channel. Absent in a network without channels. */
+  /** For each channel, the base version: the version that the release directly follows there. Absent in a network without channels. */
   readonly channels?: Readonly<Record<string, number>>
-  /** The base version in the first channel. A module without `--from` upgrades from this version. */
+  /**
+   * The base version (the version that the release directly follows) in the release's first channel. A module without `--from` upgrades
+   * from this version.
+   */
   readonly mainBase: number
   /** The versions that the release supersedes, newest first. */
   readonly supersedes: readonly number[]
@@ -67,10 +73,11 @@ export function computeReleasePosition(
     return { mainBase, supersedes: later.reverse(), includes: [] }
   }
   const left = entries.flatMap(([channel, base]) => listChannelUpgradePath(log, channel).filter(each => each > base))
-  // Also supersede the versions that those versions have superseded, because peers can still run them.
+  // Each version in `left` may have superseded earlier versions. Supersede those earlier versions too, because peers can still run them.
   const all = new Set(left.flatMap(each => [each, ...versionEntryOf(log, each).descriptor.supersedes]))
   const supersedes = [...all].sort((a, b) => b - a)
-  // Superseding applies to all channels of the release. So if a channel's path to its base contains a superseded version, move that base before it.
+  // A release supersedes a version in all of the release's channels. So if the upgrade path to a channel's base contains a superseded
+  // version, use the version before the superseded one as that channel's base.
   for (const [channel, base] of entries) {
     const first = listUpgradePathToVersion(log, { since: 1, className: '', channel }, base).find(each => all.has(each))
     if (first !== undefined)
@@ -87,14 +94,18 @@ export function computeReleasePosition(
   return { channels: bases, mainBase, supersedes, includes }
 }
 
-/** Returns the versions whose changes the next version contains: its bases, and the included ones. */
+/**
+ * Returns the parents of the new release: the versions whose changes it contains. These are its base in each channel, and the versions in
+ * `includes`.
+ */
 export function listReleaseParents({ channels = {}, mainBase, includes }: ReleasePosition): readonly number[] {
   return [...new Set([mainBase, ...Object.values(channels), ...includes])]
 }
 
 /**
- * Returns the source versions that a module without `--from` may be written for, the most likely first. Parent versions come before
- * superseded ones, because code for a parent may repeat the migration of a superseded version.
+ * Returns the versions from which a module without `--from` may be meant to upgrade, the most likely first. The release's parents (the
+ * versions whose changes it contains) come before the superseded versions, because code that is written for a parent may repeat the
+ * migration of a superseded version.
  */
 export function listDefaultSourceVersions(place: ReleasePosition): readonly number[] {
   return [...listReleaseParents(place), ...place.supersedes]
@@ -197,9 +208,9 @@ export interface ChannelUpgradePath {
   readonly channel: string
   readonly running: number
   readonly peersCount: number
-  /** The versions that these members will install, in order. */
+  /** The versions that the members on this path will install, in order. */
   readonly versions: readonly number[]
-  /** Set if no upgrades lead to the newest version of the channel. */
+  /** Set if these members have no upgrade path to the newest version of the channel. */
   readonly hasNoPath?: true
 }
 

@@ -10,9 +10,10 @@ import { createBadInputError } from './inputs.js'
 
 /**
  * Chooses the rollback mode of a class upgrade. The default is:
- * - `copy` for a program that is not replicated and has no reverse transform or runs a step, because many programs convert their files when
- *   they start
- * - `exact` for an upgrade that keeps both states up to date (a twin), an extension, or a compatible upgrade without a transform
+ * - `copy` (restore a snapshot) for a program that is not replicated, if it has no reverse transform or runs a migration step. Many
+ *   programs convert their files when they start
+ * - `exact` (lose no data) for an upgrade that keeps both states up to date (a twin), an extension, or a compatible upgrade without a
+ *   transform
  * - `transform` for an upgrade with a reverse transform
  * - `none` for a new class, and for a replicated program that cannot roll back exactly
  * - `copy` otherwise

@@ -8,8 +8,8 @@ import { createBadInputError } from './inputs.js'
 const numberPattern = /^(\D*)(\d+(?:\.\d+|[_-]\d+(?![a-z\d]))*)/
 
 /**
- * Refuses a new step that would run before a step with a lower number. Two published steps may stay in the wrong order, because their names
- * are already recorded in the peers' data.
+ * Refuses a new migration step that would run before a step with a lower number in its name. If both steps are already published, their
+ * wrong order is accepted, because their names are recorded in the peers' data.
  * @param earlier the steps of all earlier versions
  * @throws InstarError BadInput
  */

@@ -1,5 +1,5 @@
-// Determines which migration steps a release needs, and which further steps it tolerates in the data. Each peer compares these lists with
-// its own record of completed steps, so this module never guesses which steps have run at which peer.
+// Determines which migration steps a release needs, and which further steps may already have run on the data without harming the release.
+// Each peer compares these lists with its own record of completed steps, so this module never guesses which steps have run at which peer.
 
 import {
   findLineage,
@@ -35,7 +35,7 @@ import { assertStepOrder } from './step-order.js'
 export interface DraftStepsInit
   extends Pick<PlannerContext, 'log' | 'status'>, Pick<SourceVersionOptions, 'reads' | 'had'> {
   readonly place: ReleasePosition
-  /** The versions on which the code is built. Default: the parents of `place`. */
+  /** The versions on which the code is built. Default: the versions whose changes the release contains, as `listReleaseParents` returns them. */
   readonly builtOn?: readonly number[]
 }
 
@@ -56,13 +56,14 @@ export function draftMigrationSteps(
   const at = (version: number): MigrationSteps => migrationStepsAtVersion(log, lineage, version)
   const { [allOtherStepsKey]: _, ...answers } = sources.had ?? {}
   const names = { had: resolveRecordedStepNames(files, earlier, answers) }
-  // If a release merges channels, naming a parent in `--reads` means that the code reads that parent's data but lacks its changes.
+  // A release that merges channels has several parent versions. If `--reads` names one of them, the new code can read that parent's data,
+  // but does not contain that parent's changes.
   const onlyRead = parents.filter(each => reads.includes(each))
   const gone = builtOn
     .filter(each => !isReverted(status, each) && (!onlyRead.includes(each) || onlyRead.length === parents.length))
     .flatMap(version => {
-      // A repair's folder shows which step files of the superseded release it keeps. The folder cannot show that for files that were
-      // removed before that release, so those steps stay needed.
+      // If this release supersedes `version`, the release's folder shows which step files of `version` it keeps. But the folder says
+      // nothing about step files that were already removed before `version`, so those steps are still required.
       const needed = place.supersedes.includes(version)
         ? at(version).gone.filter(each => !place.supersedes.map(legacyStepName).includes(each))
         : listRequiredSteps(at(version))
@@ -81,8 +82,8 @@ export function draftMigrationSteps(
 }
 
 /**
- * Maps each known step to the name under which the peers' data records it. A mapping that the author gives with `--had` also applies to all
- * later releases.
+ * Maps each known migration step to the name under which it is recorded in the peers' data. That name differs from the file name if the
+ * author has used `--had`, in this release or in an earlier one.
  */
 function resolveRecordedStepNames(
   files: MigrationSteps['files'],
@@ -105,7 +106,7 @@ function resolveRecordedStepNames(
   return Object.fromEntries([...known, ...answered])
 }
 
-/** Returns a published class with its steps, so that a promotion or a revert can release it again. */
+/** Returns a published class with its migration steps, so that a promotion or a revert can release the class again. */
 export async function loadPublishedClassWithSteps(
   { log, published }: PlannerContext,
   className: string,
@@ -118,12 +119,13 @@ export async function loadPublishedClassWithSteps(
   return { ...module, builtProgram: builtProgram && { ...builtProgram, steps } }
 }
 
-// A peer identifies a migration step only by its name. The following questions prevent one change from running twice under two names, and
-// from being applied to data whose code does not support it.
+// A peer identifies a migration step only by its name. The following questions to the author prevent two mistakes: running one change twice
+// under two names, and applying a change to data whose code does not support it.
 
 /**
  * Returns the questions that the author must still answer about the migration steps of the last version in the log.
- * @param shipped the steps whose files the previous release already contained, although it had no `--migrations`
+ * @param shipped the steps whose files the previous release already contained as ordinary files, because it was released without
+ *   `--migrations`
  */
 export function listMigrationStepQuestions(
   log: VersionLog,
@@ -151,8 +153,8 @@ export function listMigrationStepQuestions(
 }
 
 /**
- * Asks whether one of the `open` step files is a renamed version of an earlier step that this release lacks. Two steps count as different
- * if an earlier release lists both.
+ * Asks the author whether a migration step was renamed: one of the step files in `open` may be an earlier step that this release lacks. Two
+ * steps are known to be different if an earlier release lists both.
  */
 function findRenamedStepQuestion(
   log: VersionLog,
@@ -207,15 +209,18 @@ function findRenamedStepQuestion(
   }
 }
 
-/** Returns the step files of a release. If it has none, returns the `--migrate` commands of Instar 0.3.0, which count as steps. */
+/**
+ * Returns the names of a release's step files. If the release has none, returns the steps that stand for the `--migrate` commands of Instar
+ * 0.3.0.
+ */
 function listOwnSteps(steps: MigrationSteps): string[] {
   const files = Object.keys(steps.files).filter(isStepFile)
   return files.length > 0 ? files : listCompatibleSteps(steps).filter(each => !isStepFile(each))
 }
 
 /**
- * Asks the author before a release for several channels runs a step from one channel at the peers of another, although the release's own
- * folder lacks that step.
+ * A release for several channels may make the peers of one channel run a migration step that comes from another channel. This function asks
+ * the author to confirm that, if the release's own folder lacks the step.
  */
 function listOtherChannelStepQuestions(
   log: VersionLog,

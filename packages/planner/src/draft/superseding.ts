@@ -29,18 +29,19 @@ import type { ClassChange } from './class-change.js'
 import { listDefaultSourceVersions, type ReleasePosition } from './release-position.js'
 import { type BuiltClass, createBadInputError } from './inputs.js'
 
-// Peers can upgrade to a repair from several versions, which are its source versions (§4). Each module is written for the state of one
-// source version. It is reused only for source versions with the same state layout, because equal contracts do not imply equal stored data.
+// Peers can upgrade to a repair (a release that supersedes bad versions) from several versions, which are called its source versions (§4).
+// Each module is written for the state of one source version. A module is reused for another source version only if both have the same
+// state layout, because equal contracts do not imply equal stored data.
 
 /** A built module with its source version. `from` is the version that the author has named for the module with `--from`. */
 export interface ModuleWithSourceVersion extends BuiltClass {
   readonly from?: number | undefined
   /**
-   * Set if the author has not named `from` with `--from`. It is then an additional source version of the main module, taken from `--reads`
-   * or from another channel.
+   * Set if `from` was inferred, and not named by the author with `--from`. `from` is then an additional version from which the main module
+   * upgrades. It comes from `--reads` or from another channel.
    */
   readonly isImplied?: boolean
-  /** The source versions that get no upgrade from this module, even if it fits their layout. */
+  /** The source versions from which this module must not upgrade, even if the module fits their state layout. */
   readonly notFrom?: readonly number[]
 }
 
@@ -52,7 +53,8 @@ export interface BuiltClassUpgrade {
 }
 
 /**
- * Assigns source versions to each module. A module without `--from` gets the first default source version that no other module covers.
+ * Assigns each module its source versions, from which it upgrades. A module without `--from` gets the first default source version that no
+ * other module covers.
  * @returns the upgrades, the newest source version first
  * @throws InstarError BadInput if a module has no source version
  */
@@ -91,8 +93,8 @@ export async function assignSourceVersions(
         `No peer would use ${module.source}, because another module upgrades to ${newClass} from the same version: leave one of them out.`
       )
   }
-  // An extension does not change the state. So a plain class can also upgrade from a superseded extension, unless the class lacks one of
-  // the extension's additions.
+  // An extension (an upgrade that only adds to the contract) does not change the state. So a plain class can also upgrade from a superseded
+  // extension, provided that the class has everything that the extension added.
   for (const { module, sourceVersion: first } of own.filter(
     each => each.module.from === undefined && each.module.facts.kind === 'class'
   ))
@@ -104,7 +106,7 @@ export async function assignSourceVersions(
       )
         continue
       const change = await changeAt(module, sourceVersion).catch((thrown: unknown) => {
-        // Ignoring the error is safe: if a peer runs that version, a later check asks the author for another module.
+        // Ignoring the error is safe: if any peer runs `sourceVersion`, a later check asks the author for a module that upgrades from it.
         if (!(thrown instanceof InstarError)) throw thrown
       })
       if (change !== undefined) own.push({ sourceVersion, module, change })
@@ -122,7 +124,7 @@ function rankModule({ from = 0, isImplied }: ModuleWithSourceVersion): number {
   return isImplied === true ? -1 : from
 }
 
-/** Whether the author has named the source version of a module. */
+/** Whether the author has explicitly named the source version from which a module upgrades. */
 export function hasExplicitSourceVersion(module: ModuleWithSourceVersion | undefined): boolean {
   return module?.from !== undefined && module.isImplied !== true
 }
@@ -178,15 +180,18 @@ export function assertNotOlderCode(
   )
 }
 
-/** Returns the bundle ids of a class upgrade and of its program files. Two upgrades with equal results have the same code. */
+/** Returns the bundle ids of a class upgrade and of its program files. If two upgrades yield the same ids, they have the same code. */
 export function classCodeIdentity(upgrade: ClassUpgrade | undefined): unknown[] {
   return [upgrade?.bundle, listProcessBundles(upgrade?.program)]
 }
 
-// A transform belongs to one upgrade from one source version, and later releases do not inherit it. So the author must decide what happens
-// to data on which the transform has not run.
+// A transform belongs to one upgrade from one source version, and later releases do not inherit the transform. So if some peers' data has
+// missed a transform, the author must decide what happens to that data.
 
-/** Returns the versions whose transforms the code of `versions` relies on, but which have not run on the state of `sourceVersion`. */
+/**
+ * Finds the transforms that the code of `versions` relies on, but that have not run on the state of `sourceVersion`. Returns the versions
+ * that contain these transforms.
+ */
 export function listMissingTransforms(log: VersionLog, sourceVersion: number, versions: readonly number[]): number[] {
   return [...classesAtVersion(log, sourceVersion).keys()]
     .flatMap(name => findLineage(log, name, sourceVersion) ?? [])
@@ -203,7 +208,8 @@ function isMigrationListedAsStep(log: VersionLog, lineage: ClassLineage, migrati
 }
 
 /**
- * Refuses a new transform in a release that is not for the stable channel, because a later promotion could not include the transform.
+ * Refuses a new transform in a release that is not for the stable channel. A later promotion, which releases the same code to other
+ * channels, could not include the transform.
  * @throws InstarError BadInput
  */
 export function assertTransformInStableChannel(log: VersionLog): void {
@@ -218,7 +224,8 @@ export function assertTransformInStableChannel(log: VersionLog): void {
 }
 
 /**
- * Returns the source versions from which the new release would skip a transform, or could run one twice.
+ * Returns the source versions (those from which the new release upgrades) at which the release would skip a transform, or could run one
+ * twice.
  * @param log all versions, with the new release as the last
  * @param builtOn the versions on whose code the release is built
  * @param decided the source versions for which the author has named a module, or has said that the code reads their data
@@ -243,7 +250,7 @@ export function findAmbiguousSourceVersions(
     const lacked = listMissingMigrations(log, lineage, sourceVersion, builtOn).find(each => {
       const earlier = findOwnMigration(log, lineage, each)
       if (isMigrationListedAsStep(log, lineage, each, version)) return false
-      // A module that changes the contract contains the transform for that change itself, so that transform is not missing.
+      // If the new module changes the contract, the module itself contains the transform for that change. The earlier transform is then not missing.
       if (kept.includes(each))
         return (
           !isMigrationListedAsStep(log, lineage, each, each) &&

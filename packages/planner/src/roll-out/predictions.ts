@@ -40,7 +40,10 @@ import {
   type PeerProgress
 } from './roll-out.js'
 
-/** Predicts whether a peer can skip a version for a later one of the log (R4). The peer itself decides with `planVersionSkips`. */
+/**
+ * Predicts whether a peer can skip `version` and install a later version of the log instead (R4). The peer makes the real decision itself,
+ * with `planVersionSkips`.
+ */
 export function canPeerSkipVersion(
   log: VersionLog,
   status: PeerStatus,
@@ -49,7 +52,7 @@ export function canPeerSkipVersion(
 ): boolean {
   const found = findLineage(log, member.class, member.running)
   if (found === undefined || member.running >= version) return false
-  // If the old version does not start either, the peer keeps retrying the new version instead of skipping it.
+  // If the old version also fails to start, the peer keeps retrying the failed new version instead of skipping it.
   if (member.versions.some(each => each.version === version && each.hasFailed)) return false
   const lineage = { ...found, ran: [member.running], channel: member.channel }
   const record = [
@@ -68,7 +71,7 @@ export function canPeerSkipVersion(
       unusable.add(each)
     } else if (each > version) return canFollowSkippedVersions(upgrade)
   }
-  // The log has no later version to skip to yet. Assume that a future release will allow the skip.
+  // The log has no later version to which the peer could skip yet. Assume that a future release will allow the peer to skip this version.
   return version === log.length && describePeerFailure(member, version) !== undefined
 }
 
@@ -80,7 +83,10 @@ interface MemberStepPlan {
   readonly changed: readonly string[]
 }
 
-/** Predicts which migration steps the last version of the log runs at each member that gets it, whether live or silent. */
+/**
+ * Predicts which migration steps the last version of the log runs at each member that will install that version, whether the member is live
+ * or silent.
+ */
 export function planStepsPerMember(log: VersionLog, status: PeerStatus): MemberStepPlan[] {
   return (log.some(each => each.descriptor.steps) ? listServiceMembers(status) : []).flatMap(member => {
     const { peer, running, extraSteps = [] } = member
@@ -115,7 +121,7 @@ export function planStepsPerMember(log: VersionLog, status: PeerStatus): MemberS
 }
 
 /**
- * Returns hints that say which migration steps run at which members, and which members will have to wait.
+ * Returns hints that say which migration steps run at which members, and which members will have to wait because of migration steps.
  * @param log all versions, with the new release as the last
  */
 export function describeStepPlans(log: VersionLog, status: PeerStatus): string[] {
@@ -139,8 +145,9 @@ export function describeStepPlans(log: VersionLog, status: PeerStatus): string[]
 }
 
 /**
- * Finds other versions that an author may want to halt together with `version`. `promotions` have the same code, and `others` contain a
- * migration step that `version` added. Both lists contain only versions that are not halted, and that some member has yet to commit.
+ * Finds other versions that an author may want to halt together with `version`. The versions in `promotions` have the same code as
+ * `version`. The versions in `others` contain a migration step that `version` added. Both lists contain only versions that are not halted,
+ * and that some member has yet to commit.
  */
 export function findVersionsRelatedToHalt(
   version: number,
@@ -173,7 +180,7 @@ export function findVersionsRelatedToHalt(
 
 // The functions below handle members whose release of Instar is too old to run a version (§16).
 
-/** A live or silent member, according to its last announcement. */
+/** The fields of a member's last announcement that these functions need. The member may be live or silent (unreachable). */
 type Member = Pick<PeerProgress, 'peer' | 'channel' | 'running' | 'instar' | 'selfUpdate'>
 
 /**
@@ -228,8 +235,8 @@ export function assertPublishable(
 ): void {
   const { descriptor } = versionEntryOf(log, log.length)
   const members = listAllMembers(status)
-  // A visitor's copy of the code is deleted when the command ends. A member whose Instar is too old reads only the descriptor's outline,
-  // and fetches no code.
+  // The copy of the code at a visitor (an author's temporary peer) is deleted when the command ends, so a member must fetch the code. But a
+  // member whose Instar is too old reads only the descriptor's outline, and fetches no code.
   if (isVisitor && members.length > 0 && !members.some(each => satisfiesRuntime(descriptor.runtime, each.instar)))
     throw new InstarError(
       'OtherRelease',

@@ -48,7 +48,10 @@ export interface RollOutBlocker {
    * itself.
    */
   readonly patience: number
-  /** Set if the blocker affects only this peer. The command then keeps following the other peers before it reports the blocker. */
+  /**
+   * Set if the blocker affects only the one peer that it names. The command then keeps following the roll-out at the other peers before it
+   * reports the blocker.
+   */
   readonly isLocal?: boolean
 }
 
@@ -59,11 +62,15 @@ export function listPendingPeers(log: VersionLog, status: PeerStatus, version: n
   )
 }
 
-/** Returns the peers that can delay an update of Instar. A silent peer counts if the update has failed there, or is restarting that peer. */
+/**
+ * Returns the peers that can delay an update of Instar. These are the live members, and the silent members at which the update has failed
+ * or which are restarting for the update.
+ */
 function listUpdatingPeers(status: PeerStatus, version: number): readonly PeerProgress[] {
   return (
     listAllMembers(status)
-      // Ignore committed versions. A peer announces them only to report a problem of the service, which does not concern the update.
+      // Ignore committed versions. A peer announces a committed version only to report a problem of the service, and such a problem does
+      // not concern the update of Instar.
       .map(member => ({ ...member, versions: member.versions.filter(each => each.phase !== 'committed') }))
       .filter(
         member =>
@@ -77,8 +84,8 @@ function isInstalling({ versions }: PeerProgress, version: number): boolean {
 }
 
 /**
- * The grace period for a waiting peer, as a multiple of `--timeout`. With the default timeout, it is long enough for the next wave to start
- * without a blocked peer.
+ * The grace period before a waiting peer is reported as a blocker, as a multiple of `--timeout`. With the default timeout, this period is
+ * long enough for the next wave to stop waiting for a blocked peer and start.
  */
 const longTimeoutFactor = 3
 
@@ -121,7 +128,8 @@ function isMakingProgress(status: PeerStatus, { versions }: PeerProgress): boole
 /** Checks the versions that a peer must still commit, in order, and returns the first blocker. */
 function findPeerBlocker(log: VersionLog, status: PeerStatus, member: PeerProgress): RollOutBlocker | undefined {
   const { floor, running, versions } = member
-  // Only a repair can end the trial of the running version. If the peer has changed its channel, the next version on its path may not be a repair.
+  // If the running version is stuck in its trial, only a repair (a version that supersedes it) can end that trial. If the peer has changed
+  // its channel, the next version on its upgrade path may not be such a repair.
   const [next] = listChannelUpgradePath(log, channelOf(member), running)
   const isUnrepaired = next !== undefined && !versionEntryOf(log, next).descriptor.supersedes.includes(running)
   for (const { version } of log.slice(Math.min(floor, log.length - 1))) {
@@ -141,15 +149,16 @@ function findPeerBlocker(log: VersionLog, status: PeerStatus, member: PeerProgre
       if (problem === undefined) continue
     }
     const skips = canPeerSkipVersion(log, status, member, version)
-    // Allow a grace period if the peer can skip this version. It announces the skip only after it has received the later version.
+    // Allow a grace period if the peer can skip this version, because the peer announces the skip only after it has received the later version.
     const found = {
       ...toBlocker(log, member, problem, halt),
       ...(skips && version < log.length && !isWaitCode(problem.code) && { patience: 1 })
     }
-    // A peer that waits because of migration steps needs a new release, so report that blocker without a grace period.
+    // If a peer waits because of migration steps and cannot skip the version, only a new release can help. So report that blocker without a
+    // grace period.
     if (isWaitCode(problem.code)) return problem.code === 'steps' && !skips ? { ...found, patience: 0 } : found
-    // By default, a release does not supersede a resumed version, or a version that the author's peer is already past. In those cases, add
-    // advice on how to skip the version.
+    // By default, a new release does not supersede a version that the authors have resumed, or that the author's own peer is already past.
+    // So in those cases, add advice on how to skip the version.
     if (version === log.length && (halt !== undefined || progress?.isExcused !== true)) return found
     return { ...found, ...buildSkipAdvice(problem, toAdviceContext(log, member), skips), isLocal: true }
   }
@@ -181,10 +190,10 @@ function toBlocker(log: VersionLog, member: PeerProgress, problem: Problem, erro
 
 function mayResolveSoon({ versions, running }: PeerProgress, { code, version }: Problem): boolean {
   const { hasFailed = false, isExcused = false } = versions.find(each => each.version === version) ?? {}
-  // An inconclusive trial can still pass, for example once its caches are warm. A version that a replay has caught continues once the
-  // authors' resume reaches the peer.
+  // An inconclusive trial can still pass, for example once the program's caches are warm. A version that did much worse in a replay
+  // (`caught`) continues once the authors' `instar resume` reaches the peer.
   if (isInconclusiveCode(code)) return code === 'inconclusiveTrial' || (code === 'caught' && isExcused)
-  // If the old version does not start either, the peer keeps retrying, because the cause may be temporary, such as a server that is down.
+  // If the old version also fails to start, the peer keeps retrying, because the cause may be temporary, such as a server that is down.
   return (code === 'failed' && hasFailed && running < version) || versions.some(each => each.phase === 'rollingBack')
 }
 

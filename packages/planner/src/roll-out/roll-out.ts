@@ -102,7 +102,7 @@ export function isAwaitingOperatorApproval(
   return asks === true && versions.some(each => each.code === 'approval' && isOnTheWay(each.version))
 }
 
-/** Whether a peer is rolling back, and no attempt has failed so far. */
+/** Whether a peer is rolling back, and no attempt at this rollback has failed so far. */
 export function isPeerRollingBack({ versions }: PeerProgress): boolean {
   return versions.some(each => each.phase === 'rollingBack' && each.code !== 'rollbackFailed')
 }
@@ -141,8 +141,8 @@ export interface BadVersion {
 }
 
 /**
- * Returns the halted, failed and inconclusive versions on the upgrade path of a channel, lowest first. A version no longer counts once the
- * local peer has committed a later one.
+ * Returns the halted, failed and inconclusive versions on the upgrade path of a channel, lowest first. A version is left out once the local
+ * peer has committed a later version.
  */
 export function listBadVersions(log: VersionLog, status: PeerStatus, channel = stableChannel): readonly BadVersion[] {
   const members = listServiceMembers(status).filter(
@@ -150,12 +150,12 @@ export function listBadVersions(log: VersionLog, status: PeerStatus, channel = s
   )
   const live = members.filter(each => each.reachable)
   const newest = newestVersionInChannel(log, channel) ?? 1
-  // A committed version can fail to start because of a later version. Such a failure blocks no release if all live peers have already
-  // committed the version.
+  // A version that is already committed can fail to start because of a later version. Such a failure does not block a release, provided
+  // that all live peers have committed the earlier version.
   const isPassed = (version: number): boolean =>
     version < findLastServiceVersion(log, newest) && live.every(each => each.floor >= version)
-  // A failure still counts if its peer has gone silent, because the version may be the cause.
-  // Calls that fail after the commit do not count, because any caller can provoke such failures.
+  // A failure still makes a version bad if the failed peer has since gone silent, because the version may have caused the silence.
+  // Calls that fail after the commit do not make a version bad, because any caller can provoke such failures.
   const peers = members.map(peer => ({
     ...peer,
     versions: peer.versions.filter(each => !each.failsCalls && !(each.phase === 'committed' && isPassed(each.version)))

@@ -12,9 +12,9 @@ import { countSqliteCells, countSqliteRows, withSqliteDatabase } from './sqlite-
 /** The input of the counter process. Each entry has a name for the inventory, and a path in the sandbox. */
 export interface CounterRequest {
   readonly folders: ReadonlyArray<{ readonly name: string; readonly path: string }>
-  /** SQLite files outside these folders. */
+  /** The SQLite files to count that lie outside `folders`. */
   readonly databases: CounterRequest['folders']
-  /** The search of the folders ends after this time, or after this many folders. */
+  /** The time limit for searching the folders. The search also ends after `foldersMax` folders. */
   readonly searchMs: number
   readonly foldersMax: number
 }
@@ -60,8 +60,8 @@ function searchFolders({ folders, searchMs, foldersMax }: CounterRequest, report
   const search = ({ name, path }: Entry): 'done' | 'late' => {
     const names = readdirSync(path, 'latin1')
     const tree = classifyDatabaseTree(names)
-    // Report the folder as a gap, which excludes it from both counts. In the other count, an older release may not have the files that
-    // identify this database.
+    // Report the folder as a gap, which excludes it from the counts both before and after the migration. Excluding it from both is
+    // necessary, because the data of an older release may lack the files that identify this database.
     if (tree === 'unsupported') report({ kind: tree, name })
     if (tree !== undefined) return 'done'
     if (isGitRepository(names)) {
@@ -76,7 +76,8 @@ function searchFolders({ folders, searchMs, foldersMax }: CounterRequest, report
       const stats = lstatSync(entry.path)
       const isDatabase = stats.isFile() && isSqliteFile(entry.path, stats.size)
       if (isTransientDataName(entry.name)) {
-        // Report a skipped database as a gap, because a file with a temporary-looking name, such as `index.db`, can be the only database.
+        // Files with temporary-looking names are skipped. If such a file is a database, report it as a gap (uncounted data), because a file
+        // such as `index.db` can be the program's only database.
         if (isDatabase) report({ kind: 'transient', name: entry.name })
       } else if (stats.isDirectory()) queue.push(entry)
       else if (isDatabase) databases.push(entry)
@@ -103,6 +104,6 @@ function ignoreErrors(work: () => void): void {
   try {
     work()
   } catch {
-    // Drop the error, because it could quote stored values (R23). The peer reports each missing result as a gap in the count.
+    // Drop the error, because it could quote stored values (R23). The peer reports each missing result as a gap (data that could not be counted).
   }
 }

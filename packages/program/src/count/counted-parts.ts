@@ -1,5 +1,5 @@
 // Decides which files of a rehearsal's copy are counted. Data that the new release cannot see counts as lost, even though the peer keeps
-// its files, because the service would look newly installed.
+// the files. Without that data, the service would look newly installed.
 
 import { existsSync } from 'node:fs'
 import {
@@ -19,7 +19,10 @@ import type { CountedFolder } from './file-inventory.js'
 import type { InventoryGap } from './inventory.js'
 import { findRootDatabases } from './root-databases.js'
 
-/** The upgrade whose data a rehearsal counts on a copy. `volumes` are the volumes of the live program. */
+/**
+ * Describes an upgrade for the count, the part of a rehearsal that counts rows and files in a copy of the data. `volumes` are the volumes
+ * of the live program.
+ */
 export interface CountedUpgrade extends Pick<
   ProgramEnvironment,
   'stateDirectory' | 'overlays' | 'volumes' | 'folderOf'
@@ -28,7 +31,10 @@ export interface CountedUpgrade extends Pick<
   readonly next: ProgramPlan
 }
 
-/** Lists the folders to count before or after the migration. Volumes that have no copy are returned as gaps. */
+/**
+ * Lists the folders to count before or after the migration. A volume of which the rehearsal has no copy is returned as a gap (data that
+ * cannot be counted).
+ */
 export async function listCountedParts(upgrade: CountedUpgrade, moment: 'before' | 'after') {
   const { old, next, stateDirectory, volumes, overlays } = upgrade
   const [parts, gaps] = [new Array<CountedFolder>(), new Array<InventoryGap>()]
@@ -46,7 +52,10 @@ export async function listCountedParts(upgrade: CountedUpgrade, moment: 'before'
   return { parts, gaps }
 }
 
-/** Whether a folder holds enough data for the count to detect a loss. That takes at least three files, or one SQLite page. */
+/**
+ * Whether a folder holds enough data for a rehearsal's count to detect a loss. The folder needs at least three files, or the size of one
+ * SQLite page.
+ */
 export async function isLargeEnoughForLoss({ folder, overlay, only }: CountedFolder): Promise<boolean> {
   return (
     overlay !== undefined || only !== undefined || ((await measureTreeBytes(folder, { left: 2 })) ?? Infinity) >= 512
@@ -54,8 +63,8 @@ export async function isLargeEnoughForLoss({ folder, overlay, only }: CountedFol
 }
 
 /**
- * Finds the databases in the old release's root file systems that a new image or a new mount hides. A migration step may move them, so call
- * this after the migration.
+ * Finds the databases that lie in the old release's root file systems, and that the new release cannot see because of a new image or a new
+ * mount. A migration step may move these databases, so call this function after the migration.
  */
 export async function findAbandonedDatabases(upgrade: CountedUpgrade): Promise<Pick<DataCount, 'losses' | 'gaps'>> {
   const [losses, gaps] = [new Array<DataLoss>(), new Array<string>()]

@@ -28,7 +28,7 @@ const gapCauses = {
   transient: 'its name marks it as temporary data'
 }
 
-/** Makes a name that the service has chosen safe for the operator's terminal. */
+/** Sanitises a name that comes from the service, so that it is safe to print in the operator's terminal. */
 export function toPrintableName(text: string): string {
   return text.slice(0, 1000).replace(/[\p{Cc}\p{Cf}]/gu, '?')
 }
@@ -43,7 +43,7 @@ export function parseCounterLine(text: string): CounterLine | undefined {
 }
 
 /**
- * Combines the results of a counter process into an inventory. Each missing result becomes a gap.
+ * Combines the results of a counter process into an inventory. Each missing result is recorded as a gap (data that could not be counted).
  * @param parts the names of all folders and files that the counter was asked to count
  * @param failure why the counter has exited early
  */
@@ -62,7 +62,7 @@ export function toInventory(lines: readonly CounterLine[], parts: readonly strin
     if (!rows.has(name)) gaps.push({ name, cause: failure ?? 'SQLite cannot read the file' })
   const withColumns = (database: string, table: Omit<TableInventory, 'columns'>): TableInventory => {
     const name = `${database}/${table.name}`
-    // Limit the gap to the table's columns, so that its rows are still compared.
+    // If the cells were not counted, mark only the table's columns as a gap (uncounted data), so that the table's rows are still compared.
     if (!cells.has(name) && !isTransientDataName(table.name))
       gaps.push({ name: `${name}.*`, cause: failure ?? 'SQLite cannot read these columns' })
     return { ...table, columns: cells.get(name) ?? [] }

@@ -18,18 +18,24 @@ const databaseTreeMarkers = {
   Bleve: ['index_meta.json']
 }
 
-/** These files mark LevelDB and RocksDB, Badger, and Lucene. Such a database has no subfolders, so any subfolders are counted as other data. */
+/**
+ * The marker files of LevelDB, RocksDB, Badger and Lucene. Such a database has no subfolders of its own, so any subfolders in its folder
+ * are counted as other data.
+ */
 const flatDatabaseMarker = /^(MANIFEST-\d+|KEYREGISTRY|segments_[\da-z]+)$/
 
 /** The logs and segments of SQLite, Redis, etcd, InfluxDB and others, and the files that exist only while a server runs. */
 const databaseInternalFile = /-(wal|shm|journal)$|\.(aof|aof\.manifest|rdb|wal|snap|snap\.db|sst|ldb|tsm|pid)$/
 
-/** The systems whose folders leave no gap in the count. SQL servers are counted through their tables, and a search index can be rebuilt. */
+/**
+ * The database systems whose folders are skipped without being reported as a gap (uncounted data). The data of a SQL server is counted
+ * through its tables instead, and a search index can be rebuilt.
+ */
 const coveredSystems = ['PostgreSQL', 'MariaDB', 'MySQL', 'Bleve']
 
 /**
- * Classifies a folder by its entries: `covered` for a database that needs no file count, and `unsupported` for one that leaves a gap in the
- * count. Undefined for an ordinary folder.
+ * Classifies a folder by its entries. Returns `covered` for a database that needs no file count, and `unsupported` for a database that
+ * cannot be counted and is reported as a gap. Returns undefined for an ordinary folder.
  */
 export function classifyDatabaseTree(names: readonly string[]): 'covered' | 'unsupported' | undefined {
   const found = Object.entries(databaseTreeMarkers).find(([, markers]) => markers.every(each => names.includes(each)))
@@ -48,7 +54,10 @@ export function countNonDatabaseFiles(names: readonly string[]): number {
     : names.filter(each => !databaseInternalFile.test(each)).length
 }
 
-/** Whether a regular file of this size is a SQLite database. Such a file consists of whole pages, so most others need not be opened. */
+/**
+ * Whether a regular file of this size is a SQLite database. A SQLite file consists of whole pages, so most other files can be ruled out by
+ * their size, without being opened.
+ */
 export function isSqliteFile(path: string | Buffer, bytes: number): boolean {
   return bytes > 0 && bytes % 512 === 0 && loadFileHeader(path) === sqliteHeader
 }

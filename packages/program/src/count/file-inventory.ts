@@ -38,7 +38,8 @@ const outputBytesMax = 32 * 1024 * 1024
 const counterPath = '/instar/counter.mjs'
 
 /**
- * Counts the SQLite files and folders of a copy on which no program runs. A failure is reported as a gap in the count.
+ * Counts the rows in the SQLite files, and the files in the folders, of a copy on which no program runs. A failure is reported as a gap
+ * (data that could not be counted).
  * @throws only if the job's signal aborts
  */
 export async function takeFileInventory(
@@ -55,7 +56,8 @@ export async function takeFileInventory(
     // Create an empty `hosts` file, because every sandbox in these namespaces mounts it.
     namespaces?.write('hosts', '')
     const reach = toCounterAccess(parts, namespaces)
-    // Run as an `exec`, whose output appears in no log or error message, and is not discarded by a muted launcher.
+    // Use the source `exec`. The output of such a command appears in no log or error message, and even a launcher that mutes output does
+    // not discard it.
     const command = { argv: [process.execPath, counterPath], env: {}, source: 'exec' } as const
     const counter = await job.launcher.start({ ...command, reach, version: job.version })
     const reading = sendRequestAndCollect(counter, toCounterRequest(parts, limitMs), lines)
@@ -73,7 +75,10 @@ export async function takeFileInventory(
   return toInventory(lines, names, failure)
 }
 
-/** Opens namespaces with the overlays mounted. Returns undefined if the counter needs neither an overlay nor the containers' user namespace. */
+/**
+ * Opens Linux namespaces in which the overlay file systems are mounted. Returns undefined if the counter process needs neither an overlay
+ * nor the containers' user namespace.
+ */
 async function mountOverlays(
   { launcher }: CounterJob,
   parts: readonly CountedFolder[]

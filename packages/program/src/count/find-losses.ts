@@ -2,8 +2,8 @@
 // and columns, and move files. So data is lost only if it shrinks under its old name, or if the total shrinks too:
 //
 // 1. A table or column keeps its name, and loses a tenth of its rows or filled cells.
-// 2. Ten or more cells of a column varied, and are now all equal.
-// 3. A new database has an old table's name, with a tenth fewer rows.
+// 2. A column had ten or more cells whose values varied, and its values are now all equal.
+// 3. A table in a new database has the name of an old table, but a tenth fewer rows.
 // 4. A folder of three or more files loses a tenth of them, and they appear in no other folder.
 // 5. All tables together lose half their rows.
 
@@ -46,7 +46,8 @@ export function compareInventories(
   const gaps = [...before.gaps, ...after.gaps]
   const isDeclared = (name: string): boolean => isDeclaredLoss(declared, toDisplayName(name))
   const [tables, folders] = [listTables(before, gaps), listFolders(before, gaps)]
-  // Compare the folders with declared losses separately, so that they neither cause nor hide another loss.
+  // Compare the folders whose losses the authors have declared separately from all other folders. A declared loss then cannot cause or hide
+  // a loss in another folder.
   const ofFolders = [false, true].flatMap(side => {
     const select = (all: Folders) => all.filter(([path]) => isDeclared(path) === side)
     return findLostFiles(select(folders), select(listFolders(after, gaps)))
@@ -94,7 +95,8 @@ function findLostRows(
   const shrunk = pairs.flatMap(pair =>
     compareTables(pair, added).filter(loss => !isExplainedByMove(loss, moved.get(pair.old)))
   )
-  // Rule 5 reports only the dropped tables, because rule 1 already reports the tables that have shrunk.
+  // If the total number of rows has halved (rule 5 at the top of this file), report only the dropped tables. Rule 1 already reports the
+  // tables that have shrunk.
   const total = (tables: readonly Table[]): number => sumRows(tables.filter(each => !isDeclared(each.name)))
   const kept = new Set(pairs.map(each => each.old.name))
   const backups = new Set(gone.filter(each => kept.has(each.name) && backupPath.test(each.database)))
@@ -119,8 +121,8 @@ function pairTables(before: readonly Table[], after: readonly Table[]) {
       const old = candidates.find(each => each.name === next.name) ?? candidates[0]
       return old === undefined ? [] : [{ old, next }]
     }
-    // Rule 3. Many databases can share one schema, such as one database per tenant. If several old tables have this name, compare only the
-    // rows, and not the cells.
+    // This is rule 3 at the top of this file. Many databases can share one schema, for example if each tenant has its own database. So if
+    // several old tables have this name, compare only the number of rows, and not the cells.
     const [old] = namesakes.toSorted((a, b) => a.rows - b.rows)
     return old === undefined ? [] : [{ old, next: namesakes.length === 1 ? next : { ...next, columns: [] } }]
   })
@@ -130,9 +132,9 @@ function pairTables(before: readonly Table[], after: readonly Table[]) {
 }
 
 /**
- * Finds the old tables whose rows have moved to new tables, each with the fraction that has moved. The number of missing rows must equal
- * the rows of one added table, or of all added tables together. Each added table explains only one move. A child table gets its parent's
- * fraction.
+ * Finds the old tables whose rows have moved to new tables, and maps each to the fraction of its rows that has moved. Rows count as moved
+ * if their number equals the row count of one added table, or of all added tables together. Each added table explains only one move. A
+ * child table (one with a foreign key) is assigned the fraction of its parent table.
  */
 function findMovedTables(
   pairs: readonly TablePair[],
@@ -150,8 +152,9 @@ function findMovedTables(
   const shares = new Map(gone.filter(each => claim(each.rows)).map(each => [each, 1]))
   for (const { old, next } of pairs)
     if (old.rows > next.rows && claim(old.rows - next.rows)) shares.set(old, 1 - next.rows / old.rows)
-  // If some of a parent's rows have moved, for example to a table of tombstones, its child tables may shrink by the same fraction. If the
-  // whole parent has moved, a cascading delete has emptied the children by mistake.
+  // A child table has a foreign key to its parent table. If some of a parent's rows have moved, for example to a table of tombstones, its
+  // child tables may shrink by the same fraction. But if all of the parent's rows have moved, emptied child tables are a real loss, which a
+  // cascading delete has caused.
   for (const [{ database, name }, share] of shares)
     for (const { old } of share < 1 ? pairs : [])
       if (old.database === database && old.parents.includes(name) && !shares.has(old)) shares.set(old, share)
@@ -159,8 +162,8 @@ function findMovedTables(
 }
 
 /**
- * Whether moved rows explain a loss. A small new table can match the number of missing rows by chance, so a move explains at most ten times
- * the fraction that has moved.
+ * Whether a loss is explained by rows that have moved to another table. A small new table can match the number of missing rows by chance.
+ * So the lost fraction may be at most ten times the fraction of rows that has moved.
  */
 function isExplainedByMove({ kind, before, after }: DataLoss, movedShare = 0): boolean {
   return (kind === 'variety' ? 1 : 1 - after / before) <= 10 * movedShare
@@ -182,8 +185,8 @@ function compareTables({ old, next }: TablePair, added: readonly Table[]): DataL
 }
 
 /**
- * If more subfolders than this lose files, the loss is reported under their parent's name. Their own names are often hashes, which differ
- * between peers.
+ * If more than this many subfolders lose files, the loss is reported under the name of their parent folder. The subfolders' own names are
+ * often hashes, which differ between peers.
  */
 const subfoldersMax = 3
 

@@ -20,10 +20,10 @@ export interface DatabaseInventory {
  * are left out.
  */
 export interface TableInventory {
-  /** Outside PostgreSQL's schema `public`, the name is `<schema>.<table>`. */
+  /** The name of the table. Outside PostgreSQL's schema `public`, it has the form `<schema>.<table>`. */
   readonly name: string
   readonly rows: number
-  /** The tables to which its foreign keys refer. */
+  /** The tables to which this table's foreign keys refer. */
   readonly parents: readonly string[]
   readonly columns: readonly ColumnInventory[]
 }

@@ -1,4 +1,5 @@
-// Finds the databases that an image has written outside its volumes. The next image starts with an empty root (files/roots.ts).
+// Finds the databases that a container has written outside its volumes. The next image would not see them, because it starts with an empty
+// root file system (files/roots.ts).
 
 import { createHash } from 'node:crypto'
 import { createReadStream, lstatSync } from 'node:fs'
@@ -42,7 +43,7 @@ export async function findRootDatabases(root: string, findImage: () => Promise<s
     if (!isSqlite && !databasePathPattern.test(path)) continue
     const logBytes = files.find(each => each.path === `${path}-wal`)?.bytes ?? 0
     image ??= await findImage()
-    // Compare the contents, because the overlay also copies up a file if only its owner or time has changed.
+    // Compare the contents, because overlayfs also copies a file into its writable layer if only the file's owner or time has changed.
     if (logBytes > 0 || !(await hasSameContent(root + path, bytes, image + resolvePathInRoot(image, path))))
       found.push({ path, bytes: bytes + logBytes, isSqlite })
   }

@@ -2,8 +2,8 @@
 // among the program's processes. A server is recognised by the name of its running process, because the names and variables of images are
 // unreliable.
 //
-// A client runs like a command of `instar exec`. So its output reaches only this file, and never a log, even on a copy whose other output
-// is muted (R23).
+// A database client runs like a command of `instar exec`. So its output goes only to the code in this file, and never to a log. That also
+// works in a rehearsal that mutes all other output (R23).
 
 import { addAbortSignal } from 'node:stream'
 import { setTimeout as delay } from 'node:timers/promises'
@@ -30,11 +30,11 @@ import {
 } from './server-tables.js'
 import { mariadbDialect, postgresqlDialect, type SqlDialect } from './sql-dialects.js'
 
-/** The part of an inventory that comes from database servers. */
+/** The part of an inventory (the counts of a program's data) that comes from database servers. */
 export interface ServerInventory extends Pick<DataInventory, 'databases' | 'gaps'> {
   /**
-   * The names of the processes that had crashed. Only the other count, before or after the migration, shows whether they were database
-   * servers; see `listCrashGaps`.
+   * The names of the processes that had crashed. This count cannot tell whether they were database servers. The peer counts both before and
+   * after the migration, and only the other count shows that; see `listCrashGaps`.
    */
   readonly crashed?: readonly string[]
 }
@@ -44,7 +44,10 @@ export interface DatabaseServerAccess {
   readonly dialect: SqlDialect
   /** Starts a client that runs the statements on its standard input. */
   readonly start: (database?: string) => Promise<Pick<RunningCommand, 'streams' | 'exited' | 'kill'>>
-  /** Returns the free space for the files that an overlay copies up during the count. Absent if the count copies none. */
+  /**
+   * Returns the free disk space for the files that an overlay copies into its writable layer during the count. Absent if the count causes
+   * no such copies.
+   */
   readonly measureRoomBytes?: (() => Promise<number>) | undefined
   readonly signal: AbortSignal
   /** The remaining budget for output, which all clients of one server share. */
@@ -55,14 +58,14 @@ type DatabaseCountResult = DatabaseInventory | InventoryGap
 
 const postgresqlNames = ['postgres', 'postmaster', 'initdb']
 const serverNames = [...postgresqlNames, 'mariadbd', 'mysqld']
-/** This is enough for about 100,000 columns. */
+/** The limit for the output of a server's clients. It is enough for about 100,000 columns. */
 const outputBytesMax = 8 * 1024 * 1024
 const databasesMax = 100
-/** If a database has more unreadable tables than this, the whole database is reported as one gap. */
+/** If a database has more unreadable tables than this, the whole database is reported as one gap (uncounted data). */
 const unreadableTablesMax = 20
 const pollMs = 250
 
-/** The causes of gaps. None quotes the output of a client. */
+/** The reasons why data could not be counted. None quotes the output of a database client. */
 const gapCauses = {
   noClient: 'the database server has no client beside it',
   noLogin: 'the database server accepts no login from its environment variables',
@@ -86,7 +89,7 @@ class NotCountedError extends Error {
 
 /**
  * Counts all server databases of the release that runs in a rehearsal's `runner`. Call it while that release runs. Never rejects: each
- * failure is reported as a gap, and so is each database that is still uncounted when `signal` aborts.
+ * failure is reported as a gap (uncounted data), and so is each database that is still uncounted when `signal` aborts.
  */
 export async function takeServerInventory(
   { environment, started }: ProgramRunner,
@@ -107,8 +110,8 @@ export async function takeServerInventory(
 }
 
 /**
- * Returns a gap for each database in `other` whose server had crashed during this count. Other crashed processes get no gap, because that
- * could hide a loss.
+ * Returns a gap (uncounted data) for each database that the inventory `other` lists, but whose server had crashed during this count. A
+ * crashed process that was no database server causes no gap, because a gap could hide a data loss.
  */
 export function listCrashGaps({ crashed = [] }: ServerInventory, other: ServerInventory): InventoryGap[] {
   return other.databases
@@ -116,7 +119,10 @@ export function listCrashGaps({ crashed = [] }: ServerInventory, other: ServerIn
     .map(({ name }) => ({ name, cause: gapCauses.crashed }))
 }
 
-/** Counts one database of a server, and reports it under `name`. Each unreadable table is reported as a separate gap. Never rejects. */
+/**
+ * Counts one database of a server, and reports it under `name`. Each unreadable table is reported as a separate gap (uncounted data). Never
+ * rejects.
+ */
 export async function countDatabase(
   access: DatabaseServerAccess,
   name: string,
@@ -132,7 +138,8 @@ export async function countDatabase(
       .map(each => ({ name: `${name}/${toTableName(each)}`, cause: gapCauses.unreadable }))
     if (gaps.length > unreadableTablesMax) throw new NotCountedError('unreadable')
     if (tables.length === 0) return [{ name, tables: [] }, ...gaps]
-    // Skip the count if its copies could fill the disk, because that would abort the whole rehearsal.
+    // Counting can make the overlay copy the database's files. Skip the count if those copies could fill the disk, because a full disk
+    // would abort the whole rehearsal.
     if (measureRoomBytes !== undefined && dialect.copiedBytes !== undefined)
       if (Number(await runStatements(access, dialect.copiedBytes, database)) > (await measureRoomBytes()))
         throw new NotCountedError('noRoom')
@@ -150,7 +157,10 @@ export async function countDatabase(
   }
 }
 
-/** Counts the server that a process runs, if there is one. A ready process may still be creating or recovering its databases. */
+/**
+ * Counts the databases of the server that a process runs, if it runs one. It waits for the server, because even a ready process may still
+ * be creating or recovering its databases.
+ */
 async function countServerOfProcess(
   processes: ProgramProcesses,
   run: ReadyProcess,

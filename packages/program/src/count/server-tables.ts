@@ -81,7 +81,10 @@ export function parseTableCounts(output: string, tables: readonly CatalogTable[]
   return lines?.next().done === true ? counted : undefined
 }
 
-/** Returns two expressions: the number of filled cells, and 1 if two of them differ. */
+/**
+ * Returns two SQL expressions for a column. The first counts its filled cells. The second is 1 if those cells contain different values, and
+ * otherwise 0.
+ */
 function buildColumnCount(dialect: SqlDialect, table: string, { name, kind }: Column): string[] {
   const cell = dialect.quote(name)
   const number = kind === 'boolean' ? `cast(${cell} as integer)` : cell
@@ -98,7 +101,7 @@ function splitColumns(columns: readonly Column[]): Column[][] {
   return Array.from({ length }, (_, i) => columns.slice(i * columnsPerStatement, (i + 1) * columnsPerStatement))
 }
 
-/** Returns the name of a table in an inventory. */
+/** Returns the name under which a table appears in an inventory (the counts of a program's data). */
 export function toTableName({ schema, name }: Pick<CatalogTable, 'schema' | 'name'>): string {
   return schema === '' ? name : `${schema}.${name}`
 }

@@ -1,8 +1,8 @@
 // The SQL for counting data, where it differs between PostgreSQL and MariaDB. Each statement prints one JSON value for each row.
 
 /**
- * How the cells of a column are compared. An `ordered` type has a cheap minimum and maximum, and a `text` can be empty. Any `other` type
- * may even lack equality.
+ * The kinds of columns, which determine how their cells are compared. An `ordered` type has a minimum and a maximum that are cheap to
+ * compute. A `text` cell can be an empty string. An `other` type may not even support a test for equality.
  */
 export const columnKinds = ['ordered', 'boolean', 'text', 'other'] as const
 
@@ -14,11 +14,17 @@ export interface SqlDialect {
   readonly databases: string
   /** Prints the tables, columns and foreign keys of the session's database; see `parseTableCatalog`. The default schema is printed as an empty string. */
   readonly catalog: string
-  /** Prints how many bytes an overlay may have to copy up for the count. Absent if the server's start has already copied those files. */
+  /**
+   * Prints how many bytes the count may cause an overlay to copy into its writable layer. Absent if starting the server has already caused
+   * those copies.
+   */
   readonly copiedBytes?: string
   readonly quote: (name: string) => string
   readonly quoteTable: (schema: string, name: string) => string
-  /** Returns two aggregates for a column without a cheap order: the number of filled cells, and whether two of them differ. */
+  /**
+   * Returns two SQL aggregates for a column whose values cannot be ordered cheaply: the number of filled cells, and whether those cells
+   * contain different values.
+   */
   readonly countCells: (cell: string, isText: boolean, table: string) => [filled: string, varies: string]
   readonly toJsonArray: (numbers: string) => string
 }
@@ -31,8 +37,8 @@ const inBackticks = (name: string): string => `\`${name.replaceAll('`', '``')}\`
  * the chunks of TimescaleDB.
  */
 export const postgresqlDialect: SqlDialect = {
-  // With `row_security` off, a policy causes an error instead of hiding rows. The connection check cancels the statement of a killed
-  // client. The join skips the settings that an older server lacks.
+  // With `row_security` off, a row-level security policy causes an error instead of hiding rows. `client_connection_check_interval` makes
+  // the server cancel the statement of a killed client. The join skips the settings that an older server lacks.
   settings: String.raw`set names 'utf8'; set search_path = pg_catalog;
     select count(set_config(name, value, false)) from pg_settings join (values
       ('default_transaction_read_only', 'on'), ('row_security', 'off'), ('client_connection_check_interval', '200'),
@@ -60,7 +66,7 @@ export const postgresqlDialect: SqlDialect = {
   quoteTable: (schema, name) => `${inDoubleQuotes(schema || 'public')}.${inDoubleQuotes(name)}`,
   countCells(cell, isText, table) {
     const text = `${cell}::text collate "C"`
-    // `is not null` would test each field of a composite value.
+    // Use `is distinct from null`, because `is not null` would test each field of a composite value separately.
     const isFilled = isText ? `${text} <> ''` : `${cell} is distinct from null`
     const filled = `count(*) filter (where ${isFilled})`
     // The search ends at the first difference, so it reads only a few large values.
@@ -90,8 +96,8 @@ export const mariadbDialect: SqlDialect = {
       where constraint_schema = database() and unique_constraint_schema = database();`,
   quote: inBackticks,
   quoteTable: (_, name) => inBackticks(name),
-  // Compare checksums in a single scan. A scan reads the large values anyway, so a second scan would cost more than the checksums. An empty
-  // string has the checksum 0.
+  // Detect different values by their checksums, in the same table scan that counts the cells. Each scan reads the large values anyway, so a
+  // second scan would cost more than the checksums. An empty string has the checksum 0.
   countCells: (cell, isText) =>
     isText
       ? [`count(length(${cell}) > 0 or null)`, `variance(nullif(crc32(${cell}), 0)) > 0`]

@@ -1,5 +1,5 @@
-// Counts the rows and cells of a SQLite file. This code runs only in the counter's sandbox, because the service has written that file.
-// The queries need none of the program's collations, functions and extensions.
+// Counts the rows and cells of a SQLite file. The service has written that file, so it is untrusted, and this code runs only in the
+// sandboxed counter process. The queries need none of the program's collations, functions and extensions.
 
 import { copyFileSync, lstatSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -39,7 +39,8 @@ export function countSqliteRows(database: DatabaseSync): Array<Omit<TableInvento
       .prepare(sql)
       .all(...values)
       .map(row => String(row['name']))
-  // Find the virtual tables of unknown modules, to skip their shadow tables. SQLite recognises only the shadow tables of its own modules.
+  // Find the virtual tables of extension modules that this SQLite lacks, so that their shadow (internal storage) tables can be skipped.
+  // SQLite itself recognises shadow tables only for its built-in modules.
   const unknown = list(`SELECT name FROM sqlite_schema WHERE type = 'table' AND rootpage = 0
     AND sql NOT LIKE '%USING fts%' AND sql NOT LIKE '%USING rtree%'`)
   const names = list("SELECT name FROM pragma_table_list WHERE type = 'table' ORDER BY name").filter(

@@ -1,6 +1,7 @@
-// Keeps a program's own databases at the same state as its files. Before a command runs on a different state than the last one, the peer
-// saves the rows under the name of the last state. If the new state has saved rows, the peer sets the present ones aside, restores, and
-// runs `afterRestore`. This one rule serves upgrades, rollbacks, old states and backups. Commands see only `work/` or `measuring/`:
+// Keeps a program's own (not shared) databases at the same state as its files. Before a command runs on a different state than the last
+// one, the peer saves the rows under the name of the last state. If the new state has saved rows, the peer sets the present rows aside,
+// restores the saved rows, and runs `afterRestore`. This one rule serves upgrades, rollbacks, old states and backups. The peer stores the
+// following files, of which commands see only `work/` or `measuring/`:
 //
 //     contents.json            which state the databases hold; see `DatabaseContents`
 //     saved/<state>/<name>     the rows of a state that is out of use. Even an empty folder means that `afterRestore` must run
@@ -37,17 +38,23 @@ import { assertDatabaseCommandSucceeded, createPostgresqlTools, type DatabaseToo
 /** Records which state's rows the databases currently hold. */
 interface DatabaseContents {
   readonly space: string
-  /** The last version that has used the databases. */
+  /** The last version of the program that has used the databases. */
   readonly version: number
   readonly program: ProgramPlan
   /**
-   * With `saved`, no command has run since the rows were saved or restored. With `restoring`, the databases may be incomplete, and only the
-   * saved rows are valid.
+   * In the phase `saved`, no command has run since the rows were saved or restored. In the phase `restoring`, the databases may be
+   * incomplete, and only the dumps are valid.
    */
   readonly phase: 'used' | 'saved' | 'restoring'
-  /** While restoring: the addresses of the databases whose rows are safe elsewhere. A backup lists none. */
+  /**
+   * In the phase `restoring`: the addresses of the databases that may be overwritten, because their rows are saved elsewhere. In a backup,
+   * this list is absent.
+   */
   readonly replaceable?: readonly string[]
-  /** While restoring: the fingerprint that the database at each address had with the rows of `space`. */
+  /**
+   * In the phase `restoring`: each database's fingerprint (a string that changes with each restore) from when it held the rows of the state
+   * `space`. The keys are database addresses.
+   */
   readonly fingerprints?: Readonly<Record<string, string | undefined>> | undefined
 }
 
@@ -90,7 +97,10 @@ export class ProgramDatabases {
     await removeDirectory(saved)
   }
 
-  /** Saves the rows of a state before its files get a snapshot. @param isRollback also sets the rows aside */
+  /**
+   * Dumps the databases of a state, before the peer takes a snapshot of the state's files.
+   * @param isRollback if true, the dumps are also set aside for the operator
+   */
   leave(space: string, isRollback: boolean): Promise<void> {
     return this.#wrapDiskErrors(this.#leave(space, isRollback))
   }
@@ -107,8 +117,8 @@ export class ProgramDatabases {
   }
 
   /**
-   * Hard-links the first dump of each newly declared database into the older states. Otherwise a restore of those states would keep that
-   * database's newer rows (R26).
+   * Older states have no dump of a database that a later release has added. This method hard-links the first dump of each such database
+   * into those states. Otherwise a restore of an older state would keep the database's newer rows (R26).
    */
   async #shareWithOlderStates(space: string, program: ProgramPlan | undefined): Promise<void> {
     const added = (await listFolderNames(this.#savedFolderOf(space))).filter(
@@ -167,7 +177,7 @@ export class ProgramDatabases {
     return this.#listOwnDatabases(last).map(each => each.name)
   }
 
-  /** Deletes the saved rows of each state that no longer has files or a list of parts. */
+  /** Deletes the database dumps of each state that has been deleted, which means that both its files and its list of parts are gone. */
   async dropUnused(): Promise<void> {
     const { stateDirectory } = this.#job
     for (const space of await listFolderNames(join(this.#folder, 'saved')))
@@ -188,7 +198,8 @@ export class ProgramDatabases {
   async #restore(last: DatabaseContents, space: string): Promise<void> {
     const { version, program } = this.#job
     const [saved, left] = [this.#savedFolderOf(space), this.#savedFolderOf(last.space)]
-    // After an interrupted restore, also use the last state's dumps. That restore may have emptied a database for which the wanted state has no dump.
+    // After an interrupted restore, fall back to the last state's dump for each database of which the wanted state has no dump. The
+    // interrupted restore may have emptied that database.
     const sources = last.phase === 'restoring' ? [saved, left] : [saved]
     const due = this.#listOwnDatabases(last).flatMap(database => {
       const source = sources.map(each => join(each, database.name)).find(each => existsSync(each))
@@ -243,8 +254,9 @@ export class ProgramDatabases {
   }
 
   /**
-   * Protects rows of unknown origin from a restore, because a restored backup may still name the original peer's database. Built-in tools
-   * check that the database is empty. Other tools cannot, so their rows are dumped and set aside.
+   * Prevents a restore from overwriting rows of unknown origin. A peer that was restored from a backup may still be configured with the
+   * original peer's database. The built-in tools check that the database is empty. Other tools cannot check that, so the peer dumps the
+   * rows and sets them aside.
    */
   async #protectUnknownRows({ name, tools }: OwnDatabase): Promise<void> {
     const what = `The saved rows need an empty database, so set database.${name} to one with \`instar service config\``
@@ -294,7 +306,10 @@ export class ProgramDatabases {
     await use(join(work, name)).finally(() => removeDirectory(work))
   }
 
-  /** Lists the own databases of both the job's version and the last version, so that the first release that declares a database can roll back. */
+  /**
+   * Lists the unshared databases of both the job's version and the last version. Both are needed so that a release that adds a database can
+   * be rolled back.
+   */
   #listOwnDatabases(last: DatabaseContents | undefined, job = this.#job): OwnDatabase[] {
     const { version, program } = last ?? job
     const all = [{ ...job, version, program, config: selectDeclaredConfig(program, job.values) }, job].flatMap(
@@ -321,7 +336,7 @@ export class ProgramDatabases {
   }
 
   #savedFolderOf(space: string): string {
-    // `snapshotPathOf` refuses a name that would lead out of the folder.
+    // Use `snapshotPathOf` to validate the state's name, because it refuses path traversal.
     return join(this.#folder, 'saved', basename(snapshotPathOf(this.#job.stateDirectory, space)))
   }
 
@@ -340,7 +355,10 @@ export class ProgramDatabases {
   }
 }
 
-/** Runs the author's command for data that was restored or copied, if there is one. @throws InstarError HostFailed, DiskFull */
+/**
+ * Runs the author's `afterRestore` command, if the program has one. That command is for data that was restored or copied.
+ * @throws InstarError HostFailed, DiskFull
+ */
 export async function runAfterRestoreCommand(job: ProgramJob): Promise<void> {
   if (job.program.afterRestore === undefined) return
   const begunMs = Date.now()

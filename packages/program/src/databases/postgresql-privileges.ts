@@ -1,9 +1,9 @@
-// Privileges and settings are part of a state (R26). A dump describes them as differences from a new database. So a restore first resets
-// the privileges of all objects that it cannot drop.
+// Privileges and settings are part of a state (R26). A dump describes them only as differences from a new database. So a restore first
+// resets the privileges of all objects that it cannot drop and recreate.
 //
-// A dump also has the *properties* of the database itself: its owner, privileges, settings and connection limit. pg_restore applies them
-// only to a database that it creates, and under the old name. So this file rewrites their statements, and keeps those that change
-// something.
+// A dump also has the *properties* of the database itself: its owner, privileges, settings and connection limit. pg_restore applies these
+// properties only if it creates the database, and it uses the database's old name. So this file rewrites their statements for the present
+// database, and keeps only the statements that change something.
 
 /** One statement about the database itself, split into the text before and after the database's name. */
 interface DatabaseProperty {
@@ -21,7 +21,8 @@ const settingPattern = new RegExp(`^SET ${identifier}`)
 
 /**
  * Returns a script that restores the saved properties of a database. The script skips, with a warning, each statement that the server does
- * not allow. A release connects as the same user, so only an administrator can have made such a change, and that must not block a rollback.
+ * not allow. A release connects as the same user as the script, so only an administrator can have changed such a property. An
+ * administrator's change must not block a rollback.
  * @param saved a script of `pg_restore --create`, without objects
  * @param present such a script for the database as it is now
  */
@@ -58,7 +59,7 @@ function findProperties(script: string) {
   }
 }
 
-/** Returns the statements that reset a property to its default. The owner needs no reset, because each dump names one. */
+/** Returns the statements that reset a database property to its default. The database's owner needs no reset, because every dump sets the owner. */
 function toReset({ head, tail }: DatabaseProperty): DatabaseProperty[] {
   if (tail.startsWith('CONNECTION LIMIT')) return [{ head, tail: 'CONNECTION LIMIT = -1' }]
   if (tail.startsWith('IS_TEMPLATE')) return [{ head, tail: 'IS_TEMPLATE = false' }]
@@ -67,8 +68,8 @@ function toReset({ head, tail }: DatabaseProperty): DatabaseProperty[] {
 }
 
 /**
- * Wraps a statement so that a missing privilege only causes a warning. So does a missing role or setting, which can happen when a backup is
- * restored on another server.
+ * Wraps a statement so that a missing privilege only causes a warning. A missing role or setting also causes only a warning. Either can be
+ * missing when a backup is restored on another server.
  */
 function wrapWithWarningHandler(statement: string): string {
   const block = `begin ${statement};
@@ -79,7 +80,8 @@ function wrapWithWarningHandler(statement: string): string {
 
 /**
  * Returns a statement that resets the privileges of some objects to their initial ACL.
- * @param objects a query that selects the SQL before GRANT, the SQL after the privilege, the owner, and the present and initial ACL
+ * @param objects a query with one row for each object. Its columns are the SQL text before GRANT, the SQL text after the privilege, the
+ *   owner, the present ACL and the initial ACL
  */
 function buildPrivilegeResetSql(objects: string): string {
   const difference = (verb: string, toGrantee: string, acl: string, other: string): string => `

@@ -28,7 +28,8 @@ export interface DatabaseTools {
   /** Ends the sessions of killed processes, whose statements would otherwise keep running. */
   disconnect?(): Promise<void>
   /**
-   * Returns a string that changes with each restore. Only tools whose failed restores change nothing have this method.
+   * Returns a string that changes with each successful restore. This method exists only if the tools' restore is atomic, so that a failed
+   * restore changes nothing.
    * @param file a temporary file
    */
   fingerprint?(file: string): Promise<string>
@@ -48,7 +49,8 @@ export function createPostgresqlTools(
     const emptying = ['begin', first, resetDefaultPrivilegesSql, dropAllSql, resetBuiltInPrivilegesSql].flatMap(
       each => ['-c', each]
     )
-    // Only a superuser may change the settings of an extension that the session has not loaded yet.
+    // Restore the extensions before the database's settings, because only a superuser may change the settings of an extension that the
+    // session has not loaded yet.
     const before = [...emptying, `--file=${file}.sql`, ...more, '-c', prepareTimescaleSql]
     return run(['sh', '-ec', pipeDumpScript, 'sh', file, option, ...psql(...before, '--file=-', '-c', last)], file)
   }
@@ -58,7 +60,7 @@ export function createPostgresqlTools(
   }
   async function restore(file: string): Promise<void> {
     await run(['sh', '-ec', printPropertiesScript, 'sh', file, ...connection], file)
-    // The scripts have the encoding of the database.
+    // Read the scripts as Latin-1 to preserve their bytes, because they use the database's encoding.
     const load = (name: string) => symlinkSafeFs.on(`${file}.${name}`, pinned => readFile(pinned, 'latin1'))
     const script = buildDatabasePropertiesScript(await load('saved'), await load('present'))
     await symlinkSafeFs.on(`${file}.saved`, pinned => writeFile(pinned, script, 'latin1'))
@@ -66,8 +68,8 @@ export function createPostgresqlTools(
     try {
       await replace(file, '--single-transaction', lockRestoresSql, assertCommittedSql, properties)
     } catch (thrown) {
-      // The failure does not matter if the database already equals the dump. That is common, because a release that fails at its start
-      // often changes no row.
+      // The failed restore does not matter if the database already equals the dump. That is common, because a release that fails at its
+      // start often changes no row.
       await run(['sh', '-ec', compareDumpScript, 'sh', file, ...connection], file).catch(() => {
         throw thrown
       })
@@ -99,8 +101,8 @@ export function assertDatabaseCommandSucceeded(exit: ProcessExit): void {
 }
 
 /**
- * Writes the schemas and extensions of a dump to a script, and pipes the rest into a command. That rest can be too large for a file.
- * With rows, it needs `--single-transaction` (findings/pg-restore-script-commits-at-large-objects.sh).
+ * Writes the schemas and extensions of a dump to a script, and pipes the rest of the dump into a command, because the rest can be too large
+ * for a file. If the rest includes rows, pg_restore needs `--single-transaction` (findings/pg-restore-script-commits-at-large-objects.sh).
  */
 const pipeDumpScript = `dump=$1 option=$2; shift 2
 pg_restore --list --file="$dump.list" "$dump"
@@ -117,7 +119,10 @@ sed -E '/^[0-9]+; 0 0 ACL - DATABASE /!d' "$dump.list" > "$dump.first"
 pg_restore --create --use-list="$dump.first" --file="$dump.saved" "$dump"
 pg_dump "$@" --create --schema-only --exclude-schema='*' --no-blobs --lock-wait-timeout=10s --file="$dump.present"`
 
-/** Succeeds if a database has exactly the content of a dump. Each script of pg_restore has a random key, which the hash leaves out. */
+/**
+ * Succeeds if a database has exactly the content of a dump. It compares hashes of the scripts that pg_restore prints, and leaves out the
+ * random `\restrict` key in each script.
+ */
 const compareDumpScript = String.raw`dump=$1; shift
 pg_dump "$@" --format=custom --lock-wait-timeout=10s --file="$dump.now"
 digest() { { pg_restore --file=- "$1" || echo "$1"; } | { sed -E '/^\\(un)?restrict [[:alnum:]]+$/d' || echo "$1"; } | sha256sum; }
@@ -130,12 +135,13 @@ const assertCommittedSql = 'discard all'
 /** Takes an advisory lock, because the server may still be committing the restore of a killed peer. The lock's number is "instar" in ASCII. */
 const lockRestoresSql = `do $$ begin perform pg_advisory_xact_lock(x'696e73746172'::bigint); end $$`
 
-/** Selects the ids of the database and of the schema `public`. The latter changes with each restore, which recreates that schema. */
+/** Selects the ids of the database and of the schema `public`. The schema's id changes with each restore, because a restore recreates the schema. */
 const objectIdsQuery = `select concat(oid, '.', to_regnamespace('public')::oid) from pg_database where datname = current_database()`
 
 /**
  * Calls `timescaledb_pre_restore`, and makes the commit call `timescaledb_post_restore`. The first function also stops the background jobs,
- * and a failed transaction would leave them stopped. So the script requests their restart, which waits for the end of the transaction.
+ * and a failed transaction would leave them stopped. So the script also requests a restart of the jobs. That restart takes effect when the
+ * transaction ends.
  */
 const prepareTimescaleSql = `do $$ declare home regnamespace; begin
   select extnamespace into home from pg_extension where extname = 'timescaledb';
@@ -168,9 +174,9 @@ const restoreBlockersQuery = `
     from pg_available_extension_versions where installed and superuser and not trusted and current_setting('is_superuser') = 'off'`
 
 /**
- * Empties the database, and recreates the schema `public` as in a new database, which a dump expects. Before PostgreSQL 15, a dump lacks
- * that schema's owner and may lack its grants to all users, so those are preserved. A schema that belongs to an extension can only be
- * dropped with that extension.
+ * Empties the database, and recreates the schema `public` as it is in a new database, because a dump expects that schema. Before PostgreSQL
+ * 15, a dump lacks that schema's owner and may lack its grants to all users, so the script preserves the owner and those grants. A schema
+ * that belongs to an extension can only be dropped with that extension.
  */
 const dropAllSql = `do $$ declare command text; rights text; begin
   if current_setting('server_version_num')::int >= 150000 then
@@ -190,7 +196,10 @@ const dropAllSql = `do $$ declare command text; rights text; begin
   comment on schema public is 'standard public schema';
 end $$`
 
-/** Violates a deferred constraint, which is checked at the commit. So not even a COMMIT in the script can make a test restore permanent. */
+/**
+ * Violates a deferred constraint on purpose, so that any commit of the transaction fails. Then not even a COMMIT in the restore script can
+ * make a test restore permanent.
+ */
 const forbidCommitSql = `create temporary table attempt (n int unique deferrable initially deferred);
   insert into attempt values (1), (1)`
 

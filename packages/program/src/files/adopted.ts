@@ -1,5 +1,5 @@
-// Adopts the data of an existing service. The data becomes the state in the data folder, under the name `adopted.<version>`. The peer's
-// first state record then names it as the program's state.
+// Adopts the data of an existing service. The data becomes the state in the data folder, under the name `adopted.<version>`. When the peer
+// later writes its first state record, it records that state as the program's current state.
 
 import { createReadStream, existsSync } from 'node:fs'
 import { lstat, mkdir, readdir, readlink, realpath, stat } from 'node:fs/promises'
@@ -21,7 +21,7 @@ const unfinishedAdoption = 'adopting'
  * Gives the data of an existing service to a peer that has no state yet. The folder itself becomes the peer's data folder. With `copies`,
  * the peer gets a copy instead, and the original stays unchanged.
  *
- * @param how.version the version of the network that has written the data
+ * @param how.version the version number, in this network, of the release that has written the data
  * @param how.volumes the folders of the bound volumes. Links may lead into them
  * @throws InstarError BadInput
  */
@@ -100,7 +100,10 @@ export async function assertNoOpenFiles(root: string): Promise<void> {
   }
 }
 
-/** Refuses files that contain one of the folder's paths. A service on a copy of such files would keep writing to the original. */
+/**
+ * Throws if a file contains one of the adopted folder's paths. A service that ran on a copy of such a file would keep writing to the
+ * original folder.
+ */
 async function assertNoEmbeddedPaths(files: readonly string[], paths: readonly string[]): Promise<void> {
   // Some JSON libraries escape slashes.
   const spellings = [...new Set(paths)].flatMap(path => [path, path.replaceAll('/', '\\/')])
@@ -147,7 +150,8 @@ async function assertLinkStaysInside(
 ): Promise<void> {
   const text = await readlink(link)
   const named = resolve(link, '..', text)
-  // In a copy, an absolute link would still lead to the original, and a relative one would miss the volume.
+  // If the folder is copied, an absolute link into the folder would still lead to the original, and a relative link into a volume would no
+  // longer reach that volume.
   const reachable = copies ? (isAbsolute(text) ? volumes : [root]) : [root, ...volumes]
   const isIn = (folders: readonly string[], path: string): boolean => folders.some(each => isInsideFolder(each, path))
   // The target may be missing, or lead through further links.

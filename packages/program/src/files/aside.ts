@@ -1,5 +1,5 @@
-// The folder `aside` of a store holds data on which a version has run, but which no longer belongs to any state (R24). Only the operator
-// deletes that data. A retried upgrade often leaves identical files, which are stored only once.
+// The folder `aside` in a snapshot store holds set-aside data: data on which a version has run, but which no longer belongs to any state
+// (R24). Only the operator deletes that data. A retried upgrade often leaves identical files, which are stored only once.
 
 import { randomBytes } from 'node:crypto'
 import { existsSync, lstatSync } from 'node:fs'
@@ -24,7 +24,10 @@ export async function setFilesAside(directory: string, space: string, version: n
   return path
 }
 
-/** Like {@link setFilesAside}, but also deletes the identical folders that earlier attempts of the same version have set aside. */
+/**
+ * Like {@link setFilesAside}, but also deletes each folder that an earlier attempt of the same version has set aside, if that folder equals
+ * the new one.
+ */
 export async function setFilesAsideDeduplicated(
   directory: string,
   space: string,
@@ -35,8 +38,8 @@ export async function setFilesAsideDeduplicated(
   if (newest === undefined) return
   for (const path of listAttempts(directory, version).filter(each => each !== newest)) {
     if (!(await hasSameFiles(path, newest, signal))) continue
-    // Rename the folder first, so that a partly deleted folder never looks like valid data. No record names the new path, so the cleanup
-    // after a crash deletes it.
+    // Rename the folder first, so that a partly deleted folder never looks like valid data. The state record does not list the new name, so
+    // after a crash the cleanup deletes the folder.
     const doomed = snapshotPathOf(directory, `unused.${randomBytes(8).toString('hex')}`)
     await symlinkSafeFs.rename(path, doomed)
     await symlinkSafeFs.remove(doomed)
@@ -44,8 +47,8 @@ export async function setFilesAsideDeduplicated(
 }
 
 /**
- * Checks that another attempt of a version cannot fill a disk. Each disk needs twice as much free space as the changes of the earlier
- * attempts occupy on it.
+ * Checks that another attempt to upgrade to a version cannot fill a disk. Each failed attempt leaves its changed files behind as set-aside
+ * data. On each disk, the free space must be at least twice the size of those files.
  * @param directories the directories of all parts of the state
  * @param due the states of earlier attempts that are not set aside yet
  * @throws InstarError DiskFull

@@ -11,11 +11,11 @@ import { symlinkSafeFs } from '@instar/disk'
 
 /** The extended attributes that are copied. All others belong to the machine's security policy, or to one kind of file system. */
 const copiedNames = /^(user\.|trusted\.|system\.posix_acl_)/
-/** The attributes of a state's top folder that are not copied, because they describe that particular folder and not the data in it. */
+/** Matches the extended attributes that are not copied from a state's top folder. They describe that particular folder, and not the data in it. */
 const folderSpecificNames = /^\w+\.(instar|overlay)\./
 /**
- * Marks a copy whose top folder has all attributes of the original. Copies made by Instar 0.4.0 have no attributes there, so restoring them
- * must not remove the folder's ACL.
+ * An extended attribute that marks a copy whose top folder has all attributes of the original. Instar 0.4.0 copied no attributes of the top
+ * folder. So restoring a copy without this mark must not remove the ACL of the live folder.
  */
 const completeMark = 'user.instar.complete'
 
@@ -23,7 +23,7 @@ let addon: typeof Xattr | undefined
 // Load the addon now, because a confined process cannot load native code after it has been locked down.
 if (process.platform === 'linux' && process.execArgv.includes('--allow-addons')) xattr()
 
-/** Gives `target` the owner, mode, extended attributes and modification time of `source`, which `wanted` describes. */
+/** Copies the owner, mode, extended attributes and modification time of `source` to `target`. `wanted` holds the stats of `source`. */
 export async function copyFileAttributes(source: Buffer, wanted: Stats, target: Buffer): Promise<void> {
   const { uid, gid, mode, mtimeMs } = symlinkSafeFs.at(target, entry => lstatSync(entry))
   const hasOtherOwner = uid !== wanted.uid || gid !== wanted.gid
@@ -56,7 +56,7 @@ export async function setFolderAttributes(folder: Buffer, [uid, gid, mode, exten
 /**
  * Copies the owner, mode, ACLs and extended attributes from one state's top folder to another's, as far as this process is permitted to
  * (R26).
- * @param live which of the two folders the service uses. Any other folder is a copy
+ * @param live which of the two folders the service uses. A folder that the service does not use is a copy
  */
 export async function copyFolderPermissions(
   source: string,
@@ -89,13 +89,15 @@ function maybeSetAttribute(path: Buffer, name: string, value: string | undefined
     else setExtendedAttributes(path, [[name, value]])
     return true
   } catch {
-    // The folder is another user's, its disk cannot store the value, or an ACL names a user outside the containers.
+    // This fails if the folder belongs to another user, if its disk cannot store the value, or if an ACL names a user who does not exist in
+    // the containers.
     return false
   }
 }
 
 async function setFolderOwner(folder: Buffer, uid: number, gid: number): Promise<void> {
-  // Keep a group to which the peer's user does not belong. Only root can have set it, and the copy lacks it, so it could not be restored.
+  // Leave the folder's owner unchanged if the peer's user is not in the folder's group. Only root can have set that group. The copy lacks
+  // the group, so the peer could not restore it later.
   if (process.geteuid?.() !== 0 && process.getgroups?.().includes(lstatSync(folder).gid) === false) return
   await setOwner(folder, uid, gid)
 }
@@ -119,8 +121,8 @@ export async function setOwner(path: Buffer, uid: number, gid: number): Promise<
 }
 
 /**
- * Ignores errors that mean that this process may not change an owner, which only root can. The service runs as this process's user, so it
- * can use the copy anyway.
+ * Ignores the errors that occur when this process is not permitted to change a file's owner, which needs root. The service runs as the same
+ * user as this process, so it can use the copied file anyway.
  */
 function ignoreOwnershipError(error: unknown): void {
   if (!['EPERM', 'EINVAL'].includes(errorCodeOf(error))) throw error
@@ -134,7 +136,7 @@ export function loadExtendedAttributes(path: Buffer): Map<string, string> {
   if (process.platform !== 'linux' || !isUtf8(path)) return new Map()
   const { listAttributesSync, getAttributeSync } = xattr()
   try {
-    // The library does not follow a link at the end of a path.
+    // The library for extended attributes does not follow a symbolic link at the end of a path.
     return symlinkSafeFs.at(path, entry => {
       const file = entry.toString()
       const names = listAttributesSync(file).filter(name => copiedNames.test(name))
@@ -170,7 +172,7 @@ export function describeUnrestorableEntry(path: string | Buffer, stats: Stats, r
   if (isFolder && stats.dev !== root.dev)
     return `${path.toString()} is a mount point, so move its files into the data folder`
   try {
-    // The owner of a write-protected folder can lift the protection.
+    // Require write access only for another user's folder, because this process can make its own folders writable.
     accessSync(path, constants.R_OK | (isFolder && stats.uid !== process.geteuid?.() ? constants.W_OK : 0))
     return undefined
   } catch (error) {
@@ -183,7 +185,7 @@ export function describeUnrestorableEntry(path: string | Buffer, stats: Stats, r
 async function replaceExtendedAttributes(target: Buffer, wanted: Iterable<[string, string]>): Promise<boolean> {
   const present = loadExtendedAttributes(target)
   if ([...wanted].join() === [...present].join()) return false
-  // Only a writable entry accepts attributes. An ACL can take that right away, which is why ACLs come last.
+  // Extended attributes can be set only on a writable entry. Setting an ACL can remove the write permission, so ACLs are set last.
   await symlinkSafeFs.on(target, pinned => chmod(pinned, 0o700))
   try {
     for (const name of present.keys())

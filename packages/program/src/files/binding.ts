@@ -1,5 +1,6 @@
 // Locates the files of a state directory. By default they are inside it. If the operator has named another folder, the file
-// `<directory>.binding` records that. This file is next to the directory, because a host can change everything inside.
+// `<directory>.binding` records that. This file is next to the directory, because the author's code in a host process can change everything
+// inside the directory.
 
 import { randomBytes } from 'node:crypto'
 import { existsSync, lstatSync, statSync } from 'node:fs'
@@ -10,7 +11,7 @@ import { isInsideFolder, replaceFileAtomically, scratchSuffix, symlinkSafeFs } f
 /** The name of the file that records which peer uses a folder that was adopted in place. */
 export const claimFileName = '.instar-peer'
 
-/** A folder that the operator has chosen for a state's files. Its paths contain no symbolic links. */
+/** The record of a folder that the operator has chosen for a state's files. The paths in this record contain no symbolic links. */
 interface FolderBinding {
   readonly folder: string
   /** Where the folder's disk was mounted when it was bound. */
@@ -19,10 +20,13 @@ interface FolderBinding {
   readonly store?: string | undefined
 }
 
-/** The name of the snapshot folder inside a bound folder. A snapshot folder next to a bound folder has this name as its suffix. */
+/**
+ * The name of the snapshot folder, if it lies inside a folder that the operator has chosen (bound). If the snapshot folder lies next to the
+ * bound folder instead, its name ends with this text.
+ */
 export const snapshotsFolderName = '.instar-snapshots'
 
-/** Returns the path of a directory's binding file. No service may have write access to it. */
+/** Returns the path of the file that records to which folder a state directory is bound. No service may have write access to that file. */
 export function bindingFileOf(directory: string): string {
   return `${resolve(directory)}.binding`
 }
@@ -30,7 +34,7 @@ export function bindingFileOf(directory: string): string {
 /** Returns the folder to which a state directory is bound. Undefined if the files are inside the directory. @throws InstarError StateDamaged */
 export function findFolderBinding(directory: string): FolderBinding | undefined {
   const path = bindingFileOf(directory)
-  // Ignore binding files in the scratch folder. A rehearsal's copy is never bound, and a host could forge such a file.
+  // Ignore binding files in the scratch folder. A rehearsal's copy is never bound, and the author's code in a host process could forge such a file.
   if (dirname(path).endsWith(scratchSuffix) || !existsSync(path)) return undefined
   const binding = maybeParseJson(symlinkSafeFs.text(path) ?? '') as FolderBinding | undefined
   if (typeof binding?.folder === 'string') return binding
@@ -41,7 +45,8 @@ export function findFolderBinding(directory: string): FolderBinding | undefined 
 export async function bindDataFolder(directory: string, folder: string): Promise<void> {
   const before = findFolderBinding(directory)
   const used = snapshotStoreOf(directory)
-  // If the snapshot store was inside the old folder, it has moved with that folder.
+  // If the snapshot store was inside the previously bound folder, the operator may have moved it along with that folder. So also look for
+  // it inside the new folder.
   const moved =
     before !== undefined && isInsideFolder(before.folder, used) ? [join(folder, relative(before.folder, used))] : []
   const kept = [...moved, used].find(each =>
@@ -52,7 +57,7 @@ export async function bindDataFolder(directory: string, folder: string): Promise
   await writeFolderBinding(directory, folder, store === resolve(directory) ? undefined : store)
 }
 
-/** Records a binding durably. */
+/** Durably records the folder to which a state directory is bound. */
 export function writeFolderBinding(directory: string, folder: string, store?: string): Promise<void> {
   const binding: FolderBinding = { folder, mountPoint: findMountPoint(folder), store }
   return replaceFileAtomically(bindingFileOf(directory), `${JSON.stringify(binding)}\n`, 0o600)
@@ -68,12 +73,15 @@ export function dataFolderOf(directory: string): string {
   )
 }
 
-/** Returns the folder that holds the snapshots, and the data that is set aside. */
+/** Returns the snapshot store: the folder that holds the snapshots, and the data that rollbacks have set aside. */
 export function snapshotStoreOf(directory: string): string {
   return findFolderBinding(directory)?.store ?? resolve(directory)
 }
 
-/** Lists the folders outside a directory that hold its files. None of them lies inside another. */
+/**
+ * Lists the external folders to which a state directory is bound: its data folder and its snapshot store. The store is left out if it lies
+ * inside the data folder.
+ */
 export function listBoundFolders(directory: string): string[] {
   const { folder, store } = findFolderBinding(directory) ?? {}
   if (folder === undefined) return []

@@ -1,4 +1,4 @@
-// The inner loop of write-differences.ts. Threads load this file too, so it imports only Node's own modules.
+// The inner loop of write-differences.ts. Worker threads load this file too, so it imports only Node's built-in modules.
 
 import { read, readSync, write, writeSync } from 'node:fs'
 import { promisify } from 'node:util'
@@ -44,7 +44,7 @@ export async function writeDifferingBlocks(
 ): Promise<boolean> {
   const { chunkBytes, read, write } = isUrgent ? syncAccess : asyncAccess
   const [wanted, present] = [Buffer.allocUnsafe(Math.min(size, chunkBytes)), Buffer.alloc(Math.min(size, chunkBytes))]
-  // Any difference rewrites a whole block. A new file gets larger blocks, because small holes would fragment it.
+  // If any byte differs, the whole block is rewritten. A new file uses larger blocks, because many small sparse holes would fragment it.
   const blockBytes = isEmpty ? 64 * 1024 : 4096
   let writes = 0
   for (;;) {
@@ -55,7 +55,7 @@ export async function writeDifferingBlocks(
       const reads = [read(source, wanted, 0, length, at), isEmpty ? length : read(target, present, 0, length, at)].map(
         async each => each
       )
-      // Both files must stay open until both reads have ended.
+      // Wait for both reads even if one fails, because both files must stay open until both reads have ended.
       await Promise.allSettled(reads)
       const count = Math.min(...(await Promise.all(reads)))
       // The running service has shortened the file. The next round notices that change.
@@ -70,12 +70,12 @@ export async function writeDifferingBlocks(
   }
 }
 
-/** Makes all threads stop after their current part. */
+/** Makes all threads stop once they have compared their current 1 MiB part of the file. */
 export function cancelFileComparison({ begun, size }: FileComparisonJob): void {
   Atomics.store(begun, 0, Math.ceil(size / partBytes))
 }
 
-/** Lists the runs of blocks in which two buffers of one length differ. */
+/** Lists the ranges of consecutive blocks in which two buffers of equal length differ. */
 function listDifferingRanges(a: Buffer, b: Buffer, blockBytes: number): Array<{ start: number; end: number }> {
   const ranges: Array<{ start: number; end: number }> = []
   if (a.equals(b)) return ranges

@@ -1,5 +1,5 @@
-// A worker thread that helps to compare large files. It reports a failure without details, because write-differences.ts then repeats the
-// work alone, and gets the same error.
+// A worker thread that helps to compare large files. It reports a failure without details. write-differences.ts then repeats the comparison
+// without threads, and so encounters the error itself.
 
 import { parentPort } from 'node:worker_threads'
 import { type FileComparisonJob, writeDifferingBlocks } from './compare-parts.js'

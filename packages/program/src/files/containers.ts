@@ -33,8 +33,8 @@ export class ContainerFileOwnership {
   }
 
   /**
-   * Starts the helper process through which this process accesses the files of container users. Never rejects, because starting a container
-   * later reports what the machine lacks.
+   * Starts the helper process through which this process accesses the files of container users. Never rejects. If the machine lacks a
+   * requirement, the later start of a container reports that.
    */
   async open(): Promise<void> {
     if (this.mayExist) await enableFileHelper().catch(() => undefined)
@@ -55,7 +55,7 @@ export class ContainerFileOwnership {
     for (const { bundle } of processes) await this.ensureOwnedLayer(bundle, await folderOf(bundle))
   }
 
-  /** Returns the overlay layer with those files of an image that do not belong to root. Creates it if it is missing. */
+  /** Returns the overlay layer that holds an image's files whose owner is not the user root. Creates the layer if it is missing. */
   async ensureOwnedLayer(bundle: string, image: string): Promise<string> {
     const layer = join(this.#paths.images, bundle)
     if (!existsSync(layer)) await this.#serialize(() => withDiskErrors(layer, () => createNonRootLayer(image, layer)))
@@ -74,7 +74,7 @@ export class ContainerFileOwnership {
       })
   }
 
-  /** Prepares the volumes for the commands of a program. Call it after the snapshot, and before any command runs. */
+  /** Prepares the volumes for the commands of a program. Call it after the upgrade has taken its snapshot, and before any command runs. */
   async enter(job: VolumesJob): Promise<void> {
     const { program, stateDirectory, volumes, signal } = job
     if (!hasContainers(program)) return this.#returnFilesToPeerUser(job)
@@ -87,8 +87,8 @@ export class ContainerFileOwnership {
   }
 
   /**
-   * Changes the owners of volumes that a release without containers has used, and in which one user owned all files. Each volume goes to
-   * the container user who will write to it.
+   * Changes the owners of volumes that a release without containers has used. Under that release, one user owned all files. The new owner
+   * of each volume is the container user who will write to it.
    */
   async setOwners(job: VolumesJob): Promise<void> {
     for (const volume of await listMountedVolumes(job, this.#paths)) {
@@ -99,8 +99,8 @@ export class ContainerFileOwnership {
   }
 
   /**
-   * Returns the files to the peer's user, because a release without containers can use no others. A program that runs as root can use all
-   * files anyway.
+   * Makes the peer's user the owner of the files again, because a release without containers cannot use the files of other users. A program
+   * that runs as root can use all files anyway.
    */
   async #returnFilesToPeerUser(job: VolumesJob): Promise<void> {
     if (!this.mayExist || (fileHelper === undefined && (job.program.image === undefined || process.geteuid?.() !== 0)))

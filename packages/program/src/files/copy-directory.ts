@@ -1,7 +1,7 @@
 // Copies a directory in rounds, so that its service can keep running until the last round. Each round copies only what has changed.
 // scan-directory.ts finds those changes, and explains the form of the paths.
 //
-// The service can replace any entry by a link at any time. So all access goes through `symlinkSafeFs`.
+// The service can replace any entry with a symbolic link at any time. To prevent symlink attacks, all access goes through `symlinkSafeFs`.
 
 import { randomBytes } from 'node:crypto'
 import { linkSync, lstatSync } from 'node:fs'
@@ -38,15 +38,18 @@ export interface DirectoryCopyInit {
   readonly isSuspended?: boolean
   /** Makes a round fail with DiskFull before it uses up the free space that the running service needs. */
   readonly leavesRoom?: boolean
-  /** Flushes the disk while a long round runs. One large sync at its end would stall the writes of the service. */
+  /** Whether to flush to the disk repeatedly during a long round. One large sync at the end of the round would stall the writes of the service. */
   readonly flushesEarly?: boolean
   /** For a snapshot: the earlier snapshot, with which it shares unchanged files through hard links. */
   readonly base?: SnapshotBase | undefined
   /** A second base snapshot. It is used only if the disk has no space for the files that `base` cannot share. */
   readonly fallbackBase?: SnapshotBase | undefined
-  /** Whether each round syncs its result to the disk, and that of all earlier rounds. */
+  /** Whether each round ends by syncing the copy to the disk, including the unsynced writes of earlier rounds. */
   readonly isDurable?: boolean
-  /** Lists the files that the service has open. Without it, the rounds compare the contents of all files that have changed in the last seconds. */
+  /**
+   * Lists the files that the service has open. If this function is absent, each round compares the contents of all files that have changed
+   * in the last few seconds.
+   */
   readonly openFiles?: OpenInodeLookup | undefined
   readonly threads?: CompareThreadPool | undefined
   /** Receives the size of the copy after each part of the work. */
@@ -79,12 +82,12 @@ export class DirectoryCopy {
   /** The fingerprints of the copied files, by their paths. */
   readonly fingerprints = new Map<string, number>()
   #bytes = 0
-  /** The number of writes so far. If a round has written nothing, another round could not be shorter. */
+  /** The number of writes so far. After a round without writes, the copy needs no further round to catch up. */
   #writes = 0
   #init: DirectoryCopyInit
   /** The mark (a summary of the metadata) that each copied path had before it was read. A different mark means that the path has changed. */
   readonly #marks = new Map<string, string>()
-  /** The inode of each path that is shared with the base. */
+  /** The inode of each file that is hard-linked to the base snapshot, by path. */
   readonly #shared = new Map<string, number>()
   readonly #sharedInodes = new Set<number>()
   readonly #unsynced = new Set<string>()
@@ -114,7 +117,10 @@ export class DirectoryCopy {
     })
   }
 
-  /** Copies while the service runs, until the rounds stop getting shorter. `finish` should then take as long as the last round. */
+  /**
+   * Copies the directory in rounds while the service runs, until the rounds stop getting shorter. `finish` should then take about as long
+   * as the last of these rounds.
+   */
   async catchUp(changes?: Partial<DirectoryCopyInit>): Promise<DirectoryCopyResult> {
     this.#init = { ...this.#init, ...changes }
     if (this.#helper) return this.#continueIn(this.#helper, 'catchUp')
@@ -152,8 +158,8 @@ export class DirectoryCopy {
     const { changed, hardLinks, locked, size } = this.#classifyEntries(found.values())
     const update = (entry: ScannedEntry): Promise<void> => this.#update(entry)
     const { inPlace = [], folders = [], others = [] } = Object.groupBy(changed, each => this.#batchOf(each))
-    // Delete and update concurrently. A database deletes its log when it stops, and the disk can free those blocks while the database file
-    // is compared.
+    // Delete and update concurrently. For example, a database deletes its log when it stops. The disk can then free the log's blocks while
+    // the database file is compared.
     await awaitAllBeforeThrowing([this.#remove(gone.reverse()), this.#runInBatches(inPlace, 1, update)])
     await this.#runInBatches(folders, 1, update)
     const copied = await this.#fitOnDisk(await this.#linkToBase(others, this.#init.base))
@@ -181,7 +187,11 @@ export class DirectoryCopy {
       await symlinkSafeFs.on(this.#target(path), folder => chmod(folder, (stats.mode & 0o7777) | added))
   }
 
-  /** Returns the entries to copy. If they do not fit on the disk, it shares files with the fallback base. @throws InstarError DiskFull */
+  /**
+   * Returns the entries that must be copied. If they do not fit on the disk, it first hard-links the unchanged files to the snapshot
+   * `fallbackBase`.
+   * @throws InstarError DiskFull
+   */
   async #fitOnDisk(entries: readonly ScannedEntry[]): Promise<readonly ScannedEntry[]> {
     const { from, to, leavesRoom, fallbackBase } = this.#init
     const rest = this.#lacksSpace ? await this.#linkToBase(entries, fallbackBase) : entries
@@ -206,13 +216,14 @@ export class DirectoryCopy {
     this.#unsynced.clear()
   }
 
-  /** Hard-links the files that are unchanged in the base snapshot. Returns the other entries. */
+  /** Hard-links each file that equals its counterpart in the base snapshot, instead of copying it. Returns the other entries. */
   async #linkToBase(
     entries: readonly ScannedEntry[],
     base: SnapshotBase | undefined
   ): Promise<readonly ScannedEntry[]> {
     if (base === undefined) return entries
-    // Do not share large open files. A database may write to its file when it stops, and callers would then wait for a complete copy of it.
+    // Do not hard-link large open files to the base snapshot. A database may write to its file when it stops. The linked file would then
+    // need a complete copy while callers wait.
     const isBusy = ({ stats }: ScannedEntry): boolean =>
       stats.size > largeFileBytes && this.#scan.open?.has(stats.ino) === true
     const wanted = entries.filter(each => each.stats.isFile() && !this.#isUnsharedEntry(each.path) && !isBusy(each))
@@ -229,7 +240,8 @@ export class DirectoryCopy {
           symlinkSafeFs.on(this.#target(folder), to => shareAll(from.toString('latin1'), to.toString('latin1')))
         )
       } catch {
-        // The base lacks this folder, or the file system has no hard links. The copy reports any other problem.
+        // The base snapshot lacks this folder, or the file system has no hard links. The files are then copied instead, which reports any
+        // other problem.
         this.#init.signal.throwIfAborted()
       }
     }
@@ -246,7 +258,7 @@ export class DirectoryCopy {
       if (!(await base.equals(entry, this.#source(path), kept, () => this.#yieldToEventLoop()))) return false
       if (isNew) this.#unsynced.add(path)
     }
-    // Never link two separate files of the data to the same inode.
+    // Two separate source files must never become hard links to the same inode in the copy.
     if (isNew ? this.#sharedInodes.has(kept.ino) : this.#shared.get(path) !== kept.ino) return false
     if (isNew) linkSync(existing, target)
     if (isNew) this.#writes++
@@ -256,7 +268,7 @@ export class DirectoryCopy {
     return true
   }
 
-  /** Finds the entries that need work, in one pass. `locked` lists the directories on which their owner lacks full permissions. */
+  /** Finds the entries that need work, in one pass. `locked` lists the directories whose owner lacks the read, write or execute permission. */
   #classifyEntries(entries: Iterable<ScannedEntry>) {
     const [changed, hardLinks, locked]: [ScannedEntry[], ScannedEntry[], ScannedEntry[]] = [[], [], []]
     const size = { files: 0, bytes: 0 }
@@ -276,8 +288,8 @@ export class DirectoryCopy {
   }
 
   /**
-   * Assigns an entry to a batch. Directories are created before their contents. A large file that the copy already has is updated in place,
-   * and so can go first.
+   * Assigns an entry to a batch. Directories have their own batch, so that they are created before their contents. A large file that the
+   * copy already has is updated in place, so its batch can run before the directories.
    */
   #batchOf({ path, stats }: ScannedEntry): 'inPlace' | 'folders' | 'others' {
     if (stats.isDirectory()) return 'folders'
@@ -335,11 +347,11 @@ export class DirectoryCopy {
     if (isWritten && (!stats.isFile() || stats.size > largeFileBytes)) this.#unsynced.add(dirname(path))
   }
 
-  /** Creates an entry as a hard link to the file whose path is in the entry's mark. */
+  /** Creates a hard link in the copy. The entry's `mark` contains the path of the file to link to. */
   async #link({ path, mark }: ScannedEntry): Promise<void> {
     const [first, target] = [this.#target(mark.slice(1)), this.#target(path)]
     const [wanted, present] = [first, target].map(each => lstatSync(each, { bigint: true, throwIfNoEntry: false })?.ino)
-    // The first name is missing if the running service has just deleted it. The next round notices that change.
+    // The link's target is missing if the running service has just deleted it. The next round notices that change.
     if (wanted === undefined || wanted === present) return
     await symlinkSafeFs.remove(target)
     await symlinkSafeFs.at(first, existing => symlinkSafeFs.at(target, name => link(existing, name)))
@@ -357,7 +369,10 @@ export class DirectoryCopy {
     )
   }
 
-  /** Flushes a source file that may be open, if a later round relies on its mark to detect changes. */
+  /**
+   * Flushes a source file that the service may have open, if a later round will rely on the file's metadata (its mark) to detect changes.
+   * After a flush, the next `mmap` write updates the change time again.
+   */
   async #flush({ path, mark, mayBeOpen }: ScannedEntry): Promise<void> {
     if (mayBeOpen === true && mark !== unsureMark && !this.#isLast) await symlinkSafeFs.sync(this.#source(path))
   }

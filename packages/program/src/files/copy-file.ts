@@ -11,7 +11,7 @@ import { writeFileDifferences, type WriteDifferencesInit } from './write-differe
 export const largeFileBytes = 1024 * 1024
 
 /**
- * Copies the contents of a file, and preserves its holes. Returns whether it has written anything.
+ * Copies the contents of a file, and preserves the holes of a sparse file. Returns whether it has written anything.
  * @param source a path that `symlinkSafeFs` has pinned to an open file
  */
 export async function copyFileContents(
@@ -30,7 +30,10 @@ export async function copyFileContents(
   return (await symlinkSafeFs.on(target, file => writeFileDifferences({ ...how, size, source, target: file }))) || isNew
 }
 
-/** Checks that copies of these entries of `from` fit into the folder `to`. Reflinks need no space. @throws InstarError DiskFull */
+/**
+ * Checks that copies of these entries of the folder `from` fit into the folder `to`. Reflinks (copy-on-write clones) need no space.
+ * @throws InstarError DiskFull
+ */
 export async function assertDiskSpaceForCopy(
   entries: readonly ScannedEntry[],
   from: string,
@@ -50,7 +53,7 @@ export async function assertDiskSpaceForCopy(
   )
   await symlinkSafeFs.remove(probe)
   if (canClone && free >= spare) return
-  // Omit this advice for a rollback, which is the case without spare space, because a rollback must not leave out a volume.
+  // A rollback must not leave out a volume, so its error omits this advice. For a rollback, `spare` is 0.
   const orKeep = ', or mark a volume of media as kept with `instar service volume keep <volume>`'
   throw new InstarError(
     'DiskFull',
@@ -68,7 +71,7 @@ async function maybeReflink(source: Buffer, target: Buffer): Promise<boolean> {
   try {
     await copyFile(source, clone, constants.COPYFILE_FICLONE_FORCE | constants.COPYFILE_EXCL)
   } catch {
-    // Most file systems cannot clone files. Any other problem shows when the file is read.
+    // Most file systems cannot clone files. If the clone has failed for another reason, the ordinary copy that follows reports the problem.
     return false
   }
   await rename(clone, target)

@@ -44,7 +44,10 @@ export interface OccupantRequest {
   readonly space: string
   /** The states that are still needed. The files now in the data folder are deleted unless their state is one of these. Default: all states. */
   readonly keep?: readonly string[] | undefined
-  /** The states of failed attempts. If such a state is in the data folder, and its files equal those of `space`, they are deleted. */
+  /**
+   * The states of failed upgrade attempts. If such a state is in the data folder, and its files equal those of the state `space`, the
+   * failed state's files are deleted.
+   */
   readonly failed?: readonly string[] | undefined
 }
 
@@ -57,8 +60,8 @@ interface PreparedWork {
 }
 
 /**
- * The snapshot or swap that has been prepared for each state directory. It is never persisted, because a power loss can change a file
- * without changing its timestamps.
+ * The snapshot or snapshot restore (swap) that has been prepared for each state directory. This map is kept only in memory. After a power
+ * loss it would be unreliable, because a file can then have changed without a new timestamp.
  */
 const prepared = new Map<string, PreparedWork>()
 
@@ -101,7 +104,7 @@ export async function moveStateIntoDataFolder(
     for (const name of await listServiceEntries(data, reserved)) await symlinkSafeFs.remove(joinPathBytes(data, name))
     await symlinkSafeFs.sync(data)
   } else if (before !== undefined) {
-    // Release the reserved disk space, because on a full disk the new folder needs it.
+    // Release the disk space that was reserved for a swap, because on a full disk the new snapshot folder needs that space.
     await reserveDiskSpaceForSwap(stateDirectory, 0)
     await createSnapshotDirectory(stateDirectory, before)
     await moveStateEntries(stateDirectory, { phase: 'out', space: before }, signal)
@@ -185,7 +188,7 @@ export async function prepareSnapshot(
   }
 }
 
-/** Returns the copy of the unfinished snapshot, or begins one. */
+/** Returns the `DirectoryCopy` that is filling the unfinished snapshot, or starts a new one. */
 async function findOrBeginCopy(stateDirectory: string, isLive: boolean, signal: AbortSignal): Promise<DirectoryCopy> {
   const [from, to] = [dataFolderOf(stateDirectory), pendingSnapshotPathOf(stateDirectory)]
   const begun = prepared.get(stateDirectory)?.copy
@@ -206,8 +209,8 @@ export async function isDataFolderLarge(directory: string): Promise<boolean> {
 }
 
 /**
- * Creates a rehearsal's data folder as the upper layer of an overlay. It gets the real folder's owner and mode, because the overlay's top
- * directory inherits them.
+ * Creates a rehearsal's data folder as the upper (writable) layer of an overlay. The new folder takes the real folder's owner and mode,
+ * because the overlay's top directory inherits both from its upper layer.
  */
 export async function createOverlayUpperFolder(copy: string, real: string): Promise<void> {
   if (fileHelper) return fileHelper.call('createOverlayUpperFolder', copy, real)
@@ -215,12 +218,12 @@ export async function createOverlayUpperFolder(copy: string, real: string): Prom
   await copyFolderPermissions(real, dataFolderOf(copy), 'source')
 }
 
-/** Returns the sizes of snapshots in bytes. A hard-linked file counts only for the first snapshot that has it. */
+/** Returns the sizes of snapshots in bytes. A hard-linked file adds only to the size of the first snapshot that contains it. */
 export async function measureSnapshotSizes(stateDirectory: string, spaces: readonly string[]): Promise<number[]> {
   if (fileHelper) return fileHelper.call('measureSnapshotSizes', stateDirectory, spaces)
   const [sizes, seen] = [new Array<number>(), new Set<number>()]
   for (const space of spaces) {
-    // The root file system of an earlier image has no snapshot. It stays in its data folder until its state is deleted.
+    // The root file system of an earlier image has no snapshot. Its files stay in that volume's own data folder until their state is deleted.
     const isInFolder = isImageRootVolume(basename(stateDirectory)) && isStateInDataFolder(stateDirectory, space)
     const path = isInFolder ? dataFolderOf(stateDirectory) : snapshotPathOf(stateDirectory, space)
     sizes.push((await measureTreeBytes(path, { left: Infinity }, seen)) ?? 0)
@@ -228,7 +231,7 @@ export async function measureSnapshotSizes(stateDirectory: string, spaces: reado
   return sizes
 }
 
-/** Returns the size in bytes that a snapshot would have. */
+/** Returns the size in bytes that a snapshot of the data folder would have. */
 export async function measureDataFolderBytes(stateDirectory: string): Promise<number> {
   const data = dataFolderOf(stateDirectory)
   const store = snapshotStoreOf(stateDirectory)
@@ -244,8 +247,8 @@ export async function discardSnapshot(stateDirectory: string, keptMs = 0): Promi
   await symlinkSafeFs.remove(dirname(pendingSnapshotPathOf(stateDirectory)))
   const occupant = findOccupant(stateDirectory)
   if (occupant === undefined || occupant.phase === 'at') await discardSnapshotSwap(stateDirectory)
-  // A snapshot that was interrupted just before completion already has the current state's name. Delete it, because the next snapshot needs
-  // that name.
+  // If a snapshot was interrupted just before completion, its folder is already named after the current state. Delete that folder, because
+  // the next snapshot needs the name.
   if (occupant?.phase === 'at') await symlinkSafeFs.remove(snapshotPathOf(stateDirectory, occupant.space))
 }
 
@@ -273,7 +276,7 @@ export async function takeSnapshot(
     await symlinkSafeFs.rename(files, kept)
     await Promise.all([dirname(kept), snapshotStoreOf(stateDirectory)].map(symlinkSafeFs.sync))
     await setOccupant(stateDirectory, { phase: 'at', space: to })
-    // Do not delete the now empty parent folder of the snapshot, because paused callers would wait for that.
+    // Do not delete the now empty folder in which the snapshot was prepared, because that would lengthen the pause for callers.
     takePrepared(stateDirectory)
     cacheSnapshotFingerprints(stateDirectory, kept, copy.fingerprints.values())
   } catch (thrown) {
@@ -283,8 +286,8 @@ export async function takeSnapshot(
 }
 
 /**
- * Moves the snapshots from inside a bound folder to the peer's disk. A container could otherwise make them unreadable, or change the owner
- * of all their files.
+ * Moves the snapshots to the peer's disk, if they lie inside a folder that the operator has chosen (bound). In that folder, a container
+ * could make them unreadable, or change the owner of all their files.
  */
 export async function moveSnapshotsToPeerDisk(directory: string, signal: AbortSignal): Promise<void> {
   const { folder = '', store } = findFolderBinding(directory) ?? {}
@@ -360,8 +363,9 @@ async function moveStateEntries(
 }
 
 /**
- * Renames all entries of a folder. Returns false if some are left, because the target is on another file system. During a move, another
- * process such as a cron job may create an entry in the data folder. If the state has the same name, that new entry gets a suffix.
+ * Moves all entries of a folder by renaming them. Returns false if some are left, because the target is on another file system. During a
+ * move, another process such as a cron job may create an entry in the data folder. If the state has an entry with the same name, the new
+ * entry is given a `.stray` suffix.
  */
 export async function moveEntriesByRename(
   from: string,

@@ -1,5 +1,6 @@
-// A snapshot shares no file with data that is set aside (R26). So each further rollback sets a whole copy aside, and retries could fill the
-// disk (R24). To prevent that, the folders that are set aside share their identical files through hard links.
+// A snapshot shares no file with set-aside data, which a rollback has abandoned (R26). So each further rollback sets a whole copy of the
+// data aside, and retries of an upgrade could fill the disk (R24). To prevent that, the set-aside folders share their identical files with
+// each other through hard links.
 
 import { linkSync, lstatSync, renameSync } from 'node:fs'
 import { basename, dirname, join } from 'node:path'
@@ -28,7 +29,7 @@ export async function deduplicateAside(directory: string, signal: AbortSignal): 
 async function linkEqualFiles(directory: string, earlier: string, later: string, signal: AbortSignal): Promise<void> {
   const [base, from] = [new SnapshotBase(directory, earlier), toLatin1Path(later)]
   const [temporary, rest] = [join(snapshotStoreOf(directory), 'link'), () => nextTurn(undefined, { signal })]
-  // Never link two separate files of one folder to the same inode.
+  // The inodes that have been linked so far. Two separate files of one folder must never become hard links to the same inode.
   const linked = new Set<number>()
   const maybeLink = async (entry: ScannedEntry): Promise<void> => {
     const [one, other] = [latin1PathToBuffer(base.path + entry.path), latin1PathToBuffer(from + entry.path)]

@@ -1,5 +1,6 @@
 // Locates the files of each state (§8). One state, the *occupant*, has its files in the data folder, whose path never changes. Every other
-// state has the directory `files/<name of the state>` in the store. Directories that the record `meta` does not mention are deleted.
+// state has the directory `files/<name of the state>` in the snapshot store. Directories that the state record `meta` does not mention are
+// deleted.
 
 import { accessSync, constants, existsSync, lstatSync } from 'node:fs'
 import { chmod, lstat, mkdir, readdir } from 'node:fs/promises'
@@ -19,29 +20,35 @@ const filesFolder = 'files'
 const ownerOnly = 0o700
 const occupantFolder = 'occupant'
 
-/** The folder in a state directory that holds, for each old state, the list of its parts, such as volumes and databases. */
+/** The folder in a state directory that holds one list for each old state. The list names the state's parts, such as volumes and databases. */
 export const partListsFolder = 'parts'
 
-/** The state whose files are in the data folder (`at`), or are being moved `in` or `out`. After `gone`, the data folder is empty. */
+/**
+ * The state that occupies the data folder. Its files are in the folder (phase `at`), or are being moved `in` or `out`. In the phase `gone`,
+ * they have left, and the folder is empty.
+ */
 export interface DataFolderOccupant {
-  /** The phases `gather` and `place` belong to swap-differences.ts. */
+  /** The phases `gather` and `place` occur only while a snapshot is restored by swapping the differing entries; see swap-differences.ts. */
   readonly phase: 'in' | 'at' | 'out' | 'gone' | 'gather' | 'place'
   readonly space: string
-  /** The id in the names of a move's temporary folders. It is random, so the service's files cannot have these names. */
+  /**
+   * A random id that is part of the names of the temporary folders during a move. Because it is random, the service's files cannot have the
+   * same names.
+   */
   readonly move?: string | undefined
 }
 
 /** The entries at the top of an operator's folder that do not belong to the service. They are never copied, moved or deleted. */
 export const reservedNames: readonly string[] = ['lost+found', claimFileName, snapshotsFolderName]
 
-/** Whether an entry at the top of an operator's folder belongs to the service. */
+/** Whether an entry at the top of a folder that the operator has chosen belongs to the service, which means that its name is not reserved. */
 export function isServiceEntry(name: string): boolean {
   return !reservedNames.includes(name)
 }
 
 /**
- * Lists the names in a data folder that do not belong to the service. The peer stores its own entries only in a bound folder, so in any
- * other folder the service may use those names too (R26).
+ * Lists the names in a data folder that do not belong to the service. The peer stores entries of its own only in a folder that the operator
+ * has chosen (bound). In any other data folder, the peer's names are not reserved, so the service may use them (R26).
  */
 export function listReservedNames(directory: string): readonly string[] {
   if (findFolderBinding(directory) !== undefined) return reservedNames
@@ -59,7 +66,10 @@ export function isFolderUnreadable(path: string | Buffer): boolean {
   }
 }
 
-/** Whether the data folder is empty and not adopted. A program's own settings can name an adopted folder, even without `{data}`. */
+/**
+ * Whether the data folder is empty and was not adopted from an existing service. An adopted folder always counts as used, because the
+ * program's own settings can name it even without the placeholder `{data}`.
+ */
 export function isDataFolderUnused(stateDirectory: string): boolean {
   const reserved = listReservedNames(stateDirectory)
   return (
@@ -68,7 +78,7 @@ export function isDataFolderUnused(stateDirectory: string): boolean {
   )
 }
 
-/** Returns the occupant of the data folder, or `undefined` if there is none. */
+/** Returns the state whose files are in the data folder, or are being moved into or out of it. Returns `undefined` if there is none. */
 export function findOccupant(stateDirectory: string): DataFolderOccupant | undefined {
   const [name = ''] = symlinkSafeFs.list(join(stateDirectory, occupantFolder))
   const [, phase, space, move] =
@@ -76,7 +86,10 @@ export function findOccupant(stateDirectory: string): DataFolderOccupant | undef
   return space === undefined ? undefined : { phase: phase as DataFolderOccupant['phase'], space, move }
 }
 
-/** Durably records which state is in the data folder, as the name of an empty file. Renaming that file is atomic, and works on a full disk. */
+/**
+ * Durably records which state is in the data folder. The record is the name of an empty file, because renaming that file is atomic, and
+ * works on a full disk.
+ */
 export async function setOccupant(stateDirectory: string, { phase, space, move }: DataFolderOccupant): Promise<void> {
   const record = join(stateDirectory, occupantFolder)
   const path = join(
@@ -103,12 +116,15 @@ export function snapshotPathOf(stateDirectory: string, space: string): string {
   return join(snapshotStoreOf(stateDirectory), filesFolder, space)
 }
 
-/** Returns the path of the file that lists the parts of a program's state. Only a state that is out of use has such a file. */
+/**
+ * Returns the path of the file that lists the parts of a program's state (data folder, volumes and databases). Only a state that is out of
+ * use has such a file.
+ */
 export function partListPathOf(stateDirectory: string, space: string): string {
   return join(stateDirectory, partListsFolder, basename(snapshotPathOf(stateDirectory, space)))
 }
 
-/** Creates an empty state directory with owner-only access, and returns its path. Throws if the directory exists. */
+/** Creates the empty directory for a state's snapshot, and returns its path. Only its owner can access it. Throws if the directory exists. */
 export async function createSnapshotDirectory(stateDirectory: string, space: string): Promise<string> {
   const path = snapshotPathOf(stateDirectory, space)
   await symlinkSafeFs.makeFolder(dirname(path))
@@ -124,7 +140,7 @@ export async function findStateFolder(stateDirectory: string, space: string): Pr
   return (await lstat(path).catch(ignoreMissingFile))?.isDirectory() === true ? path : undefined
 }
 
-/** Returns the path of an object's directory. @throws InstarError StateDamaged if it is missing */
+/** Returns the folder with the files of the state `space`. @throws InstarError StateDamaged if it is missing */
 export async function requireStateFolder(stateDirectory: string, space: string): Promise<string> {
   const path = await findStateFolder(stateDirectory, space)
   if (path === undefined)
@@ -151,7 +167,7 @@ export async function syncChangedEntries(
   if (fileHelper) return fileHelper.call('syncChangedEntries', path, signal, sinceMs, reserved)
   signal.throwIfAborted()
   const found = lstatSync(path)
-  // Ignore missing entries, because a process that is still in its first start may delete some meanwhile.
+  // Ignore missing entries. A process of the new version may still be migrating its data, and may delete entries meanwhile.
   for (const name of found.isDirectory() ? await listServiceEntries(path, reserved) : [])
     await syncChangedEntries(joinPathBytes(path, name), signal, sinceMs, []).catch(ignoreMissingFile)
   if ((found.isDirectory() || found.isFile()) && found.ctimeMs >= sinceMs) await symlinkSafeFs.sync(path)

@@ -1,15 +1,17 @@
-// Manages the folders of a program besides `{data}`. Each has the directory `volumes/<name>`, which works like a state directory without a
-// database. Only the peer can access that directory.
+// Manages the folder volumes of a program, which are its folders besides `{data}`. Each volume has the directory `volumes/<name>`, which
+// works like a state directory without a database. Only the peer can access that directory.
 //
 // One rule keeps a volume at the same state as the data folder. Before a command runs on a state, the volume's snapshot of that state is
-// restored. If there is none, the volume's files continue in that state, and the previous state gets a snapshot. The rule needs no record
-// of its own, so it also recovers from a crash between two folders.
+// restored. If there is no such snapshot, the volume's present files are assigned to that state, and the peer takes a snapshot of them for
+// the previous state. The rule needs no record of its own, so it also recovers from a crash after which only some folders were switched.
 //
-// A release may keep or drop a volume that an earlier one rolled back. Its files are then *loose*: they belong to no state, so the peer
-// never deletes them. The root of an image (roots.ts) is the exception: it stays with its last state, and is deleted with that state.
+// A release may mark a volume as kept, or drop it, although an earlier release included it in rollbacks. The volume's files are then
+// *loose*: they belong to no state, so the peer never deletes them. The root file system of an image (roots.ts) is the exception: it stays
+// with its last state, and is deleted with that state.
 //
-// A state can be older than a volume. The volume must then lose its newer content, or the migration step that filled it would run twice
-// (R26). It returns to its next snapshot, which has the files from before that step. After the restore of a backup, it becomes empty.
+// The peer may return to a state from before a volume existed. The volume must then lose its newer content, or the migration step that
+// filled it would run twice (R26). So the volume returns to its next newer snapshot, which has the files from before that step. After the
+// restore of a backup, the volume becomes empty instead.
 
 import { accessSync, constants, existsSync, realpathSync, statSync } from 'node:fs'
 import { dirname, isAbsolute, join } from 'node:path'
@@ -70,7 +72,7 @@ import {
 type VolumeDeclarations = (Pick<Program, 'volumes'> & WithImages) | undefined
 
 interface Paths extends Pick<DataPaths, 'root' | 'state' | 'volumes'> {
-  /** Folders with signing keys. No volume may contain one, because the sandbox does not hide its copies. */
+  /** Folders with signing keys. No volume may contain such a folder, because the sandbox would not hide the keys in copies of the volume. */
   readonly keys?: readonly string[]
 }
 
@@ -80,7 +82,7 @@ export interface VolumeMount {
   readonly path: string
   /** Whether the operator has ever bound the volume to a folder. */
   readonly isBound?: boolean
-  /** In a rehearsal: the copy that must be mounted at `path`. A kept volume has no copy. */
+  /** In a rehearsal, the copy of the volume that must be mounted at `path`. A volume that is marked as kept is never copied, so it has none. */
   readonly copy: string | undefined
 }
 
@@ -92,7 +94,7 @@ export class FolderVolumes {
   readonly config: () => ConfigValues
   /** Whether the snapshots must survive a power cut. */
   protected readonly isDurable: boolean = true
-  /** The volumes that the last command has used. Their folders must not change until the program has stopped. */
+  /** The volumes that the last command has used. They must not be bound to other folders until the program has stopped. */
   #inUse: readonly string[] = []
   /** The root file systems that overlapping releases have mounted, and that must not be touched meanwhile. */
   #excludedRoots: readonly string[] = []
@@ -122,7 +124,10 @@ export class FolderVolumes {
     return this.#liveDirectoryOf(name)
   }
 
-  /** Lists the volumes and roots that a rollback restores: those that neither the authors nor the operator have marked as kept. */
+  /**
+   * Lists the volumes and root file systems that a rollback restores. It leaves out the volumes that the authors or the operator have
+   * marked as kept (never copied).
+   */
   listRolledBackVolumes(program: VolumeDeclarations): string[] {
     return listVolumesAndRoots(withKeptVolumes(program, this.config()), 'rolled back')
   }
@@ -145,18 +150,21 @@ export class FolderVolumes {
     ]
   }
 
-  /** Whether the operator has marked a volume as kept. The mark takes effect only after an interrupted move has finished. */
+  /**
+   * Whether the operator has marked a volume as kept (excluded from snapshots and rollbacks). If a move of the volume's files was
+   * interrupted, this is false until that move has finished.
+   */
   readonly isMarkedKept = (name: string): boolean =>
     this.config()[`kept.${name}`] !== undefined && findOccupant(this.directoryOf(name))?.phase === 'at'
 
-  /** Lists the images' root file systems that belong to a state. */
+  /** Lists the root file system volumes of images, except those that no state owns. */
   roots(): string[] {
     return this.#names().filter(
       name => isImageRootVolume(name) && findVolumeOwnerState(this.#liveDirectoryOf(name)) !== undefined
     )
   }
 
-  /** Returns one warning for each earlier image that has written files into its root file system. */
+  /** Returns one warning for each earlier image whose container has left files in its root file system. */
   async describeLeftoverFiles(): Promise<string[]> {
     const unused = this.roots().filter(name => !this.#inUse.includes(name))
     const sentences = await Promise.all(
@@ -165,7 +173,7 @@ export class FolderVolumes {
     return sentences.filter(each => each !== undefined)
   }
 
-  /** Lists the folders that the peer must be able to write, including those that the operator has only just named. */
+  /** Lists the volume folders to which the peer needs write access. This includes newly configured folders to which no volume is bound yet. */
   listWritableFolders(): string[] {
     return listBoundVolumeNames(this.config()).flatMap(name => {
       const [folder, directory] = [this.#configuredFolderOf(name, this.config()), this.#liveDirectoryOf(name)]
@@ -173,7 +181,7 @@ export class FolderVolumes {
     })
   }
 
-  /** Lists the files that rollbacks have set aside, in all volumes. The roots of images come last, because they seldom hold data. */
+  /** Lists the files that rollbacks have set aside, in all volumes. The root file systems of images come last, because they seldom hold data. */
   listSetAside(): SetAsideData[] {
     return this.#names()
       .sort((a, b) => Number(isImageRootVolume(a)) - Number(isImageRootVolume(b)))
@@ -185,7 +193,7 @@ export class FolderVolumes {
     for (const name of listFolderVolumes(program)) this.#assertUsable(name)
   }
 
-  /** Checks the bindings that `values` would change. @throws InstarError BadInput */
+  /** Checks that each volume can use its new folder, if the configuration `values` would bind it to one. @throws InstarError BadInput */
   assertBindable(values: ConfigValues): void {
     const present = this.config()
     for (const name of listBoundVolumeNames({ ...present, ...values })) {
@@ -200,7 +208,7 @@ export class FolderVolumes {
 
   /**
    * Excludes the root file systems of these programs from all changes until the next call, because the programs keep running while the
-   * state changes. The roots are brought up to date later, as after a crash.
+   * state changes. The excluded roots are brought up to date later, in the same way as after a crash.
    */
   excludeRunningRoots(...programs: readonly VolumeDeclarations[]): void {
     this.#excludedRoots = programs.flatMap(each => listRootVolumeNames(each))
@@ -217,7 +225,7 @@ export class FolderVolumes {
     return this.#names().some(name => !this.isMarkedKept(name) && hasVolumeSnapshot(this.directoryOf(name), space))
   }
 
-  /** Restores each volume's snapshot of a state, if it has one. No command may be running. */
+  /** Restores each volume from its snapshot of the state `space`, if the volume has such a snapshot. No command may be running. */
   async restore({ space, keep, failed = [] }: OccupantRequest, signal: AbortSignal): Promise<void> {
     const names = this.#names().filter(
       each => !this.isMarkedKept(each) && hasVolumeSnapshot(this.directoryOf(each), space)
@@ -231,7 +239,7 @@ export class FolderVolumes {
     await runStepsRetryingOnFullDisk(names.map(stepOf))
   }
 
-  /** Prepares all volumes for a command of `program` on a state. No command may be running. */
+  /** Prepares all volumes so that a command of `program` can run on the state `space`. No command may be running. */
   async enter(
     program: VolumeDeclarations,
     { version, space }: { version: number; space: string },
@@ -245,7 +253,8 @@ export class FolderVolumes {
       const isAbsent = !this.#inUse.includes(name) && !this.isMarkedKept(name)
       if (isAbsent) await this.#undoNewerContent(name, space, signal)
       const from = findVolumeOwnerState(directory)
-      // Delete a kept volume's snapshot of this state. It would overwrite the volume as soon as the operator removed the `kept` mark.
+      // The volume is marked as kept, so delete its snapshot of this state. Otherwise the snapshot would overwrite the volume as soon as
+      // the operator removed the mark.
       if (this.isMarkedKept(name)) await symlinkSafeFs.remove(snapshotPathOf(directory, space))
       if (from === space || (isImageRootVolume(name) && !this.#inUse.includes(name))) continue
       if (isAbsent && from !== undefined && this.#isOfOtherState(directory, from, space)) continue
@@ -261,8 +270,8 @@ export class FolderVolumes {
   }
 
   /**
-   * Rolls back a volume or root that the state `space` does not use, if it has content from a newer state. The newer files are preserved
-   * with their own state.
+   * Rolls back a volume or root file system that the state `space` does not use, if its content comes from a newer state. The newer files
+   * are preserved as part of that newer state.
    */
   async #undoNewerContent(name: string, space: string, signal: AbortSignal): Promise<void> {
     const directory = this.directoryOf(name)
@@ -270,7 +279,7 @@ export class FolderVolumes {
     const wanted = isAfterBackup ? 'none' : findSubstituteState(directory, space)
     if (wanted === undefined || isStateInDataFolder(directory, wanted)) return
     await this.applyBinding(name)
-    // The backup has replaced the states of these snapshots, so delete them. None of them may be used as a substitute.
+    // Delete the snapshots whose states the restored backup has replaced. Otherwise one of them could be used in place of a missing snapshot.
     for (const each of isAfterBackup ? listVolumeSnapshots(directory) : [])
       if (findNextState([each], space) !== undefined && !mayStateHaveFiles(this.paths.state, each))
         await symlinkSafeFs.remove(snapshotPathOf(directory, each))
@@ -278,8 +287,8 @@ export class FolderVolumes {
   }
 
   /**
-   * Whether the files of an unused volume must stay with the state `owner`. They must if that state lists them as a part, or if they
-   * substitute for a missing snapshot.
+   * Whether the files of a volume that the program does not use must stay with the state `owner`. They must stay if `owner` lists the
+   * volume as one of its parts, or if the files replace a missing snapshot of an older state.
    */
   #isOfOtherState(directory: string, owner: string, space: string): boolean {
     const { state } = this.paths
@@ -287,7 +296,10 @@ export class FolderVolumes {
     return !mayStateHaveFiles(state, owner) && findNextState(listVolumeSnapshots(directory), owner) !== undefined
   }
 
-  /** Copies in advance the volumes of the running state `space` that an upgrade to `program` will snapshot. @throws InstarError DiskFull */
+  /**
+   * Starts the volume snapshots that an upgrade to `program` will need, by copying the volumes while the state `space` is still in use.
+   * @throws InstarError DiskFull
+   */
   async prepareSnapshots(
     program: VolumeDeclarations,
     space: string,
@@ -298,12 +310,12 @@ export class FolderVolumes {
     for (const name of this.listRolledBackVolumes(program)) {
       const directory = this.directoryOf(name)
       if (findVolumeOwnerState(directory) === undefined) await setOccupant(directory, { phase: 'at', space })
-      // Pass no open files for a root file system, because processes see its files through an overlay, with different inode numbers.
+      // Omit the lookup of open files for a root file system. Processes see its files through an overlay, so their inode numbers would not match.
       await prepareSnapshot(directory, this.isDurable, signal, isImageRootVolume(name) ? {} : { openFiles })
     }
   }
 
-  /** Does most of a later `restore` while the program runs. @throws InstarError DiskFull */
+  /** Does most of the work of a later `restore` in advance, while the program still runs. @throws InstarError DiskFull */
   async prepareRestore(space: string, signal: AbortSignal, openFiles: OpenInodeLookup): Promise<void> {
     for (const name of this.#names().filter(each => !this.isMarkedKept(each)))
       await prepareSnapshotRestore(
@@ -314,7 +326,7 @@ export class FolderVolumes {
       )
   }
 
-  /** Lists the directories of the volumes and roots that are parts of the state in use. */
+  /** Lists the directories of the volumes and root file systems that belong to the current state. */
   partsInUse(): string[] {
     return this.#inUse
       .filter(name => !this.isMarkedKept(name))
@@ -328,8 +340,8 @@ export class FolderVolumes {
   }
 
   /**
-   * Lists the volumes that a rehearsal of these programs must copy, each with its real directory and that of its copy. Each copy is on the
-   * same disk as its volume.
+   * Lists the volumes that a rehearsal of these programs must copy. Each item names the volume's real directory and the directory for its
+   * copy. Each copy is on the same disk as its volume.
    */
   async beginCopy(
     programs: readonly VolumeDeclarations[]
@@ -345,7 +357,7 @@ export class FolderVolumes {
     for (const name of this.#names()) await symlinkSafeFs.remove(dirname(this.copyDirectoryOf(name)))
   }
 
-  /** Sets aside the files of an unused state in all volumes and roots. */
+  /** Moves the files of an unused state to the set-aside data, in all volumes and root file systems. */
   async setAside(space: string, version: number, signal: AbortSignal): Promise<void> {
     for (const name of this.#names()) {
       const directory = this.directoryOf(name)
@@ -357,9 +369,9 @@ export class FolderVolumes {
   }
 
   /**
-   * Cleans up the snapshots of the volumes. Each is deleted or set aside, if the same has happened to the data folder's snapshot of that
-   * state.
-   * @param named the states in the record, whose snapshots stay in any case
+   * Cleans up the snapshots of the volumes. A volume's snapshot of a state follows the data folder's snapshot of the same state: both are
+   * deleted, or both are set aside.
+   * @param named the states that the state record lists. Their snapshots always stay
    */
   async tidy(
     named: ReadonlySet<string> = new Set(),
@@ -385,13 +397,16 @@ export class FolderVolumes {
         await symlinkSafeFs.remove(directory)
   }
 
-  /** Turns the files of each unused root into a snapshot, if its state has been deleted. Returns the directories of those roots. */
+  /**
+   * Turns the files of each unused root file system into a snapshot, if the state that owned them has been deleted. Returns the directories
+   * of those root file systems.
+   */
   async #retireUnusedRoots(): Promise<string[]> {
     const ended = []
     for (const name of this.#names().filter(each => isImageRootVolume(each) && !this.#inUse.includes(each))) {
       const directory = this.#liveDirectoryOf(name)
       const owner = findVolumeOwnerState(directory)
-      // A root that has never had a state belongs to a version that is being rehearsed.
+      // Skip a root file system that has never belonged to a state, because it belongs to a version that is being rehearsed.
       if (
         !existsSync(join(directory, 'occupant')) ||
         (owner !== undefined && mayStateHaveFiles(this.paths.state, owner))
@@ -404,15 +419,15 @@ export class FolderVolumes {
   }
 
   /**
-   * Returns the directories of the current state's unused roots, except the newest one of each process. Some upgrades keep their state,
-   * which would otherwise accumulate roots forever.
+   * Returns the directories of the current state's unused root file systems, except the newest one of each process. Some upgrades continue
+   * on the same state, so that state would otherwise accumulate root file systems for ever.
    */
   #outdatedRoots(): string[] {
     const space = findOccupant(this.paths.state)?.space
     const unused = this.roots().filter(
       name => !this.#inUse.includes(name) && findVolumeOwnerState(this.#liveDirectoryOf(name)) === space
     )
-    // Each overlay mount modifies the work folder, so that folder's time is the root's last use.
+    // Each overlay mount modifies the overlay's work folder, so that folder's modification time shows when the root file system was last used.
     const usedMs = (name: string) =>
       statSync(join(this.#liveDirectoryOf(name), 'work'), { throwIfNoEntry: false })?.mtimeMs ?? 0
     const isLater = (other: string, name: string) => areRootsOfSameProcess(other, name) && usedMs(other) > usedMs(name)
@@ -422,8 +437,8 @@ export class FolderVolumes {
   }
 
   /**
-   * Detaches all volumes from their states, because a backup replaces those states. The next start sets newer files aside, unless the restored
-   * version or the operator keeps their volume.
+   * Detaches all volumes from their states, because a backup replaces those states. The next start moves files that are newer than the
+   * backup to the set-aside data, unless the restored version or the operator has marked their volume as kept.
    *
    * @param version the version of the present files
    */

@@ -1,6 +1,6 @@
 // Only root can change the owner of a file to another user. So a peer that is not root cannot preserve all owners in its snapshots and
-// backups, and warns about that in advance (R26). This search never runs in the helper process, to which all unmapped owners look like one
-// container user.
+// backups, and warns about that in advance (R26). The search for such owners never runs in the helper process. In that process's user
+// namespace, all unmapped owners look like one container user.
 
 import { lstatSync, readdirSync, type Stats } from 'node:fs'
 import { setImmediate as nextTurn } from 'node:timers/promises'
@@ -14,7 +14,7 @@ import { isEntryReplacedError, latin1PathToBuffer, toLatin1Path } from './scan-d
 
 const entriesPerBatch = 100
 
-/** Returns a warning for each folder of a program's state with an owner that a copy cannot preserve. Ends early when `signal` aborts. */
+/** Returns a warning for each folder of a program's state that contains files whose owner a copy cannot preserve. Ends early when `signal` aborts. */
 export async function findOwnerWarnings(
   { stateDirectory, volumes, program }: Pick<VolumesJob, 'stateDirectory' | 'volumes' | 'program'>,
   signal: AbortSignal

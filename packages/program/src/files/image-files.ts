@@ -1,4 +1,5 @@
-// Copies files of an image with their owners. The peer's user owns all files of a bundle, so a container would see them as root's.
+// Copies files out of an image, and gives each copy the owner that the image specifies. In a bundle, all files belong to the peer's user,
+// so a container would see them as owned by root.
 
 import { randomBytes } from 'node:crypto'
 import {
@@ -36,7 +37,10 @@ export interface MountedVolume {
   readonly fills: boolean
 }
 
-/** The file in a volume's directory with the random id that names the temporary folders of {@link populateVolumeFromImage}. */
+/**
+ * The name of a file in a volume's directory. The file stores the random id that {@link populateVolumeFromImage} uses in the names of its
+ * temporary folders.
+ */
 const fillingIdName = 'filling-id'
 
 /** Creates the overlay layer with all entries of an image that do not belong to root. It is renamed into place only when it is complete. */
@@ -87,7 +91,7 @@ export async function populateVolumeFromImage(volume: MountedVolume): Promise<vo
   if (fills) await moveEntriesByRename(complete, folder, 'out', reserved)
   const { owner, mode } = resolveVolumeOwnerAndMode(volume)
   if (owner !== undefined && !isReadOnly) lchownSync(folder, ...owner)
-  // Change a bound folder's mode only if it is the default 755. Any other mode is the operator's choice (R26).
+  // If the operator has chosen (bound) the folder, change its mode only if that is the default 755. Any other mode is the operator's choice (R26).
   if (!isBound || (statSync(folder).mode & 0o7777) === 0o755)
     chmodSync(folder, isReadOnly ? 0o755 : isBound ? mode & ~0o002 : mode)
   if (fills) await symlinkSafeFs.remove(complete).then(() => symlinkSafeFs.sync(folder))

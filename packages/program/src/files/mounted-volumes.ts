@@ -16,7 +16,7 @@ export interface VolumesJob {
   readonly signal: AbortSignal
 }
 
-/** Returns the folders that a job may change, by the names of their volumes. */
+/** Returns the folders that a job may change, keyed by volume name. */
 export function listJobWritableFolders({
   program,
   stateDirectory,
@@ -32,8 +32,8 @@ export function listJobWritableFolders({
 }
 
 /**
- * Lists the container mounts of the folders that a job may change, except mounts of subpaths. If a volume has several mounts, those come
- * first whose image has files or an owner at that path.
+ * Lists the container mounts of the folders that a job may change, except mounts of subpaths. If a volume has several mounts, a mount comes
+ * first if its image provides files or an owner at the mount's path.
  */
 export async function listMountedVolumes(job: VolumesJob, { root, images }: DataPaths) {
   const folders = listJobWritableFolders(job)

@@ -1,4 +1,4 @@
-// Changes the owners of whole folders. Paths are strings with one character per byte here.
+// Changes the owners of whole folders. In this file, paths are Latin-1 strings (one character per byte), because file names need not be valid UTF-8.
 
 import { appendFileSync, chmodSync, existsSync, lchownSync, lstatSync, readdirSync, type Stats } from 'node:fs'
 import { open } from 'node:fs/promises'
@@ -22,7 +22,7 @@ import { latin1PathToBuffer } from './scan-directory.js'
 /** The user id and group id that own a file. */
 export type FileOwner = readonly [uid: number, gid: number]
 type FilePermissions = readonly [...FileOwner, mode: number, ...acls: Array<[name: string, hex: string]>]
-/** One line of a backup's list of owners. The volume's name is empty for the data folder. */
+/** One line of a backup's list of file owners. `volume` is empty for the data folder, and `space` is the name of a state. */
 type OwnersListEntry = readonly [volume: string, space: string, path: string, ...FilePermissions]
 
 /**
@@ -42,7 +42,7 @@ export async function chownTree(folder: string, [uid, gid]: FileOwner, from?: nu
 
 /**
  * Copies the permissions of a volume's folder to its snapshots. Call it after the volume is bound to another folder. Otherwise a rollback
- * would give that folder the permissions of the earlier one (R26).
+ * would give the new folder the permissions of the old folder (R26).
  */
 export async function copyPermissionsToSnapshots(directory: string): Promise<void> {
   if (fileHelper) return fileHelper.call('copyPermissionsToSnapshots', directory)
@@ -50,14 +50,14 @@ export async function copyPermissionsToSnapshots(directory: string): Promise<voi
   for (const snapshot of symlinkSafeFs.list(files).map(space => join(files, space))) {
     const { uid } = lstatSync(snapshot)
     await copyFolderPermissions(folder, snapshot, 'source')
-    // Restore the snapshot's own user, because an earlier release may run as another user.
+    // Give the snapshot its original owner again, because the release that used it may run as a different user.
     await setOwner(Buffer.from(snapshot), uid, -1)
   }
 }
 
 /**
- * Shifts the owners and ACLs of folders from Docker's ids to the subordinate ids of a peer's containers (`in`), or back (`out`). It needs
- * root, and can be repeated after an interruption.
+ * Shifts the owners and ACLs of folders from the user and group ids that Docker uses to the subordinate ids of a peer's containers (`in`),
+ * or back (`out`). It must run as root, and can be repeated after an interruption.
  * @throws if a process uses one of the folders
  */
 export async function shiftOwnerIds(
@@ -65,8 +65,8 @@ export async function shiftOwnerIds(
   way: 'in' | 'out',
   [users, groups]: readonly [IdMap, IdMap]
 ): Promise<void> {
-  // The peer's own id can also occur among Docker's ids. So root's id is shifted in a separate pass, and an attribute records that the
-  // other ids are done. Each pass covers all folders, because they can share files through hard links.
+  // The peer's own id can also occur among Docker's ids. So root's id, which maps to the peer's id, is shifted in a separate pass. An
+  // extended attribute records when the first pass is done. Each pass covers all folders, because they can share files through hard links.
   const pass = async (folder: string, shift: (id: number, map: IdMap) => number): Promise<void> => {
     await changePermissionsInTree(folder, ({ uid, gid, mode }, path) => [
       shift(uid, users),
@@ -84,8 +84,8 @@ export async function shiftOwnerIds(
     await assertFolderUnused(folder)
     const last = loadShiftMark(Buffer.from(folder))
     if (last === way) repeated.add(folder)
-    // Without the attribute, inspect the ids to detect an earlier shift. A restored folder lacks the attribute, and so does a parent or
-    // subfolder of a shifted folder.
+    // If the folder lacks the extended attribute that marks a shift, inspect its owners' ids to detect an earlier shift. A restored folder
+    // lacks the attribute, and so does a parent or subfolder of a shifted folder.
     if (last === '' && way === 'in')
       await changePermissionsInTree(folder, ({ uid }) =>
         passes.out[1](uid, users) === uid ? undefined : void repeated.add(folder)
@@ -135,10 +135,13 @@ function loadShiftMark(folder: Buffer): string {
   return Buffer.from(loadExtendedAttributes(folder).get(shiftMark) ?? '', 'hex').toString()
 }
 
-/** Records the owners, modes and ACLs of a backup's copy in a list. Then makes all its files readable for the peer's user, who archives them. */
+/**
+ * Records the owners, modes and ACLs of the files that were copied for a backup in a list. Then makes all these files readable for the
+ * peer's user, who archives them.
+ */
 export async function moveOwnersToList(copy: DataPaths): Promise<void> {
   if (fileHelper) return fileHelper.call('moveOwnersToList', copy)
-  // Without the helper process, an ordinary user has copied only its own files, so there are no owners to record.
+  // The helper process runs as root of the containers. Without it, an ordinary user has copied only its own files, so there are no owners to record.
   if (process.geteuid?.() !== 0) return
   for (const volume of ['', ...symlinkSafeFs.list(copy.volumes)]) {
     const files = join(directoryIn(copy, volume), 'files')
@@ -149,7 +152,7 @@ export async function moveOwnersToList(copy: DataPaths): Promise<void> {
           const { uid, gid, mode } = found
           // Clear setuid and setgid, because the copy gets another owner, and would run as that user.
           const opened = found.isDirectory() ? mode | 0o700 : (mode | 0o400) & ~0o6000
-          // The archive has the ACLs too, but with the subordinate ids of this machine.
+          // Record the ACLs in the list too. The archive also contains them, but with subordinate ids that are valid only on this machine.
           const acls = listAcls(joinBytePath(join(files, space), path))
           if (uid === 0 && gid === 0 && opened === mode && acls.length === 0) return undefined
           appendFileSync(
@@ -224,7 +227,7 @@ function setPermissions(path: Buffer, [uid, gid, mode, ...acls]: FilePermissions
     if (lstatSync(path).mode !== mode) symlinkSafeFs.on(path, pinned => chmodSync(pinned, mode))
     return true
   } catch (error) {
-    // The entry belongs to a user outside the containers, is a symbolic link without a mode, or was deleted by the operator.
+    // Skip an entry whose owner does not exist in the containers, a symbolic link (which has no mode), and an entry that the operator has deleted.
     if (['EPERM', 'EINVAL', 'ELOOP', 'ENOENT'].includes(errorCodeOf(error))) return false
     throw error
   }

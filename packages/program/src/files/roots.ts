@@ -1,7 +1,7 @@
 // A process with an image writes into a *root*: a hidden folder volume that is the writable overlay layer above the image's files.
-// Snapshots, rollbacks, rehearsals and backups treat it like any volume. Its name depends on the image, so a new image starts with an empty
-// root, and the old root stays with the old state. The files that a compose file publishes count as part of the image. Otherwise an earlier
-// write could hide a new version of such a file.
+// Snapshots, rollbacks, rehearsals and backups treat it like any volume. The root's name depends on the image, so a new image starts with
+// an empty root, and the old root stays with the old state. The name also depends on the files that a compose file publishes with the
+// image. Otherwise an earlier write to such a file could hide its new version.
 
 import { execFile } from 'node:child_process'
 import { createHash, randomBytes } from 'node:crypto'
@@ -12,20 +12,23 @@ import { promisify } from 'node:util'
 import type { ProcessPlan, ProgramPlan } from '@instar/core'
 import { fileHelper, symlinkSafeFs } from '@instar/disk'
 
-/** The fields of a program or its plan that name images. */
+/** The fields of a program, or of its plan, that name container images. */
 export type WithImages = Pick<ProgramPlan, 'name'> &
   WithImage & { readonly processes?: Readonly<Record<string, WithImage>> | undefined }
 
 type WithImage = Pick<ProcessPlan, 'image'> & { readonly bundle?: string }
 
-/** Whether a volume is the root file system of an image. Such names begin with an underscore, and those of declared volumes with a letter. */
+/**
+ * Whether a volume is the root file system of an image. The name of such a volume begins with an underscore, while the name of a declared
+ * volume begins with a letter.
+ */
 export function isImageRootVolume(name: string): boolean {
   return name.startsWith('_')
 }
 
 /**
  * Returns the name of the volume for a process's root file system, if the process has an image. A process that uses the main process's
- * files shares its root.
+ * files shares the main process's root file system.
  */
 export function computeRootVolumeName(
   program: WithImages,
@@ -38,12 +41,12 @@ export function computeRootVolumeName(
   return `_${owner.replace(/\W/g, '_')}_${id}`
 }
 
-/** Whether two roots belong to processes with the same name. */
+/** Whether two root file system volumes belong to processes with the same name. */
 export function areRootsOfSameProcess(root: string, other: string): boolean {
   return root.replace(/[^_]+$/, '') === other.replace(/[^_]+$/, '')
 }
 
-/** Lists the names of all roots of a program. */
+/** Lists the volume names of all root file systems of a program. */
 export function listRootVolumeNames(program: WithImages = {}): string[] {
   const all = Object.entries({ ...program.processes, [program.name ?? 'main']: program })
   return all.flatMap(([name, process]) => computeRootVolumeName(program, { ...process, name }) ?? [])
@@ -57,7 +60,7 @@ export function isWhiteout(stats: Stats): boolean {
 /** Creates an overlay whiteout with `mknod`, because Node has no function for it. This needs no privileges. */
 export function makeWhiteout(path: Buffer): Promise<void> {
   return symlinkSafeFs.at(path, async entry => {
-    // Use a temporary name, because the real name may not be valid in a command line.
+    // Create the whiteout under a temporary name, because its real name may not be valid in a command line.
     const [cwd, name] = [dirname(entry.toString()), `.whiteout${randomBytes(8).toString('hex')}`]
     await promisify(execFile)('mknod', [name, 'c', '0', '0'], { cwd }).catch((cause: unknown) => {
       const code = String(cause).includes('No space left') ? 'ENOSPC' : 'EPERM'

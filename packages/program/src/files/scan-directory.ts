@@ -2,13 +2,15 @@
 //
 // An entry counts as unchanged if its inode, size and change time (ctime) are the same. No process can set the change time. Four things can
 // still hide a write, and each has a defence:
-// - Linux updates the time only at the first write to a page of an `mmap`. So the copy flushes an open file before reading it. The flush
-//   makes the next write a first write again.
-// - That works only on some file systems. On all others, every file is `unsureMark`.
-// - The time is coarse. So an entry that has only just changed is `unsureMark`.
-// - A long write sets the time only at its start. So a recently changed file is `unsureMark`, unless the service has closed it.
+// - With `mmap`, Linux updates the change time only at the first write to a page. So the copy flushes an open file before reading it. After
+//   the flush, the next write updates the change time again.
+// - This defence works only on some file systems. On all others, every file has the mark `unsureMark`, which means that it is always
+//   treated as changed.
+// - The change time has a coarse resolution. So an entry that has only just changed also has that mark.
+// - A long write sets the change time only at its start. So a recently changed file also has that mark, unless the service has closed it.
 //
-// The service can replace any entry by a link at any time. So a scan reads everything through `symlinkSafeFs`.
+// The service can replace any entry with a symbolic link at any time. To prevent symlink attacks, a scan reads everything through
+// `symlinkSafeFs`.
 //
 // Paths are strings with one character per byte here, because file names need not be valid UTF-8.
 
@@ -29,18 +31,18 @@ export interface ScannedEntry {
   readonly path: string
   readonly stats: Stats
   /**
-   * A summary of the metadata that changes whenever the entry does. Its first letter is the kind: directory, file, link, whiteout, hard
-   * link, or `x` for any other.
+   * A summary of the metadata that changes whenever the entry does. Its first letter is the entry's kind: `d` (directory), `f` (file), `l`
+   * (symbolic link), `w` (overlay whiteout), `h` (hard link), or `x` (any other).
    */
   readonly mark: string
-  /** False if the service certainly did not have the file open for writing. */
+  /** Whether the service may have had the file open for writing. False only if it certainly did not. */
   readonly mayBeOpen?: boolean
-  /** Whether every later change will give the file a different mark, even after the service has restarted. */
+  /** Whether every later change of the file is certain to change its `mark`, even after the service has restarted. */
   readonly isFinal?: boolean
 }
 
 interface CachedEntry extends ScannedEntry {
-  /** The absolute path. It is set only if the next scan may reuse this entry while its `stats` are unchanged. */
+  /** The absolute path of the entry. It is set only if the next scan may reuse this entry after checking that its `stats` are unchanged. */
   readonly source: string | Buffer | undefined
   /** The paths of a directory's entries. */
   children?: readonly string[]
@@ -52,9 +54,12 @@ interface ScanInit {
   readonly reserved?: readonly string[] | undefined
   readonly isLive: boolean
   readonly openFiles: OpenInodeLookup | undefined
-  /** Selects the folders to enter. If it is set, the scan gives the kind `x` to sockets, pipes, and the folders that it cannot or need not enter. */
+  /**
+   * Selects the folders whose contents are scanned. If it is set, the scan reports sockets, pipes, and the folders that it cannot or need
+   * not enter as entries of the kind `x` (other).
+   */
   readonly enters?: (path: string) => boolean
-  /** Runs after each part of the work. */
+  /** A callback that runs after each batch of entries, so that the caller can yield to other work. */
   readonly rest: () => Promise<void>
   /** Receives the error of one entry. If it does not throw, the scan continues without that entry. */
   readonly onError: (error: unknown) => void
@@ -72,12 +77,12 @@ interface ScanRound {
   readonly firstNames: Map<string, string>
 }
 
-/** The mark of a file whose changes the scan may miss, so that it must always be treated as changed. */
+/** The mark (metadata summary) of a file whose changes the scan may miss. A file with this mark is always treated as changed. */
 export const unsureMark = 'f'
 /** The clock of file times ticks every 10 ms at the slowest, but a busy virtual machine can miss some ticks. */
 const timestampResolutionMs = 100
 const recentMs = 10_000
-/** The magic numbers of ext4, XFS and Btrfs. */
+/** The `statfs` magic numbers of ext4, XFS and Btrfs. On these file systems, the change time also reveals writes through `mmap`. */
 const mmapTrackingFileSystems = new Set([0xef53, 0x58465342, 0x9123683e])
 const entriesPerBatch = 500
 
@@ -103,13 +108,13 @@ export class DirectoryScan {
     const { from, openFiles, onError } = this.#init
     const hasGoodTimes = mmapTrackingFileSystems.has((await statfs(latin1PathToBuffer(from))).type)
     this.hasGoodTimes = hasGoodTimes
-    // Take the time before listing the open files. A write that began earlier has then either ended, or its file is in that list.
+    // Read the clock before listing the open files. Then any write that began before this time has either ended, or its file is in the list.
     const begunMs = Date.now()
     const open = (this.open = isLast ? undefined : await openFiles?.())
     const root = statSync(latin1PathToBuffer(from))
     const round: ScanRound = { isLast, begunMs, hasGoodTimes, open, root, found: new Map(), firstNames: new Map() }
     await this.#scanFolder(round, { path: '', stats: root, mark: '', source: undefined })
-    // The loop also visits the entries that it adds.
+    // `#scanFolder` adds entries to this map, and the loop visits those too.
     for (const entry of round.found.values())
       if (entry.mark[0] === 'd') await this.#scanFolder(round, entry).catch(onError)
     return (this.#last = round.found)
@@ -149,7 +154,7 @@ export class DirectoryScan {
     })
   }
 
-  /** Reads the metadata of one entry, and computes its mark. Returns undefined for a socket or a pipe. */
+  /** Reads the metadata of one entry, and computes its `mark`, the summary that reveals changes. Returns undefined for a socket or a pipe. */
   #describe(round: ScanRound, path: string, pinned: Buffer): CachedEntry | undefined {
     const { from, isLive, enters } = this.#init
     const stats = lstatSync(pinned)
@@ -220,14 +225,14 @@ function toFsPath(path: string): string | Buffer {
 function hasReliableChangeTime(stats: Stats, { begunMs, open }: ScanRound): boolean {
   const ageMs = begunMs - stats.ctimeMs
   if (ageMs >= recentMs || stats.ctimeMs - Date.now() >= recentMs) return true
-  // With small inodes, ext4 stores only whole seconds.
+  // If an ext4 file system has small inodes, its timestamps have only whole seconds.
   if (ageMs < timestampResolutionMs || stats.ctimeMs % 1000 === 0) return false
   return !stats.isFile() || open?.has(stats.ino) === false
 }
 
 /**
  * Returns the entry of the last scan if its metadata is unchanged. The check may follow a symbolic link in a parent folder. That is
- * harmless, because it can only confirm what an earlier scan has found.
+ * harmless, because the check can only confirm what an earlier scan has found.
  */
 function reuseIfUnchanged(entry: CachedEntry | undefined): CachedEntry | undefined {
   try {

@@ -1,11 +1,12 @@
-// A snapshot shares its unchanged files with the newest earlier one, its *base*, through hard links (decision 36). Only snapshots share
-// files, and a shared file never changes.
+// A snapshot shares its unchanged files with the newest earlier snapshot, its *base*, through hard links (decision 36). Only snapshots
+// share files, and a shared file never changes.
 //
-// The operator may change data that is set aside, so a later snapshot shares no file with it (R26). The exception is a disk without space
-// for another copy, which must not block a repair.
+// The operator may change set-aside data (the files that a rollback has abandoned), so a later snapshot shares no file with that data
+// (R26). The exception is a disk without space for another copy, because a lack of space must not block a repair.
 //
-// The peer caches a fingerprint of each path with its mark (scan-directory.ts), so it need not read an unchanged file. A power loss can
-// change a file and keep its mark. So the fingerprints survive only a clean stop, and without them the peer compares contents.
+// The peer caches a fingerprint of each file: a hash of its path and its mark (a summary of its metadata; see scan-directory.ts). So the
+// peer need not read an unchanged file. A power loss can change a file without changing its mark. So the fingerprints survive only a clean
+// stop, and without them the peer compares contents.
 
 import { hash } from 'node:crypto'
 import { existsSync, lstatSync, readFileSync, type Stats } from 'node:fs'
@@ -18,13 +19,16 @@ import { hasSameContent } from './compare-folders.js'
 import { partListsFolder } from './directories.js'
 import { latin1PathToBuffer, toLatin1Path, type ScannedEntry } from './scan-directory.js'
 
-/** A folder above either threshold counts as large. A plain copy of a smaller folder takes only a moment. */
+/** The thresholds above which a folder is treated as large. Exceeding one of them is enough. A plain copy of a smaller folder takes only a moment. */
 export const largeFolderThresholds = { entries: 2000, bytes: 64 * 1024 * 1024 }
 
-/** The artificial modification time that marks the folder of a state which a rollback has abandoned. */
+/** An artificial modification time. A state's folder is given this time to show that a rollback has abandoned the state. */
 const rolledBackMtimeMs = 1000
 
-/** The cached file fingerprints for each state directory. The first number identifies the snapshot that they describe. */
+/**
+ * The cached file fingerprints for each state directory. The first element of each array is no fingerprint: it identifies the snapshot that
+ * the fingerprints describe.
+ */
 const cachedFingerprints = new Map<string, Float64Array>()
 
 /** Returns a hash of a file's path and metadata, which stays the same until the file changes. */
@@ -32,7 +36,7 @@ export function computeFileFingerprint({ path, mark }: Pick<ScannedEntry, 'path'
   return Number.parseInt(hash('sha256', mark + path).slice(0, 13), 16)
 }
 
-/** A snapshot with which the files of the data folder are compared. */
+/** An earlier snapshot with which the data folder is compared, to find the files that are unchanged. */
 export class SnapshotBase {
   /** The snapshot's path, with one character per byte. */
   readonly path: string
@@ -56,7 +60,10 @@ export class SnapshotBase {
     return newest === undefined ? undefined : new SnapshotBase(directory, newest)
   }
 
-  /** Returns the newest set-aside data, or undefined if there is none. The operator may have changed it, so its fingerprints are not used. */
+  /**
+   * Returns the newest set-aside data (files that a rollback has abandoned) as a base, or undefined if there is none. The operator may have
+   * changed that data, so the cached fingerprints are not used.
+   */
   static findAside(directory: string): SnapshotBase | undefined {
     const [newest] = listSetAsideFolders(directory)
     return newest === undefined ? undefined : new SnapshotBase(directory, newest, true)
@@ -85,14 +92,17 @@ export class SnapshotBase {
   }
 
   /**
-   * Whether a file has more hard links than the snapshots explain. A rollback preserves hard links to other folders, through which the file
-   * can change.
+   * Whether a snapshot's file has more hard links than the known snapshots account for. The extra links can lie in other folders, because a
+   * rollback preserves them, and the file can be changed through those links.
    */
   hasUnknownHardLinks({ path, stats }: ScannedEntry, kept: Stats): boolean {
     return kept.nlink > stats.nlink * countFoldersWithInode(this.#all, path, kept)
   }
 
-  /** Whether data that is set aside has this file too, perhaps under a name that the operator has changed. */
+  /**
+   * Whether this file is also hard-linked into set-aside data (files that a rollback has abandoned). The operator may have renamed the file
+   * there.
+   */
   isSetAside(entry: ScannedEntry, kept: Stats): boolean {
     if (this.#aside.length === 0 || kept.nlink === 1) return false
     return countFoldersWithInode(this.#aside, entry.path, kept) > 0 || this.hasUnknownHardLinks(entry, kept)
@@ -105,20 +115,20 @@ function countFoldersWithInode(folders: readonly string[], path: string, { ino }
     .filter(each => existsSync(each) && lstatSync(each).ino === ino).length
 }
 
-/** Caches the fingerprints of the data folder's files that a snapshot also has. */
+/** Caches the fingerprints of those files in the data folder that equal their counterparts in `snapshot`. */
 export function cacheSnapshotFingerprints(directory: string, snapshot: string, fingerprints: Iterable<number>): void {
   for (const each of cachedFingerprints.keys()) if (!existsSync(each)) cachedFingerprints.delete(each)
   cachedFingerprints.set(directory, new Float64Array([computeSnapshotIdentity(snapshot), ...fingerprints]))
 }
 
-/** Marks a folder whose files were moved out of the data folder. Another process may still write to them, so no snapshot may share them. */
+/** Marks a folder so that no snapshot shares its files. These files were moved out of the data folder, so another process may still write to them. */
 export function excludeAsSnapshotBase(folder: string): Promise<void> {
   return symlinkSafeFs.on(folder, pinned => utimes(pinned, 0, 0))
 }
 
 /**
- * Marks the folder of a state that a rollback has abandoned. It counts as set aside immediately, because the next snapshot may be taken
- * before the folder is moved.
+ * Marks the folder of a state that a rollback has abandoned. The folder is treated as set-aside data at once, because the next snapshot may
+ * be taken before the folder is moved to `aside`.
  */
 export function markAsRolledBack(folder: string): Promise<void> {
   return symlinkSafeFs.on(folder, pinned => utimes(pinned, 0, rolledBackMtimeMs / 1000))
@@ -134,13 +144,13 @@ export async function saveFingerprints(directory: string): Promise<void> {
     )
 }
 
-/** Reads the stored fingerprints, and deletes their file. Call it before a service runs. */
+/** Reads the stored file fingerprints into memory, and deletes the file that stored them. Call it before a service runs. */
 export async function loadFingerprints(directory: string): Promise<void> {
   const path = join(directory, 'fingerprints')
   if (!existsSync(path)) return
   if (fileHelper) return fileHelper.call('loadFingerprints', directory)
   const found = lstatSync(path)
-  // Validate the entry first, because a host could have created anything under this name.
+  // Validate the file first, because the author's code in a host process could have created anything under this name.
   if (found.isFile() && found.size % 8 === 0 && found.size < 2 ** 26)
     cachedFingerprints.set(
       directory,
@@ -151,8 +161,8 @@ export async function loadFingerprints(directory: string): Promise<void> {
 }
 
 /**
- * Deletes a snapshot that no state needs. If the disk has space, the newest snapshot is instead renamed to `base`, so that the next one can
- * share its files.
+ * Deletes a snapshot that no state needs. If the disk has space, the newest snapshot is instead renamed to `base`, so that the next
+ * snapshot can share its files through hard links.
  */
 export async function deleteSnapshot(directory: string, snapshot: string): Promise<void> {
   if (listBaseCandidates(directory)[0] !== snapshot || !(await hasSpaceForSnapshotBase(directory)))
@@ -161,14 +171,17 @@ export async function deleteSnapshot(directory: string, snapshot: string): Promi
   await symlinkSafeFs.rename(snapshot, baseOf(directory))
 }
 
-/** Deletes the folder `base` if a newer snapshot exists, if the disk is short of space, or if it is not wanted. */
+/**
+ * Deletes the folder `base`, a leftover snapshot whose files the next snapshot could share. It does so only if a newer snapshot exists, the
+ * disk is short of space, or `isWanted` is false.
+ */
 export async function maybeDeleteSnapshotBase(directory: string, isWanted = true): Promise<void> {
   const base = baseOf(directory)
   if (!isWanted || listBaseCandidates(directory)[0] !== base || !(await hasSpaceForSnapshotBase(directory)))
     await symlinkSafeFs.remove(base)
 }
 
-/** Deletes the snapshots and the lists of parts of all states that are not `named`. Ends early when `signal` aborts. */
+/** Deletes the snapshot and the list of parts of each state that is not in `named`. Ends early when `signal` aborts. */
 export async function deleteUnreferencedSnapshots(
   stateDirectory: string,
   named: ReadonlySet<string>,
@@ -181,7 +194,7 @@ export async function deleteUnreferencedSnapshots(
     }
 }
 
-/** Whether a tenth of the disk with the snapshots is free. */
+/** Whether the disk that holds the snapshots is at least 10 % free. */
 export async function hasSpaceForSnapshotBase(directory: string): Promise<boolean> {
   const { bavail, blocks } = await statfs(snapshotStoreOf(directory))
   return bavail >= blocks / 10
@@ -191,14 +204,17 @@ function baseOf(directory: string): string {
   return join(snapshotStoreOf(directory), 'base')
 }
 
-/** Lists the complete snapshots that only the peer uses. The one that matched the data folder most recently comes first. */
+/**
+ * Lists the complete snapshots that can serve as the base of a new snapshot, which excludes set-aside data. The snapshot that matched the
+ * data folder most recently comes first.
+ */
 function listBaseCandidates(directory: string): string[] {
   const found = listCopies(directory).filter(each => !each.isAside)
-  // The modification time gives this order, because a finished snapshot is only ever renamed, which does not change that time.
+  // Sort by modification time. A finished snapshot is only ever renamed, and renaming does not change that time.
   return found.sort((a, b) => b.stats.mtimeMs - a.stats.mtimeMs).map(each => each.path)
 }
 
-/** Lists the folders that are set aside or will be, newest first. */
+/** Lists the folders with data that a rollback has abandoned, newest first. This includes folders that have not been moved to `aside` yet. */
 export function listSetAsideFolders(directory: string): string[] {
   const found = listCopies(directory).filter(each => each.isAside)
   return found.sort((a, b) => b.stats.ctimeMs - a.stats.ctimeMs).map(each => each.path)

@@ -1,10 +1,12 @@
-// Stamps show whether the data is as the peer left it. No file of the service is read for that.
+// Stamps let the peer detect that its data was replaced, for example by an older copy, without reading any file of the service.
 //
 // A stamp is a counter. The peer writes it to three places, in this order:
 //
-// 1. the claim in an adopted folder. An older copy of that folder brings an older number back.
+// 1. the claim file in an adopted folder, which names the peer that uses the folder. An older copy of that folder brings an older number
+//    back.
 // 2. the record `stamp/last`, which also describes the data folder.
-// 3. the *name* of an empty file in `stamp/`. A copy over the peer's directory replaces the record, but leaves the newer name.
+// 3. the *name* of an empty file in `stamp/`. If an older copy is written over the peer's directory, it replaces the record, but the file
+//    with the newer name remains.
 //
 // A crash can leave each place one number ahead of the next. Data that is moved or copied as a whole keeps matching numbers.
 
@@ -19,8 +21,8 @@ import { claimFileName, dataFolderOf, findFolderBinding, snapshotStoreOf } from 
 /** What the peer observes about its data folder, without reading the service's files. */
 interface FolderObservation {
   /**
-   * Distinguishes this folder from another one at the same path. A stamp records it only while the service may be running, because the
-   * service may then empty the folder.
+   * Distinguishes this folder from another one at the same path. A running service may empty its folder, and the identity then shows that
+   * the folder was not replaced. So a stamp records it only while the service may be running.
    */
   readonly identity?: string | undefined
   readonly hasFiles: boolean
@@ -30,22 +32,22 @@ interface Stamp extends FolderObservation {
   readonly count: number
 }
 
-/** Returns the last stamp. Undefined if there is none, or if it is damaged. */
+/** Returns the last stamp (the counter that detects replaced data). Undefined if there is none, or if it is damaged. */
 export function findStamp(stateDirectory: string): Stamp | undefined {
   const stamp = maybeParseJson(symlinkSafeFs.text(join(stateDirectory, 'stamp', 'last')) ?? '') as Stamp | undefined
   return Number.isSafeInteger(stamp?.count) ? stamp : undefined
 }
 
 /**
- * Writes a new stamp, which records the current data folder as the valid one.
- * @param service whether the service can change its folder before the next stamp
+ * Writes a new stamp (the counter that detects replaced data), which records the current data folder as the valid one.
+ * @param service `running` if the service can change its folder before the next stamp
  */
 export async function writeStamp(stateDirectory: string, service: 'running' | 'stopped'): Promise<void> {
   const [folder, data] = [join(stateDirectory, 'stamp'), dataFolderOf(stateDirectory)]
   const count = (findStamp(stateDirectory)?.count ?? 0) + 1
   const { identity, hasFiles } = observeFolder(data)
   if (isAdopted(stateDirectory)) await writeClaim(data, await realpath(stateDirectory), count)
-  // Recreate the snapshot store, which is missing if the operator has accepted a new disk.
+  // Recreate the folder for snapshots. It is missing if the operator has told the peer to use a new disk as it is.
   for (const each of [folder, snapshotStoreOf(stateDirectory)]) await symlinkSafeFs.makeFolder(each)
   const stamp: Stamp = { count, hasFiles, identity: service === 'running' ? identity : undefined }
   await symlinkSafeFs.at(join(folder, 'last'), file =>
@@ -59,18 +61,18 @@ export async function writeStamp(stateDirectory: string, service: 'running' | 's
   await symlinkSafeFs.sync(folder)
 }
 
-/** Deletes all stamps. Call it when the peer's data is replaced. */
+/** Deletes all stamps (the counters that detect replaced data). Call it when the peer's data is replaced on purpose. */
 export function removeStamps(stateDirectory: string): Promise<void> {
   return symlinkSafeFs.remove(join(stateDirectory, 'stamp'))
 }
 
-/** Whether the last stamp still describes the data folder of a running service. */
+/** Whether the last stamp (the peer's record of its data folder) still matches the folder that a running service uses. */
 export function isStampCurrent(stateDirectory: string): boolean {
   const [stamp, sight] = [findStamp(stateDirectory), observeFolder(dataFolderOf(stateDirectory))]
   return stamp?.hasFiles === sight.hasFiles && stamp.identity === sight.identity
 }
 
-/** Refuses a peer's directory over which an older copy was written. @throws InstarError DataDirectoryDamaged */
+/** Throws if an older copy of the peer's directory was written over that directory. @throws InstarError DataDirectoryDamaged */
 export function assertNotOverwrittenByOlderCopy(stateDirectory: string): void {
   const names = listStampFileNumbers(stateDirectory)
   if (names.length < 2 || Math.max(...names) <= (findStamp(stateDirectory)?.count ?? Infinity)) return
@@ -82,7 +84,7 @@ export function assertNotOverwrittenByOlderCopy(stateDirectory: string): void {
 
 /**
  * Returns a message for the operator if the service must not run on the data folder, such as when its disk is not mounted.
- * @param isInUse whether the service has been using this same folder since the last stamp
+ * @param isInUse whether the service has been using this same folder since the peer last recorded the folder in a stamp
  */
 export function findDataFolderProblem(stateDirectory: string, isInUse = false): string | undefined {
   const [stamp, data] = [findStamp(stateDirectory), dataFolderOf(stateDirectory)]
@@ -99,7 +101,7 @@ export function findDataFolderProblem(stateDirectory: string, isInUse = false): 
   return `The data folder ${data} is ${claim.count < stamp.count ? 'older' : 'newer'} than the peer's directory: put back the one that a copy has replaced. ${accept}`
 }
 
-/** Reads the claim file of an adopted folder, which names the state directory that uses the folder, and its last stamp. */
+/** Reads the claim file of an adopted folder. The file names the state directory that uses the folder, and holds the number of the last stamp. */
 export function findFolderClaim(folder: string): { readonly owner: string; readonly count?: number } | undefined {
   const [owner, count = ''] = symlinkSafeFs.text(join(folder, claimFileName))?.split('\n') ?? []
   if (owner === undefined) return undefined
@@ -107,8 +109,8 @@ export function findFolderClaim(folder: string): { readonly owner: string; reado
 }
 
 /**
- * Writes the file that records which peer uses an adopted folder. It is overwritten in place, because a temporary file would look like a
- * file of the service.
+ * Writes the file that records which peer uses an adopted folder. The file is overwritten in place, because a temporary file would look
+ * like a file of the service.
  */
 export async function writeClaim(folder: string, owner: string, count: number): Promise<void> {
   if (fileHelper) return fileHelper.call('writeClaim', folder, owner, count)

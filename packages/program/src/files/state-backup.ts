@@ -1,5 +1,6 @@
-// The part of a backup that concerns the state directory. In a backup, no state occupies the data folder: the files of the current state lie
-// in `files/`, like those of old states. A restore then moves them in as a rollback does, which also works for an adopted folder.
+// Backs up and restores the state directory. In a backup, no state occupies the data folder: the files of the current state lie in
+// `files/`, like those of old states. A restore moves these files into the data folder in the same way as a rollback. That also works for
+// an adopted folder.
 
 import { existsSync } from 'node:fs'
 import { mkdir, realpath, rename } from 'node:fs/promises'
@@ -15,7 +16,7 @@ import { writeStateMarkerFile } from '@instar/simulator-runtime/host'
 import { assertFolderUnused, assertNoOpenFiles, claimFolder } from './adopted.js'
 import { bindDataFolder, dataFolderOf, findFolderBinding, snapshotStoreOf } from './binding.js'
 
-/** The data folder or a folder volume at the time of a backup, and the state that was in it. */
+/** Describes the data folder or a folder volume at the time of a backup. `space` is the name of the state that was in the folder. */
 export interface BackedUpFolder {
   readonly path: string
   readonly isAdopted: boolean
@@ -25,8 +26,8 @@ export interface BackedUpFolder {
 }
 
 /**
- * Copies most of a state directory, or of a volume's directory, while the service runs. The returned function copies the rest, and needs
- * a stopped service.
+ * Copies most of a state directory, or of a volume's directory, while the service runs. The returned function copies the rest. Call it only
+ * after the service has stopped.
  *
  * @throws InstarError BadInput if the files are being moved
  */
@@ -64,10 +65,15 @@ export async function beginStateBackup(
   }
 }
 
-/** Checks that no process uses a state, and that a restore would not mix files in an adopted folder. @throws InstarError BadInput */
+/**
+ * Checks that a backup can replace a state: no process uses the state, and the restored files would not mix with other files in an adopted
+ * folder.
+ * @throws InstarError BadInput
+ */
 export async function assertStateReplaceable(directory: string, folder: BackedUpFolder | undefined): Promise<void> {
   try {
-    // Check only for open files here. A backup tool or a file manager may have mounted the peer's own folders, and must not block their restore.
+    // Check only for open files here, and not for container mounts. A backup tool or a file manager may have mounted the peer's own
+    // folders, and that must not block the restore.
     await assertNoOpenFiles(resolve(directory))
     if (folder?.isAdopted !== true) return
     await assertFolderUnused(folder.path, 'writers')
@@ -79,7 +85,7 @@ export async function assertStateReplaceable(directory: string, folder: BackedUp
   }
 }
 
-/** Moves the files of an adopted folder into the state directory that a restore will set aside. */
+/** Before a backup is restored, moves the files of an adopted folder into the old state directory. The restore then sets that directory aside. */
 export async function emptyAdoptedFolder(
   directory: string,
   folder: BackedUpFolder,
@@ -94,14 +100,14 @@ export async function restoreDataFolder(directory: string, folder: BackedUpFolde
   if (folder.isAdopted) {
     await mkdir(folder.path, { recursive: true, mode: 0o700 })
     const path = await realpath(folder.path)
-    // Write no claim file into a volume, because its program may publish all files in it.
+    // Do not write the claim file (which names the peer that uses a folder) into a volume, because the program may publish all files of the volume.
     if (folder.volume === undefined) await claimFolder(path, await realpath(directory))
     await bindRestored(directory, path, signal)
   }
   await moveStateIntoDataFolder(directory, { space: folder.space }, signal)
 }
 
-/** Binds a restored directory, and moves its snapshots to the disk of the folder. */
+/** Binds a restored state directory to `folder`, and moves the directory's snapshots to that folder's disk. */
 async function bindRestored(directory: string, folder: string, signal: AbortSignal): Promise<void> {
   const [files, from] = [join(directory, 'files'), join(directory, 'unpacked')]
   await rename(files, from)

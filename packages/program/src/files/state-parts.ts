@@ -1,8 +1,9 @@
-// A program's state has several parts: the data folder, each folder volume that is rolled back, and the rows of each own database. Each
-// part is rolled back separately, and a part without a snapshot keeps its present content. So a deleted snapshot would mix two versions.
+// A program's state has several parts: the data folder, each folder volume that is rolled back, and the rows of each database that only
+// this peer uses. Each part is rolled back separately, and a part without a snapshot keeps its present content. So a deleted snapshot would
+// mix two versions.
 //
 // To prevent that, the peer lists the parts of a state when that state goes out of use. It verifies the list before it moves anything back.
-// A state of Instar 0.2.0 gets its list at the next start of the program.
+// For a state that Instar 0.2.0 has left without a list, the peer writes the list at the next start of the program.
 
 import { existsSync, lstatSync } from 'node:fs'
 import { dirname, join } from 'node:path'
@@ -13,27 +14,34 @@ import { findFolderBinding, findMountPoint, snapshotStoreOf } from './binding.js
 import { measureSnapshotSizes } from './data-folder.js'
 import { findOccupant, partListPathOf, snapshotPathOf } from './directories.js'
 
-/** The folders of a peer that hold the parts of its states, as in `dataPaths`. */
+/**
+ * The folders in which a peer stores the parts of its states: the data folder, the volumes and the database dumps. The fields have the same
+ * meaning as in `dataPaths`.
+ */
 export interface StatePartPaths {
   readonly state: string
   readonly volumes: string
   readonly databases: string
-  /** A volume that the operator keeps needs no snapshot. */
+  /** Whether the operator has marked a volume as kept. Such a volume needs no snapshot. */
   readonly isMarkedKept?: (volume: string) => boolean
 }
 
-/** The size of each part of a state. A folder's size is its number of top-level entries, because a rollback cannot wait for a deep scan. */
+/**
+ * The size of each part of a state (the data folder, the volumes and the databases). A folder's size is its number of top-level entries,
+ * because a recursive scan would delay a rollback.
+ */
 interface StatePartSizes {
   readonly data: number
   readonly folders: Readonly<Record<string, number>>
-  /** The bytes of each dump. */
+  /** The size in bytes of each database dump, by database name. */
   readonly databases: Readonly<Record<string, number>>
 }
 
 /**
- * Writes a list of parts for each state that is out of use. Call it after all parts have moved to a state, and before a command runs on
- * that state.
- * @param left the state whose snapshots were just taken. Without it, the function never fails, so that a program can start on a full disk
+ * Writes a list of parts (data folder, volumes and databases) for each state that is out of use. Call it after all parts have switched to a
+ * state, and before a command runs on that state.
+ * @param left the state whose snapshots were just taken. If it is undefined, the function ignores errors, so that a program can start on a
+ *   full disk
  * @throws InstarError DiskFull, StateDamaged
  */
 export async function recordStateParts(paths: StatePartPaths, left?: string): Promise<void> {
@@ -58,7 +66,10 @@ export async function recordStateParts(paths: StatePartPaths, left?: string): Pr
   }
 }
 
-/** Verifies the state to which a plan rolls back. Call it while the running version still serves. @throws see {@link assertStateComplete} */
+/**
+ * Checks that the state to which a plan rolls back still has all its parts. Call it while the running version still serves.
+ * @throws see {@link assertStateComplete}
+ */
 export function assertRollbackStateComplete(
   paths: StatePartPaths,
   { rollBack, object }: HostPlan,
@@ -79,7 +90,7 @@ export function assertStateComplete(paths: StatePartPaths, space: string): void 
   const listed = maybeParseJson(symlinkSafeFs.text(file) ?? '') as Partial<StatePartSizes> | undefined
   const { data = 0, folders = {}, databases = {} } = listed ?? {}
   const refuse = (part: string, path: string, isUnmounted = false): never => {
-    // Without any snapshot of the data folder, there is no state to return to.
+    // Suggest a partial rollback only if the snapshot of the data folder exists. Without that snapshot, there is no state to return to.
     const canSkip = listed !== undefined && hasFolder(paths.state, space, 0)
     const skip = canSkip
       ? ` To go back with the parts that are left, and keep the new content of that one, delete ${file}.`
@@ -101,9 +112,9 @@ export function assertStateComplete(paths: StatePartPaths, space: string): void 
 }
 
 /**
- * Returns the sizes in bytes of states that are out of use. A shared file counts only for the first state that has it.
+ * Returns the sizes in bytes of states that are out of use. A hard-linked file adds only to the size of the first state that contains it.
  *
- * @param directories the state directory, and those of the volumes and roots
+ * @param directories the state directory, and the directories of the volumes and root file systems
  */
 export async function measureStateSizes(
   directories: readonly string[],

@@ -56,15 +56,24 @@ type Entries = ReadonlyMap<string, ScannedEntry>
 type Side = 1 | 2
 
 interface SwapPlan {
-  /** The topmost paths that differ. While an entry is gathered, its index in this list is its name. */
+  /**
+   * The topmost paths that differ. During the swap, each of these entries lies in a temporary subfolder, under its index in this list as
+   * its name.
+   */
   readonly moved: string[]
   /** The folders that differ only in their attributes. */
   readonly folders: Array<[path: string, forData: FolderAttributes, forSnapshot: FolderAttributes]>
-  /** The files that the snapshot shares with others: the name of each in the gathering folder, and the name of its private copy. */
+  /**
+   * The files that the snapshot shares with other snapshots. Each pair has the file's name in the swap's temporary subfolder, and the name
+   * of its private copy.
+   */
   readonly copied: Array<[string, number]>
 }
 
-/** Reserves disk space for the plan and the folders of a swap, so that the swap can run on a full disk. With 0 bytes, it releases that space. */
+/**
+ * Reserves disk space for the plan file and the temporary folders of a snapshot swap, so that the swap can run on a full disk. If `bytes`
+ * is 0, it releases the reserved space.
+ */
 export async function reserveDiskSpaceForSwap(directory: string, bytes: number): Promise<void> {
   const path = join(snapshotStoreOf(directory), 'reserve')
   await symlinkSafeFs.remove(path)
@@ -76,14 +85,20 @@ export function discardSnapshotSwap(directory: string): Promise<void> {
   return symlinkSafeFs.remove(workFolderOf(directory))
 }
 
-/** Restores a snapshot by swapping only the entries that differ from the data folder. Neither side may be assigned to another state meanwhile. */
+/**
+ * Restores a snapshot by swapping only the entries that differ from the data folder. Meanwhile, neither the snapshot nor the data folder
+ * may be assigned to another state.
+ */
 export class SnapshotSwap {
   readonly space: string
   readonly #directory: string
   readonly #data: string
   readonly #base: SnapshotBase
   readonly #scan: DirectoryScan
-  /** The entries that are known to equal the snapshot's. Object identity is enough, because a scan returns the same object for an unchanged entry. */
+  /**
+   * The entries of the data folder that are known to equal their counterparts in the snapshot. Comparing by object identity is enough,
+   * because a scan returns the same object for an unchanged entry.
+   */
   readonly #equal = new WeakSet<ScannedEntry>()
   readonly #fingerprints = new Map<string, number>()
   readonly #copied = new Set<number>()
@@ -112,10 +127,10 @@ export class SnapshotSwap {
   }
 
   /**
-   * Reads the snapshot. Call it first.
+   * Scans the snapshot. Call it before any other method.
    *
-   * @param savesSpace compares contents if a crash has lost the fingerprints. Otherwise each interrupted attempt would leave a whole copy
-   * of the data, which the next snapshot cannot share (R24)
+   * @param savesSpace if true, the swap compares file contents when a crash has lost the cached fingerprints. Otherwise each interrupted
+   *   upgrade attempt would leave a whole copy of the data, whose files the next snapshot cannot share (R24)
    */
   async open(savesSpace = false): Promise<this> {
     this.#readsAll = savesSpace && !this.#base.hasFingerprints
@@ -133,8 +148,8 @@ export class SnapshotSwap {
   }
 
   /**
-   * Whether a swap is needed. If not, the snapshot can simply move into the data folder. A large snapshot is swapped anyway, so that its
-   * folder can serve as the base of the next snapshot.
+   * Whether the snapshot must be restored by swapping its differing entries. Otherwise the whole snapshot can simply move into the data
+   * folder. A large snapshot is swapped even if it shares no files, so that its folder can serve as the base of the next snapshot.
    */
   get isNeeded(): boolean {
     const all = [...this.#kept.values()]
@@ -144,7 +159,7 @@ export class SnapshotSwap {
     return (isLarge && (this.#base.hasFingerprints || this.#readsAll)) || all.some(each => this.#isShared(each))
   }
 
-  /** Does most of the work while the service runs. @throws InstarError DiskFull */
+  /** Does most of the swap's work in advance, while the service still runs. @throws InstarError DiskFull */
   async prepare(): Promise<void> {
     const differences = await this.#compare(false)
     await this.#copy(differences)
@@ -155,10 +170,10 @@ export class SnapshotSwap {
   }
 
   /**
-   * Makes the swap.
+   * Swaps the entries that differ between the data folder and the snapshot.
    *
-   * @param before the state in the data folder, if it is still needed
-   * @param isOnlyForChanges whether that state is needed only if it differs from the snapshot
+   * @param before the state that is now in the data folder, if it is still needed
+   * @param isOnlyForChanges if true, the state `before` is preserved only if it differs from the snapshot
    * @throws InstarError DiskFull
    */
   async finish(before: string | undefined, signal: AbortSignal, isOnlyForChanges = false): Promise<void> {
@@ -171,7 +186,7 @@ export class SnapshotSwap {
       await withWritableParent(this.#data + path, symlinkSafeFs.remove)
     await this.#copy(differences)
     await symlinkSafeFs.create(join(work, move), JSON.stringify({ ...differences, to }))
-    // Create an empty folder under the outgoing state's name, which marks that this state has files.
+    // Create an empty snapshot folder for the state that leaves the data folder. The folder shows that this state has files.
     await syncAll([join(work, move), work, dirname(work), dirname(await createSnapshotDirectory(directory, to))])
     // The next step cannot be undone, so first check that the disk has enough space.
     await reserveDiskSpaceForSwap(directory, estimateSwapBytes(differences)).finally(() =>
@@ -190,7 +205,7 @@ export class SnapshotSwap {
     for (const entry of found.values()) {
       if (this.#equal.has(entry)) continue
       const [kept, all = [entry]] = [this.#kept.get(entry.path), names.get(entry.stats.ino)]
-      // All hard links of a file stay or move together.
+      // If a file has several hard links, either all of them stay in place, or all of them move.
       const isEqual = all[0] === entry && (await this.#isEqual(entry, all).catch(ignoreReplacedEntry))
       if (isEqual === true) for (const each of all) this.#equal.add(each)
       else if (!kept || !isFolder(kept) || !isFolder(entry)) moved.push(entry.path)
@@ -221,7 +236,8 @@ export class SnapshotSwap {
       return false
     const [fingerprint, source] = [computeFileFingerprint(entry), latin1PathToBuffer(this.#data + path)]
     if (!this.#base.isEqualByFingerprint(fingerprint, stats, kept.stats)) {
-      // It is quicker to move an unshared file than to read it.
+      // If the snapshot's file is not hard-linked to another snapshot, treat it as different. Moving such a file is quicker than comparing
+      // its contents.
       if (!(this.#isShared(kept) || this.#readsAll) || stats.nlink !== names.length) return false
       if (entry.mayBeOpen) await symlinkSafeFs.sync(source)
       if (!(await this.#base.equals(entry, source, kept.stats, this.#rest))) return false
@@ -306,7 +322,10 @@ export async function continueSnapshotSwap(
   await discardSnapshotSwap(directory)
 }
 
-/** Moves the differing entries of one side into a folder at its top. Returns the folders that need a sync. */
+/**
+ * Moves the differing entries of one side (the data folder or the snapshot) into a temporary subfolder of that side. Returns the folders
+ * that need a sync.
+ */
 async function gatherEntries(root: string, name: string, { moved }: SwapPlan, side: Side): Promise<string[]> {
   const [top, into] = [toLatin1Path(root), toLatin1Path(join(root, name))]
   await symlinkSafeFs.makeFolder(join(root, name))
@@ -371,7 +390,7 @@ function attributesOf(root: string, { path, stats }: ScannedEntry): FolderAttrib
   return [stats.uid, stats.gid, stats.mode, [...loadExtendedAttributes(latin1PathToBuffer(root + path))]]
 }
 
-/** Changes an entry, even if its folder is write-protected. */
+/** Runs `work` on an entry. If the entry's folder is write-protected, the folder is made writable meanwhile. */
 async function withWritableParent(path: string, work: (entry: Buffer) => unknown): Promise<void> {
   await nextTurn()
   try {
@@ -408,7 +427,10 @@ function ignoreReplacedEntry(error: unknown): undefined {
   if (!isEntryReplacedError(error)) throw error
 }
 
-/** Joins a path from the swap plan to its root. A host could forge the plan, but the path stays inside the root, because `symlinkSafeFs` refuses `..`. */
+/**
+ * Joins a path from the swap plan to its root folder. The author's code in a host process could forge the plan. Path traversal is still
+ * impossible, because `symlinkSafeFs` refuses `..`.
+ */
 function joinUnderRoot(root: string, path: string): string {
   return `${root}/${path.slice(1)}`
 }

@@ -1,5 +1,5 @@
-// Determines to which state the files and the snapshots of a volume belong. Only the file names in the volume's directory decide that, and
-// the service cannot access them (R26). The rules are in folder-volumes.ts.
+// Determines which state owns the files of a volume, and each of its snapshots. This depends only on the file names in the volume's
+// directory, which the service cannot access (R26). The rules are in folder-volumes.ts.
 
 import { randomBytes } from 'node:crypto'
 import { existsSync } from 'node:fs'
@@ -13,8 +13,8 @@ import { isImageRootVolume } from './roots.js'
 const loosePrefix = 'loose.'
 
 /**
- * Why a volume's files belong to no state (are *loose*): the volume is `kept`, a release has `dropped` it, or its files are `newer` than a
- * restored backup.
+ * Why a volume's files belong to no state. With `kept`, the volume is excluded from snapshots and rollbacks. With `dropped`, a release no
+ * longer declares the volume. With `newer`, its files are newer than a restored backup.
  */
 type VolumeDetachReason = 'kept' | 'dropped' | 'newer'
 
@@ -25,8 +25,8 @@ export function findVolumeOwnerState(directory: string): string | undefined {
 }
 
 /**
- * Extracts the version from the name of files that the state record does not list. These are detached (loose) files, or the root of a
- * release that started alongside another.
+ * Extracts the version from a state name that the state record does not list. Such a name marks either files that are detached from any
+ * state (`loose.…`), or the root file system of a release that started alongside another (`beside.…`).
  */
 export function findVersionInStateName(space: string): number | undefined {
   const version = /^(?:loose|beside)\.(\d+)\./.exec(space)?.[1]
@@ -34,8 +34,8 @@ export function findVersionInStateName(space: string): number | undefined {
 }
 
 /**
- * Detaches the files of a volume from their state. Files that were detached as `kept` keep that reason until a release includes their
- * volume in rollbacks again.
+ * Detaches the files of a volume from their state, and records the reason `why`. If the files are already detached with the reason `kept`,
+ * that reason stays until a release includes the volume in rollbacks again.
  */
 export async function detachVolumeFromState(
   directory: string,
@@ -51,8 +51,8 @@ export async function detachVolumeFromState(
 }
 
 /**
- * Returns why the files of a volume belong to no state, or undefined if they belong to one. Instar 0.4.0 recorded no reason, so its
- * detached files count as kept.
+ * Returns why the files of a volume belong to no state, or undefined if they belong to one. Instar 0.4.0 recorded no reason when it
+ * detached files from their state, so the result for those files is `kept`.
  */
 export function findVolumeDetachReason(directory: string): VolumeDetachReason | undefined {
   const space = findOccupant(directory)?.space
@@ -60,10 +60,13 @@ export function findVolumeDetachReason(directory: string): VolumeDetachReason | 
   return (['dropped', 'newer'] as const).find(each => space.endsWith(`.${each}`)) ?? 'kept'
 }
 
-/** If a volume has no snapshot of an older state, returns the next newer state, whose files the volume uses instead. */
+/**
+ * If a volume has no snapshot of the state `space`, returns the next newer state for which the volume has files. The volume uses those
+ * files instead.
+ */
 export function findSubstituteState(directory: string, space: string): string | undefined {
   const occupant = findOccupant(directory)?.space
-  // If no state is in the folder, a root is out of use for good, while an ordinary volume is in the middle of a move.
+  // If no state occupies the folder, an image's root file system is permanently out of use. An ordinary volume is then only in the middle of a move.
   if (occupant === undefined ? isImageRootVolume(basename(directory)) : findVolumeDetachReason(directory) === 'kept')
     return undefined
   const spaces = listVolumeSnapshots(directory).concat(occupant ?? [])
@@ -75,7 +78,10 @@ export function listVolumeSnapshots(directory: string): string[] {
   return symlinkSafeFs.list(join(snapshotStoreOf(directory), 'files'))
 }
 
-/** Whether a volume has files of a state that must still be moved into its folder, from a snapshot or an interrupted move. */
+/**
+ * Whether a volume has files of the state `space` that must still be moved into the volume's folder. These files are either in a snapshot,
+ * or left from an interrupted move.
+ */
 export function hasVolumeSnapshot(directory: string, space: string): boolean {
   const isArriving = findOccupant(directory)?.space === space
   return !isStateInDataFolder(directory, space) && (isArriving || existsSync(snapshotPathOf(directory, space)))
@@ -84,8 +90,9 @@ export function hasVolumeSnapshot(directory: string, space: string): boolean {
 /** Whether the state directory may still have the files of a state. Returns true if that is uncertain. */
 export function mayStateHaveFiles(state: string, space: string): boolean {
   const [path, isInFolder] = [snapshotPathOf(state, space), () => findOccupant(state)?.space === space]
-  // A state with a list of parts is still needed, even if its snapshot of the data folder is missing for now.
+  // If the peer has recorded a list of a state's parts, the state is still needed, even if its snapshot of the data folder is missing for now.
   if (existsSync(partListPathOf(state, space))) return true
-  // Check the data folder twice, because the host may move the files between two checks. A missing parent folder may only mean an unmounted disk.
+  // Check the data folder twice, because the host process may move the state's files into it between the checks. A missing parent folder
+  // may only mean that a disk is not mounted, so the files may still exist.
   return isInFolder() || existsSync(path) || isInFolder() || !existsSync(dirname(path))
 }

@@ -15,7 +15,7 @@ import { cancelFileComparison, writeDifferingBlocks, type FileComparisonJob } fr
 export interface WriteDifferencesInit {
   readonly source: Buffer
   readonly target: Buffer
-  /** The size that the target gets. */
+  /** The size in bytes that the target must have afterwards. */
   readonly size: number
   /** Set it if calls are paused, and the disk is local. The copy then uses synchronous I/O, which is about three times as fast. */
   readonly isUrgent: boolean
@@ -23,7 +23,7 @@ export interface WriteDifferencesInit {
   readonly isDurable: boolean
   /** Threads that speed up an urgent copy of a large file. An earlier copy that is not urgent starts them, so that they are ready. */
   readonly threads?: CompareThreadPool | undefined
-  /** Runs after each MiB. */
+  /** A callback that runs after each MiB, so that the caller can yield to other work. */
   readonly rest: () => Promise<void>
 }
 
@@ -59,7 +59,8 @@ async function compareAndWrite(init: WriteDifferencesInit, files: Omit<FileCompa
   let [flushed, isFlushing] = [Promise.resolve(), false]
   const between = (isWritten: boolean): Promise<void> => {
     if (!isUrgent || !isDurable || !isWritten || isFlushing) return rest()
-    // Flush in the background while the comparison continues. Linux reports a failed write only once, so a failed flush stays in `flushed`.
+    // Flush in the background while the comparison continues. Linux reports a failed write only once, so after a failed flush no further
+    // flush starts, and `flushed` keeps the error.
     isFlushing = true
     flushed = syncPath(init.target)
     flushed.then(
@@ -105,7 +106,10 @@ export class CompareThreadPool {
     }
   }
 
-  /** Sends a comparison to all ready threads. Returns a promise for each: whether the thread has written, or `failed`. None of them rejects. */
+  /**
+   * Sends a comparison to all ready threads, and returns one promise for each thread. The promise resolves to whether the thread has
+   * written any block, or to `failed`. It never rejects.
+   */
   help(comparison: FileComparisonJob): Array<Promise<boolean | 'failed'>> {
     return Array.from(this.#ready, thread => {
       thread.postMessage(comparison)

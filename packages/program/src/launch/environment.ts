@@ -52,11 +52,17 @@ interface PeerDependencies {
 
 /** Where a program's commands run and what they can access: either the live data, or the isolated copy of a rehearsal. */
 export interface ProgramEnvironment extends PeerDependencies {
-  /** The state directory under whose paths commands see their data. A rehearsal mounts its copy at the paths of the live data. */
+  /**
+   * The state directory as commands see it. In a rehearsal, this is still the live directory's path, because the rehearsal mounts its copy
+   * at the paths of the live data.
+   */
   readonly shownDirectory: string
-  /** Whether commands may write, or only read, the folders that no snapshot covers: the operator's mounts, and kept volumes. */
+  /**
+   * Whether commands may write, or only read, the folders that no snapshot covers. These are the operator's mounts, and the volumes that
+   * are marked as kept.
+   */
   readonly outsideAccess: 'write' | 'read'
-  /** The volumes that are mounted as overlays, by name. The folder of such a volume holds only the upper layer. */
+  /** The volumes that are mounted as overlays, by name. The folder of such a volume holds only the overlay's upper (writable) layer. */
   readonly overlays?: ReadonlyMap<string, RootLayers> | undefined
   /** Whether the data must survive a power cut. */
   readonly isDurable: boolean
@@ -84,7 +90,10 @@ export interface ProgramJob extends ProgramEnvironment, Pick<ProcessSpecsInit, '
   /** The process whose files and environment variables the commands get. Default: the main process. */
   readonly process: ProcessPlan
   readonly version: number
-  /** The version that ran before. The start compares this version's processes and open ports with the recorded ones of that version. */
+  /**
+   * The version that ran before this job's version. When the program starts, the peer compares its processes and open ports with those
+   * recorded for the previous version.
+   */
   readonly previousVersion?: number | undefined
   readonly limits: HostPlan['limits']
   readonly config: ConfigValues
@@ -111,7 +120,7 @@ export function createLiveEnvironment(parts: PeerDependencies, ports = new PortA
     bindDatabases: values => values,
     listMembers: () => Promise.resolve(members && { folder: members.folder, list: members.list() }),
     chooseCommand: ({ process }) => process.run,
-    // From here on, the program's calls to other members carry this version.
+    // From here on, the program's calls to other members are sent as calls of this version.
     onEnter: async ({ version }) => members?.follow(version)
   }
 }

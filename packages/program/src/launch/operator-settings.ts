@@ -45,8 +45,8 @@ export function extractProcessName(name: string): string | undefined {
 }
 
 /**
- * Returns the environment variables that the operator has set for a process. A value that the authors declare in any version is passed only
- * where they use it.
+ * Returns the environment variables that the operator has set for a process. If the authors declare a value in any version, it is not
+ * passed to all processes, but only where the authors use it.
  */
 export function collectOperatorVariables({
   program,
@@ -98,7 +98,8 @@ export function validateOperatorMount(
     .flatMap(listPathAliases)
     .find(each => paths.some(path => isInsideFolder(each, path) || isInsideFolder(path, each)))
   if (shown !== undefined) return `${from} overlaps with ${shown}: name a path outside it`
-  // The path must not lead through a folder that the service can write. The service could replace it with a symbolic link to any other path.
+  // The path must not lead through a folder that the service can write. Otherwise the service could replace a part of the path with a
+  // symbolic link to any other path.
   const open = [
     ...closed,
     ...writable,

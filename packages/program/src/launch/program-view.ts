@@ -26,7 +26,7 @@ interface ProgramViewInit {
   readonly volumes?: FolderVolumes | undefined
 }
 
-/** The folders of a program's command, at the paths under which the command sees them. */
+/** The folders that one command of a program can access. Each path is the one that the command sees. */
 interface ProgramView {
   readonly cwd: string
   readonly data: string
@@ -58,7 +58,8 @@ export async function buildProgramView(
   const read = [{ from: files, to: sandboxReleasePath }, ...shown]
   if (previous !== undefined) read.push({ from: await realpath(previous), to: previousPath })
   const write: typeof read = []
-  // During an overlap, the peer copies and moves the data folder while programs run. The folder is then read-only, because a write could get lost.
+  // During an overlap (two releases running at once), the peer copies and moves the data folder while the programs run. A write could then
+  // get lost, so the folder is mounted read-only.
   const isReadOnly = program.overlap === true && !usesDataFolder(program) && isDataFolderUnused(shownDirectory)
   const ofData = isReadOnly ? read : write
   ofData.push({ from: dataFolderOf(stateDirectory), to: data })
@@ -75,8 +76,8 @@ export async function buildProgramView(
     live.push(realpathSync.native(each.from))
     return { from: to, to: each.to }
   })
-  // The sandbox hides the peer's snapshots, which can lie only in a folder that the operator has bound. In other folders, an entry of that
-  // name belongs to the service (R26).
+  // The sandbox hides the peer's snapshot folder. That folder can lie only inside a folder that the operator has bound. In any other
+  // folder, an entry with the same name belongs to the service (R26).
   const snapshots = [{ path: data, isBound: findFolderBinding(shownDirectory) !== undefined }, ...folders]
     .flatMap(each => (each.isBound ? each.path : []))
     .flatMap(folder => (isFolderUnreadable(folder) ? [] : join(folder, snapshotsFolderName)))
@@ -113,8 +114,8 @@ function listExtraMounts(place: ProgramViewInit) {
 }
 
 /**
- * Maps the folders of a view to their paths inside an image. The image gets only the volumes that it mounts, or that the command names in a
- * placeholder.
+ * Maps the folders that a command can access to their paths inside an image. A volume is available there only if the image mounts it, or if
+ * the command names it in a placeholder.
  */
 function mapViewIntoImage(
   view: ProgramView,

@@ -19,7 +19,7 @@ interface DatabaseServer {
   readonly address: string
   readonly isOwn: boolean
   readonly place: HostAndPort | { readonly path: string }
-  /** For PostgreSQL: the first message of a session. Any other server only has to accept a connection. */
+  /** The startup message that the check sends to a PostgreSQL server. Undefined for other servers, which only have to accept a connection. */
   readonly greeting: Buffer | undefined
 }
 
@@ -46,9 +46,9 @@ export class DatabaseWatch {
   }
 
   /**
-   * Reports the first database that does not respond. It skips a server that the program may start itself, because the peer would wait for
-   * that server for ever. An own (not shared) database is always checked, since the peer must be able to dump it while the program is
-   * stopped. Never rejects.
+   * Reports the first database that does not respond. It skips a server that the program may start itself. Otherwise the peer would wait
+   * for ever for that server before it starts the program. An own (not shared) database is always checked, since the peer must be able to
+   * dump it while the program is stopped. Never rejects.
    */
   async check(program: DeclaredVolumes, only?: 'own'): Promise<DatabaseCheckOutcome> {
     const of = 'checkDatabases'

@@ -23,13 +23,19 @@ export interface ProgramMember {
 export interface MemberSource {
   /** The folder that contains the file {@link membersFileName}. */
   readonly folder: string
-  /** Opens the member addresses that the code of this version uses, and closes all others. @throws InstarError ProcessNotStarted, DiskFull */
+  /**
+   * Opens the local addresses through which this version calls other members, and closes all other member addresses.
+   * @throws InstarError ProcessNotStarted, DiskFull
+   */
   follow(version: number): Promise<void>
   /** Returns the member addresses that are open now. */
   addresses(): readonly HostAndPort[]
   /** Returns the entries of the members file. */
   list(): readonly ProgramMember[]
-  /** Returns the list for a version as if this peer were the only member. `addressOf` gives the address of an endpoint. */
+  /**
+   * Returns the member list for a version as if this peer were the only member, as in a rehearsal. `addressOf` returns the address of an
+   * endpoint.
+   */
   listAlone(version: number, addressOf: (endpoint: string) => string): readonly ProgramMember[]
 }
 
@@ -60,7 +66,10 @@ interface MemberView {
   readonly fill: (text: string) => string
 }
 
-/** Returns the mount and the placeholder values that give a command the member list. Both are empty unless the program uses such a placeholder. */
+/**
+ * Returns the mount and the placeholder values through which a command receives the member list. Both are empty if the program uses no
+ * member placeholder, such as `{members}`.
+ */
 export async function buildMemberView(
   job: MemberViewInit,
   listMembers: () => Promise<ProgramMemberList | undefined>

@@ -4,9 +4,10 @@
 // - The kernel must not give it to an outgoing connection, so it lies outside the ephemeral range.
 // - Another peer must not choose it, so a running peer claims it with an abstract Unix socket. Like a port, such a socket is unique in its
 //   network namespace, and ends with its process. Only Linux has abstract sockets.
-// - A stopped peer has no claims. So the search for a port starts at a number that advances with the clock, away from recent choices.
+// - A stopped peer holds no such sockets, so other peers cannot see its ports. So the search for a port starts at a number that advances
+//   with the clock, which avoids recently chosen ports.
 //
-// Two releases that overlap need two ports for each endpoint. The next release gets the one that the running release does not have.
+// Two releases that overlap need two ports for each endpoint. The next release takes the port that the running release does not use.
 
 import { createSocket } from 'node:dgram'
 import { once } from 'node:events'
@@ -44,11 +45,11 @@ export interface BoundEndpoint extends Endpoint {
   readonly host: string
   readonly port: number
   readonly binding?: EndpointBinding | undefined
-  /** Set if `port` is the endpoint's second port, which exists so that two overlapping releases can listen at once. */
+  /** Set if `port` is the endpoint's secondary port, which exists so that two overlapping releases can listen at once. */
   readonly isSecond?: true
 }
 
-/** The address at which a program listens, unless its operator binds a direct endpoint. */
+/** The address at which a program listens by default. The operator can choose another one for an endpoint that callers reach directly. */
 export const loopback = '127.0.0.1'
 /** The range from which the peer chooses ports. It lies below the usual ephemeral ranges, and below the node ports of Kubernetes. */
 const [portFirst, portsCount] = [20_000, 10_000]
@@ -67,7 +68,10 @@ export function innerPortOf({ inside, port }: BoundEndpoint): number {
   return inside?.port ?? port
 }
 
-/** Whether these endpoints use their second ports. Overlapping releases alternate between the first and the second ports. */
+/**
+ * Whether these endpoints use their secondary ports. Each endpoint can have two ports, so that an old and a new release can listen at once.
+ * Successive releases alternate between them.
+ */
 export function hasSecondPorts(endpoints: readonly BoundEndpoint[]): boolean {
   return endpoints.some(each => each.isSecond)
 }
@@ -110,8 +114,10 @@ export class PortAllocator {
 
   /**
    * Returns a program's endpoints with their addresses. The operator's port takes precedence, then the author's, then one that the peer
-   * chooses. In a private network, the author's port applies only inside, so that several peers of one machine can run the same image.
-   * @param isSecond selects the second ports, for an overlap, instead of the author's ports and the first ones
+   * chooses. If the program has a private network, the author's port applies only inside that network, so that several peers on one machine
+   * can run the same image.
+   * @param isSecond selects each endpoint's secondary port instead of the author's port or the primary port, so that two overlapping
+   *   releases can listen at once
    * @throws InstarError ProcessNotStarted, DiskFull
    */
   bind(program: ProgramNetworkFields, values: ConfigValues, isSecond = false): Promise<readonly BoundEndpoint[]> {
@@ -136,8 +142,8 @@ export class PortAllocator {
       for (const { authorsPort, ...each } of wanted) {
         const key = isSecond ? `${each.name}.second` : each.name
         const port = each.port ?? this.#chosen.get(key) ?? (await this.#allocatePort(each.name, key, given))
-        // Loopback is not enough in two cases. Pasta forwards a direct endpoint to the program's outer address, and the peer calls a
-        // container over its bridge.
+        // In two cases, the program must listen on all addresses instead of only on loopback. For an endpoint that callers reach directly,
+        // pasta (the user-mode network stack) forwards to the program's outer address. For a container, the peer connects over the bridge.
         const inside = {
           host: isDirectEndpoint(each) || hasContainers(program) ? '0.0.0.0' : loopback,
           port: authorsPort ?? port

@@ -12,7 +12,7 @@ export interface ProgramLease {
   release(): void
 }
 
-/** The running program that receives requests, and the revision of its contract. */
+/** The running program that receives requests. `revision` is the version that last changed the program's contract. */
 interface GateTarget {
   readonly revision: number
   /** The ports of the endpoints to which the gate passes requests, by endpoint name. */
@@ -58,7 +58,7 @@ export class ProgramGate {
   #isDraining = false
   readonly #onChange = new Set<() => void>()
   readonly #responseCounts = new Map<string, number>()
-  /** Counts the calls of `open` and `hold`. */
+  /** Counts the calls of `open` and `hold`, so that `holdDuring` can detect a change of the gate. */
   #changes = 0
 
   /** Returns how many responses the programs have sent to callers at an endpoint. */
@@ -67,9 +67,9 @@ export class ProgramGate {
   }
 
   /**
-   * Returns a lease: permission to send one request directly to the running program. The program must implement the contract `revision`.
-   * Returns undefined if the request must go to the host process instead. If the result is `wait`, await {@link opened} and route the
-   * request again.
+   * Returns a lease: permission to send one request directly to the running program. The program's contract must have the given `revision`
+   * (the version that last changed the contract). Returns undefined if the request must go to the host process instead. If the result is
+   * `wait`, await {@link opened} and route the request again.
    *
    * @param onCut called if the program must stop before the lease is released
    */
@@ -114,7 +114,7 @@ export class ProgramGate {
     })
   }
 
-  /** Lets the waiting requests continue. Without a target program, all requests go to the host process. */
+  /** Lets the waiting requests continue. If `target` is undefined, all requests go to the host process instead of directly to the program. */
   open(target?: GateTarget): void {
     this.#state = this.#last = target
     this.#changes++
@@ -126,7 +126,7 @@ export class ProgramGate {
     this.#changes++
   }
 
-  /** Queues new requests until the gate opens for the next release. Running requests continue at the old release, and are marked as leaving. */
+  /** Queues new requests until the gate opens for the next release. Running requests continue at the old release, and are marked with `isLeaving`. */
   handOver(): void {
     this.hold()
     for (const [request] of this.#running) request.isLeaving = true
@@ -154,15 +154,15 @@ export class ProgramGate {
   }
 
   /**
-   * Queues new requests while `findObstacle` runs, which must not reject. If it returns a blocker, the gate opens again. Otherwise the
-   * requests stay queued.
+   * Queues new requests while `findObstacle` runs. That function must not reject. If it returns a blocker, the gate opens again. Otherwise
+   * the requests stay queued.
    */
   async holdDuring(findObstacle: () => Promise<string | undefined>): Promise<string | undefined> {
     const target = this.#state
     this.hold()
     const changes = this.#changes
     const blocker = await findObstacle()
-    // Reopen only if the gate is unchanged, because the program may have exited in the meantime.
+    // Reopen only if no other call has opened or closed the gate meanwhile. Such a call can mean that the program has exited.
     if (blocker !== undefined && target !== 'holding' && this.#changes === changes) this.open(target)
     return blocker
   }
@@ -192,7 +192,8 @@ export class ProgramGate {
       )
       await this.#awaitEnded(moving, Math.min(briefTransferMs, untilMs - performance.now()), signal)
       const left = moving.filter(each => this.#running.get(each) !== undefined)
-      // A busy program always has some brief transfers, so the loop checks for new transfers only after it has waited for a long one.
+      // A busy program always has some brief transfers, so waiting for all of them would never end. The loop therefore repeats only if it
+      // has waited for a long transfer.
       if (left.length === 0 && !moving.some(each => earlier.includes(each))) return
       if (earlier.length === 0 && left.length > 0) onWait()
       if (left.length > 0) earlier = left
@@ -214,7 +215,7 @@ export class ProgramGate {
     this.#beginDrain(this.#listRequests())
     const begun = performance.now()
     this.#isDraining = true
-    // Wake the queued requests, because the program's requests to itself may now pass. All others are queued again.
+    // Wake the queued requests, because requests that the program sends to itself may now pass. All other requests are queued again.
     for (const wake of [...this.#waiting]) wake()
     await this.#awaitOrAbort(
       this.#listRequests().filter(each => each.isRead !== true),

@@ -49,10 +49,13 @@ import {
   resolveProcessAddress
 } from './topology.js'
 
-/** A temporary server with a copy of one of the program's databases, for a rehearsal. */
+/** A temporary database server for a rehearsal. It holds a copy of one of the program's databases. */
 export interface DatabaseCopy {
   readonly name: string
-  /** Replaces the operator's value `database.<name>`. Its URL points to `port` on the program's loopback, which is forwarded to the copy. */
+  /**
+   * The value that replaces the operator's setting `database.<name>`. It contains a URL that points to `port` on the program's loopback.
+   * That port is forwarded to the copy.
+   */
   readonly binding: string
   readonly port: number
   readonly connect: () => Promise<Socket>
@@ -285,7 +288,8 @@ export function buildEtcNetworkFiles(
   isOfMachine: boolean
 ): Record<string, string> {
   const { hosts = {}, hostname: ownName = hostname() } = image?.container ?? {}
-  // The address for `host-gateway`. As under Docker, it reaches the servers that listen on all addresses of the machine.
+  // The address for Docker's special host name `host-gateway`. As under Docker, a container can use it to reach the servers that listen on
+  // all addresses of the machine.
   const machine = () =>
     Object.values(networkInterfaces())
       .flat()

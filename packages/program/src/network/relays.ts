@@ -57,7 +57,10 @@ export class PortForwards {
   #timer: NodeJS.Timeout | undefined
   #isClosed = false
 
-  /** @param bridge the gateway address, for the namespace that holds the containers' bridges. Only DNS is forwarded there */
+  /**
+   * @param bridge the gateway address of the containers' bridges. Pass it only for the namespace that holds those bridges, where only DNS
+   *   is forwarded
+   */
   constructor(job: PortForwardsInit, namespaces: SharedNamespaces, bridge?: string) {
     this.#bridge = bridge
     this.#job = job
@@ -89,13 +92,13 @@ export class PortForwards {
     if (text !== this.#resolverText) this.#namespaces.write('resolv.conf', text)
     this.#resolverText = text
     const resolvers = (text.match(/(?<=^nameserver\s+)\S+/gm) ?? [loopback]).map(host => ({ host, port: dnsPort }))
-    // A port forward would keep the program from listening on the same port at all addresses. That is also why containers send DNS queries
-    // to their bridge instead of to loopback.
+    // Do not forward a port that the program uses itself, because the program could then not listen on that port at all addresses. For the
+    // same reason, containers send DNS queries to their bridge instead of to loopback.
     const isPossible = ({ host, port }: HostAndPort): boolean => isLoopback(host) && !this.#ownPorts.includes(port)
     const [network, bridge] = [this.#namespaces, this.#bridge]
     const asked = bridge ? resolvers.slice(0, 1) : hasContainers(this.#job.program) ? [] : resolvers.filter(isPossible)
     const servers = bridge ? [] : [...this.#databases, ...(this.#job.members?.addresses() ?? [])].filter(isPossible)
-    // Refuse containers that have only internal networks, because their DNS queries could carry data out.
+    // Refuse DNS queries from containers that have only internal networks, because such queries could exfiltrate data.
     const admit = async <T>(sender: string | undefined, open: () => T): Promise<T> =>
       bridge && isInternalContainer(this.#job.program, sender)
         ? Promise.reject(new Error('its networks are internal'))
@@ -115,7 +118,7 @@ export class PortForwards {
     }
     for (const [key, listener] of this.#open) if (!wanted.has(key) && this.#open.delete(key)) listener.close()
     for (const [key, make] of wanted) {
-      // If the program itself has taken the address, the next update tries again.
+      // Listening fails if the program itself uses the address. The next update then tries again.
       const listener = this.#open.has(key) ? undefined : await make().catch(() => undefined)
       if (listener !== undefined) this.#open.set(key, listener)
     }

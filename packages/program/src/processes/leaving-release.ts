@@ -5,7 +5,10 @@ import type { ProgramGate } from '../network/program-gate.js'
 import type { ProgramProcesses } from './program-processes.js'
 import type { ReadinessFailure } from './readiness.js'
 
-/** How long the old release of an overlap may keep running, and whether its stop also waits for its `settled` check. */
+/**
+ * Limits for stopping the old release of an overlap: how long it may keep running, and whether the peer also waits for its `settled` check
+ * (no unfinished work).
+ */
 export interface LeaveOptions {
   readonly limitMs: number
   readonly mustSettle: boolean
@@ -43,8 +46,8 @@ export class LeavingRelease {
   }
 
   /**
-   * Returns the failure of the release's `settled` check, if the release must pass it before it stops. If the check cannot run, the result
-   * is undefined.
+   * Runs the release's `settled` check, which fails while work is unfinished, and returns the failure. Returns undefined if the check
+   * passes, is not required before the stop, or cannot run.
    */
   async findUnfinishedWork(): Promise<ReadinessFailure | undefined> {
     const { signal } = this.#forceStop
@@ -61,7 +64,8 @@ export class LeavingRelease {
 
   async #drainAndStop({ job, processes, gate, limitMs, mustSettle }: LeavingInit): Promise<void> {
     const [{ signal }, untilMs] = [this.#forceStop, performance.now() + limitMs]
-    // Workers normally stop at once. If the authors have defined a `settled` check, the workers must finish their jobs first.
+    // Workers (processes that serve no requests) normally stop at once. If the authors have defined a `settled` check, the workers must
+    // finish their jobs first.
     const stoppingWorkers = mustSettle ? undefined : processes.listWorkers().then(workers => processes.stop(workers))
     await gate.awaitLeavingRequests(limitMs, signal)
     // Poll the `settled` check, because the last requests may have started a background job.

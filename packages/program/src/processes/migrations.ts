@@ -1,4 +1,5 @@
-// Runs the commands that convert the data of a program: a transform or its reverse, the missing steps, and `onUpgrade`, in this order.
+// Runs the commands that convert the data of a program, in this order: the state transform or its reverse, the migration steps that have
+// not run yet, and the `onUpgrade` command.
 
 import { delimiter, dirname, posix } from 'node:path'
 import { endpointsOf, InstarError, isStepFile, type ProgramPlan, type UpgradeStep } from '@instar/core'
@@ -15,7 +16,7 @@ import { launchProgramCommand } from '../launch/launch.js'
 import { findPossiblyStartingProcess, selectProcessesToStopAfterSteps } from '../supervisor/queries.js'
 import { ProgramProcesses } from './program-processes.js'
 
-/** One command that converts a program's data, with the job of the release whose files it runs with. */
+/** One command that converts a program's data. `job` belongs to the release that provides the command's files. */
 export interface MigrationCommand {
   readonly job: ProgramJob
   readonly words: readonly string[]
@@ -51,18 +52,19 @@ export function selectMigrationCommand(job: ProgramJob, name: 'migrate' | 'rever
 /** The result of running the migration commands of an upgrade. */
 export interface MigrationResult {
   /**
-   * Processes of the new version that still run, because a restart could interrupt their migration. The caller starts the remaining
-   * processes, or closes all (R25).
+   * The processes of the new version that were left running, because a restart could interrupt their data migration. The caller must start
+   * the other processes, or close all of them (R25).
    */
   readonly processes?: ProgramProcesses | undefined
-  /** How long the peer has waited for the first starts of intermediate releases to finish. */
+  /** How long the peer has waited for intermediate releases to finish their first start, in which they may migrate data. */
   readonly waitedMs: number
 }
 
 /**
- * Runs migration commands on the data folder, and flushes the result to disk. The dependencies of the main process run meanwhile, because
- * one of them may be its database.
- * @param target the version to which the data is migrated. Only an upgrade with a snapshot can leave processes running
+ * Runs migration commands on the data folder, and flushes the result to disk. The processes on which the main process depends run
+ * meanwhile, because one of them may be the program's database.
+ * @param target the job of the version to which the data is migrated. The result can contain running processes only if this job's upgrade
+ *   has taken a snapshot
  * @throws InstarError TransformFailed, HostFailed, DiskFull
  */
 export async function runMigrations(
@@ -116,7 +118,7 @@ async function runMigrationCommand(
   reportFailureOutput(job, 'migration', exit)
   const how = describeProcessExit(exit)
   const subject = words === job.program.onUpgrade ? 'command of --on-upgrade' : step ? `step ${step}` : 'migration'
-  // Unlike a server's start, a migration is not retried, because it may have done part of its work.
+  // A failed migration is not retried, because it may have done part of its work. So the error only names a process that may not have been ready yet.
   const unsure = processes && findPossiblyStartingProcess(processes.state, performance.now())
   const advice = unsure === undefined ? '' : ` The process ${unsure} may not have been ready: give it a health check.`
   throw new InstarError(
@@ -141,7 +143,8 @@ function withStepVariables(job: ProgramJob): ProgramJob {
   const env = {
     ...Object.fromEntries(config.map(name => [name, `{${name}}`])),
     ...Object.fromEntries(names.map(name => [`INSTAR_${name.toUpperCase()}`, `{${name}}`])),
-    // `#!/usr/bin/env node` must find the same Node.js as `{node}`, also on a machine without another one.
+    // Put the peer's Node.js first in `PATH`. A step with `#!/usr/bin/env node` then runs the same Node.js as `{node}`, even if the machine
+    // has no other installation.
     ...(!isImage && { PATH: [dirname(process.execPath), process.env['PATH'] ?? '/usr/bin:/bin'].join(delimiter) }),
     ...job.process.env
   }

@@ -32,8 +32,8 @@ export interface LaunchedProcess {
 }
 
 /**
- * How the start of a process ended. `signMs` is how long the peer waited after the readiness checks had passed. If `isSure` is false, the
- * process may still be starting.
+ * How the start of a process ended. `signMs` is how long the peer waited for a further sign of readiness, such as an open port, after the
+ * readiness checks had passed. If `isSure` is false, the process may still be starting.
  */
 type StartOutcome =
   | { readonly outcome: 'ready'; readonly isSure: boolean; readonly signMs: number }

@@ -29,7 +29,7 @@ export async function runReadinessProbe(
   }
 }
 
-/** Runs a program's `ready` check, and then the check with this name. Never throws. */
+/** Runs a program's `ready` check, and then its check `name`. Never throws. */
 export async function runProgramCheck(
   programs: Pick<ProgramRunner, 'check'>,
   name: 'caughtUp' | 'settled'

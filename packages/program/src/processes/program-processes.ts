@@ -80,8 +80,8 @@ interface LaunchAttempt {
 export type CheckName = 'ready' | 'caughtUp' | 'settled'
 
 /**
- * Common health checks, such as `pg_isready`, time out by themselves after three seconds. A check that fails after this long counts as no
- * response.
+ * Common health checks, such as `pg_isready`, time out by themselves after three seconds. So if a check fails only after this long, the
+ * program is treated as unresponsive.
  */
 const imageCheckOwnTimeoutMs = 2500
 
@@ -91,7 +91,7 @@ export class ProgramProcesses {
   readonly network: ProgramNetwork | undefined
   /** The supervisor's state, which is public so that callers can pass it to the functions in supervisor/queries.ts. */
   readonly state: SupervisorState
-  /** The longest time that the peer has waited for a process after its readiness checks had passed, such as for a port to open. */
+  /** The longest extra wait for any process after its readiness checks had passed. An example is the wait for its port to open. */
   portWaitMs = 0
   /** Called for each process that becomes ready. */
   onReady: ((process: ReadyProcess) => void) | undefined
@@ -131,7 +131,10 @@ export class ProgramProcesses {
     return this.#listRuns()
   }
 
-  /** The outcome of the first start in an upgrade. Undefined if the first start is over as soon as the processes are ready (R25). */
+  /**
+   * The outcome of an upgrade's first start (the period in which the new version may still be migrating its data). Undefined if that period
+   * ends as soon as the processes are ready (R25).
+   */
   get firstStart(): Promise<FirstStartOutcome> | undefined {
     return this.state.firstStart && this.#firstStart.promise
   }
@@ -183,7 +186,7 @@ export class ProgramProcesses {
     this.resume()
     this.#send({ event: 'stop', names })
     await this.#until(() => !isStartingOrStopping(state) && !state.execs.some(each => names.includes(each.name)))
-    // A process that had finished its work needs no stop, but its run must still be marked as over.
+    // A process that has already finished its work needs no stop, but the record of its run must still be marked as ended.
     for (const name of names) this.#runs.get(name)?.terminate()
   }
 
@@ -212,7 +215,10 @@ export class ProgramProcesses {
     return this.#all.filter(each => !listInStartOrder(servers, this.#all).includes(each)).map(each => each.name)
   }
 
-  /** Starts a command of `instar exec` beside a process, or in its container. Stopping that process aborts `end`, and kills the command. */
+  /**
+   * Starts a command of `instar exec` alongside a process, or in that process's container. If the process is stopped, `end` is aborted and
+   * the command is killed.
+   */
   async exec(
     job: ProgramJob,
     words: readonly string[],
@@ -386,7 +392,8 @@ export class ProgramProcesses {
       // Report the output of any unready process, not only of a crashed one. If a rollback stops a frozen process, `instar why` must show
       // its output too.
       if (run.isUnready) reportFailureOutput(job, 'program', exit)
-      // A process that has finished its work does not count as down, so its run stays open until the process is stopped.
+      // A process that has exited after finishing its work is not treated as down. So its run is marked as ended only when the peer stops
+      // the process.
       if (!this.#hasFinished(name)) over.abort()
     })
     this.#runs.set(name, run)
@@ -440,7 +447,8 @@ export class ProgramProcesses {
     const { process, program } = job
     const { network } = this
     const inside = hasContainers(process) ? command : undefined
-    // The URL path of a `caughtUp` or `settled` check is always requested at the main endpoint, even if another process listens there.
+    // A `caughtUp` or `settled` check that names a URL path always sends its request to the main endpoint, even if that endpoint belongs to
+    // another process.
     const endpoints = this.endpoints.flatMap(each => {
       if (listensAtEndpoint(process, each)) return each
       return name !== 'ready' && each.name === mainEndpointName ? { ...each, ready: undefined } : []

@@ -74,11 +74,11 @@ export class ProgramRunner {
   readonly environment: ProgramEnvironment
   /** Called before a program starts and when its configuration changes, so that the peer can update its listeners. */
   onEndpoints: ((program: ProgramPlan, endpoints: readonly BoundEndpoint[]) => Promise<void>) | undefined
-  /** Called when a process has crashed. `isMissing` returns whether that process is still down, and the peer has not stopped the program. */
+  /** Called when a process has crashed. `isMissing` returns true while that process is still down, unless the peer has stopped the program. */
   onEnded: ((exit: Pick<ServiceExit, 'cause' | 'process' | 'crash'>, isMissing: () => boolean) => void) | undefined
   /** Called when the old release of an overlap has exited. */
   onLeft: (() => void) | undefined
-  /** Set while a rehearsal uses the unfinished snapshots of this version. */
+  /** Set while a rehearsal runs. The rehearsal uses the unfinished snapshots that were prepared for the upgrade to `version`. */
   rehearsal: { readonly version: number; readonly end: AbortController; readonly ended: Promise<unknown> } | undefined
   readonly #watchdog: ProgramWatchdog | undefined
   /** Caches the folders of verified bundles, so that a switch need not verify them again while calls wait. */
@@ -86,7 +86,7 @@ export class ProgramRunner {
   #current: CurrentProgram | undefined
   #beside: NextRelease | undefined
   #leaving: LeavingRelease | undefined
-  /** The plan for which the gate was last opened. */
+  /** The plan for which `release` last let requests through the gate. */
   #released: HostPlan | undefined
   /** The processes that the operator wants to restart. */
   readonly #restarts: string[] = []
@@ -176,8 +176,8 @@ export class ProgramRunner {
   }
 
   /**
-   * Reconciles the running program with a job of the same version. It starts the processes that are down, and restarts those that are
-   * marked or whose configuration has changed. The peer's listeners get the current bindings.
+   * Reconciles the running program with a job of the same version. It starts the processes that are down, and restarts those that
+   * `markForRestart` has named or whose configuration has changed. It also passes the current endpoint addresses to the peer's listeners.
    * @param beforeStop called before any process stops
    * @returns false if the whole program must be started instead
    * @throws InstarError if a process does not become ready. The others keep running
@@ -225,8 +225,8 @@ export class ProgramRunner {
   }
 
   /**
-   * Moves the files of a state into the data folder and the volumes. It first stops a program that runs on other files, except during an
-   * overlap, because overlapping releases use none of those files.
+   * Moves the files of a state into the data folder and the volumes. If the program runs on another state's files, it is stopped first.
+   * During an overlap it keeps running, because overlapping releases use none of those files.
    */
   async activateStateFiles(occupation: OccupantRequest, signal: AbortSignal): Promise<void> {
     const { stateDirectory, volumes, parts } = this.environment
@@ -245,7 +245,7 @@ export class ProgramRunner {
 
   /**
    * Prepares the files of a state for the commands of `job`. No program may be running.
-   * @param isLeft true if the upgrade only takes a snapshot of this state, so that the containers need no preparation
+   * @param isLeft true if the upgrade only takes a snapshot of this state and then leaves it. The containers then need no preparation
    */
   async prepareState(job: ProgramJob, space: string, isLeft = false): Promise<void> {
     await this.activateStateFiles({ space }, job.signal)
@@ -276,7 +276,7 @@ export class ProgramRunner {
     return this.#current
   }
 
-  /** Runs migrations on a state without a snapshot. @throws InstarError */
+  /** Runs migration commands directly on a state, without taking a snapshot first. @throws InstarError */
   async migrate(job: ProgramJob, space: string, migrations: readonly MigrationCommand[]): Promise<void> {
     if (migrations.length === 0) return
     await this.stop()
@@ -317,7 +317,7 @@ export class ProgramRunner {
     await beside.ready.processes.assertNoneCrashed()
   }
 
-  /** Prepares the files and the databases of the state on which the release from `startBeside` will serve. */
+  /** Prepares the files and the databases of the state `space` for the release that `startBeside` has started. */
   async prepareStateBeside(space: string): Promise<void> {
     invariant(this.#beside?.ready !== undefined, 'a release was started beside the current one')
     const job = withoutSignal(this.#beside.ready.job)
@@ -361,7 +361,7 @@ export class ProgramRunner {
     await beside.ready?.processes.close()
     const job = this.#current?.job
     this.environment.volumes?.excludeRunningRoots(job?.program)
-    // This undoes what the stopped release has written into its root file systems. If that fails, the next start of any release undoes it.
+    // Undo the stopped release's writes to its root file systems. If this fails, the next start of any release undoes them.
     if (job !== undefined) await prepareVolumes(withoutSignal(job), beside.currentSpace).catch(() => undefined)
     this.environment.volumes?.excludeRunningRoots()
   }
@@ -418,7 +418,8 @@ export class ProgramRunner {
   /** Opens the gate, so that the queued requests reach the running program. */
   release(plan: HostPlan): void {
     const { object, past, future } = (this.#released = plan)
-    // An interceptor must see all calls to the main endpoint, so these go through its host process instead of directly to the program.
+    // An interceptor (a simulation object that receives calls before they run) must see all calls to the main endpoint. So these calls go
+    // through the interceptor's host process instead of directly to the program.
     const isIntercepted = [...past, ...future].some(each => each.model === 'interceptor')
     const passed = this.#current?.processes.endpoints.filter(({ name }) => !isIntercepted || name !== mainEndpointName)
     if (passed === undefined || !this.takesCalls) return
@@ -445,8 +446,8 @@ export class ProgramRunner {
   }
 
   /**
-   * Runs a check of the running program. Returns undefined if the program passes, or has no such check. The `settled` check also runs at
-   * the old release of an overlap, because the next switch would interrupt its work.
+   * Runs a check of the running program. Returns undefined if the program passes, or has no such check. If the old release of an overlap
+   * still runs, the `settled` check covers it too, because the next switch would interrupt that release's work.
    * @throws if the result is inconclusive, for example because the peer has suspended or stopped the program
    */
   async check(timeoutMs = readyCheckTimeoutMs, name: CheckName = 'ready'): Promise<ReadinessFailure | undefined> {
@@ -472,7 +473,10 @@ export function createJobDatabases(job: ProgramJob): ProgramDatabases | undefine
   return job.databases === undefined ? undefined : new ProgramDatabases(job.databases, job)
 }
 
-/** Returns the job with a signal that never aborts. The original signal belongs to the switch that started the program. */
+/**
+ * Returns the job with a signal that never aborts. The original signal belongs to the switch that started the program, and must not affect
+ * later work.
+ */
 function withoutSignal(job: ProgramJob): ProgramJob {
   return { ...job, signal: new AbortController().signal }
 }

@@ -1,4 +1,5 @@
-// The readiness check of a program and its endpoints. A program's start, the rehearsal, the trial's default probe and the watchdog all use it.
+// The readiness check of a program and its endpoints. The peer uses this check when it starts a program, in a rehearsal, as the default
+// probe of a trial, and in the watchdog.
 
 import { addAbortListener, once } from 'node:events'
 import { get, type IncomingMessage } from 'node:http'
@@ -27,16 +28,19 @@ interface CheckedEndpoint extends BoundEndpoint {
 export interface ReadyCheck extends Pick<ProgramPlan, 'ready'> {
   /** The name of the check in messages. Default: `ready`. */
   readonly name?: string
-  /** The minimum timeout of each check, if the operator has raised the limits. */
+  /** The minimum timeout of each check. It applies if the operator has raised the timeouts, or if an image's health check has a longer timeout. */
   readonly checkMs?: number | undefined
-  /** An image's health check has a timeout of its own. So a check command that fails only after this long counts as no response from the program. */
+  /**
+   * If a check command fails only after this long, the program is treated as unresponsive. The reason is that an image's health check has a
+   * timeout of its own.
+   */
   readonly givesUpMs?: number | undefined
   readonly endpoints: readonly CheckedEndpoint[]
   /** The names of the optional endpoints, which the check skips because they may be closed. */
   readonly skipped?: readonly string[]
   /**
-   * Lists the ports on which the process listens. The check then needs no empty TCP connections, for which MariaDB and sshd ban a client
-   * that is not local.
+   * Lists the ports on which the process listens, so that the check need not test them with empty TCP connections. MariaDB and sshd ban a
+   * remote client that opens such connections.
    */
   readonly ports?: (() => Promise<readonly number[]>) | undefined
   /** Starts a command with the program's folder, placeholders and environment. */
@@ -121,8 +125,8 @@ export async function pollUntilReady(check: ReadyCheck, signal: AbortSignal): Pr
     if (unready === undefined) return undefined
     // If the abort has cut this check short, keep the earlier result, which explains the failure better.
     if (last === undefined || !signal.aborted) last = unready
-    // The poll interval is short, because callers are waiting. Polling a closed port is cheap, so its interval is 1 % of the time waited so
-    // far. For other failures, it is 5 %.
+    // The poll interval is short, because callers are waiting. Polling a closed port is cheap, so the interval is then 1 % of the time
+    // waited so far. After other failures, the interval is 5 % of that time.
     const waitedMs = performance.now() - begun
     await delay(Math.min(250, unready.isSilent ? 2 + waitedMs / 100 : 5 + waitedMs / 20))
   } while (!signal.aborted)
@@ -159,7 +163,7 @@ async function checkPath(
   try {
     const socket = await connectTo(endpoint, signal)
     const request = get({ host: loopbackOf[host] ?? host, port, path, signal, createConnection: () => socket })
-    // `once` reports errors that occur before the response. Later errors are ignored, because they do not change its status.
+    // `once` reports errors that occur before the response. Later errors are ignored, because they do not change the response's status code.
     request.on('error', () => undefined)
     const [response] = (await once(request, 'response', { signal })) as [IncomingMessage]
     const { statusCode = 0 } = response.resume()

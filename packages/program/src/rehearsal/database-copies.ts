@@ -1,9 +1,9 @@
-// A rehearsal gets a copy of each of the program's own (not shared) PostgreSQL databases, in a temporary server. That server has a sandbox
-// and a network of its own, so it outlasts the programs of the rehearsal, and cannot connect to anything. The programs reach it through a
-// port forward (program-network.ts).
+// A rehearsal gets a copy of each of the program's own (not shared) PostgreSQL databases, in a temporary server. That server has its own
+// sandbox, so it keeps running while the rehearsal's programs stop and start. It also has its own network, so it cannot connect to
+// anything. The programs reach it through a port forward (program-network.ts).
 //
-// The server gets the roles, the locale and the main settings of the real one, but no password. Its output is never logged, because errors
-// quote the values of statements.
+// The temporary server is given the roles, the locale and the main settings of the real server, but no password. Its output is never
+// logged, because errors quote the values of statements.
 
 import { randomBytes } from 'node:crypto'
 import { writeFile } from 'node:fs/promises'
@@ -42,15 +42,18 @@ interface RealServerInfo extends Readonly<Record<'user' | 'database' | 'roles' |
 
 /** The copied files and databases of one rehearsal. `databaseCopies` starts empty, and only this module changes it. */
 export interface RehearsalData {
-  /** The state directory of the copy. */
+  /** The state directory of the rehearsal's copy of the data. */
   readonly stateDirectory: string
   readonly databaseCopies: TemporaryServer[]
 }
 
 const serverPort = 5432
-/** The loopback port at which a program reaches a database copy, unless the real server has a loopback port to reuse. */
+/**
+ * The default loopback port at which a program reaches a database copy. If the real server is on loopback too, the copy uses the real
+ * server's port instead.
+ */
 const forwardedPortDefault = 25_432
-/** The disk space of an empty PostgreSQL server with its write-ahead log. */
+/** The disk space that an empty PostgreSQL server needs, including its write-ahead log. */
 const emptyServerBytes = 200 * 1024 * 1024
 
 /** Returns why a rehearsal cannot copy the databases of these programs, or undefined if it can. The first program must be the new version. */
@@ -65,9 +68,9 @@ export function findDatabaseCopyBlocker(programs: readonly ProgramPlan[], values
 }
 
 /**
- * Gives a rehearsal fresh copies of the program's own (not shared) databases. Call `discardDatabaseCopies` afterwards.
- * @param job the new version, in the live environment
- * @param obstacle the reason, if the rehearsal will be skipped anyway. The function then only measures how long the dumps take
+ * Gives a rehearsal fresh copies of the databases that only this peer's program uses. Call `discardDatabaseCopies` afterwards.
+ * @param job the context for running the new version's commands in the live environment
+ * @param obstacle an already known reason to skip the rehearsal. The function then only measures how long the dumps take
  * @returns how long the switch will take to save and check the databases, and any reason to skip the rehearsal
  * @throws InstarError DatabaseFailed if a real database cannot be saved
  */
@@ -101,8 +104,8 @@ export async function renewDatabaseCopies(job: ProgramJob, data: RehearsalData):
 }
 
 /**
- * Stops the temporary database servers of a rehearsal, and deletes their files. Returns any problem of a server that is not the release's
- * fault, such as a missing extension.
+ * Stops the temporary database servers of a rehearsal, and deletes their files. If a server had a problem that the release has not caused,
+ * such as a missing extension, returns a description of that problem.
  */
 export async function discardDatabaseCopies(data: RehearsalData): Promise<string | undefined> {
   let fault: string | undefined
@@ -130,7 +133,10 @@ function serversFolderOf(stateDirectory: string): string {
   return `${stateDirectory}.databases`
 }
 
-/** Starts one temporary server, and restores the dump into it. Returns how many milliseconds the switch's schema check takes on that server. */
+/**
+ * Starts one temporary server, and restores the dump into it. It then times the schema check that a real switch also runs, and returns that
+ * duration in milliseconds.
+ */
 async function startCopy(job: ProgramJob, data: RehearsalData, database: OwnDatabase, dump: string) {
   const { launcher, version, signal } = job
   const { stateDirectory, databaseCopies } = data
@@ -194,7 +200,7 @@ async function startCopy(job: ProgramJob, data: RehearsalData, database: OwnData
 
 /**
  * Chooses the port and the URL of a database copy. If the real server is on loopback, the copy gets the same port, because the program's
- * own settings may name it.
+ * own settings may contain that port.
  */
 function chooseCopyAddress(
   { values }: ProgramJob,
@@ -206,8 +212,8 @@ function chooseCopyAddress(
   let port = server?.host === loopback || server?.host === 'localhost' ? server.port : forwardedPortDefault
   while (others.some(each => each.port === port)) port++
   const url = urlOf(real, port, `:${randomBytes(12).toString('hex')}`).replace(/^\w+/, address.replace(/:.*/, ''))
-  // Drop the real URL's parameters, which may name sockets and certificates. A URL that had a query string keeps one, because a program may
-  // append to it.
+  // Drop the real URL's parameters, which may name sockets and certificates. If the real URL had a query string, give the new URL one too,
+  // because a program may append further parameters to it.
   return { name, port, binding: `own:${url}${address.includes('?') ? '?sslmode=disable' : ''}` }
 }
 
@@ -239,9 +245,9 @@ psql --no-psqlrc --dbname=template1 --set=ON_ERROR_STOP=1 --file=roles
 pg_restore --dbname=template1 --create --clean --if-exists --no-tablespaces --exit-on-error --use-list=/dev/null "$1"`
 
 /**
- * A query for the roles and settings of the real server. Only a superuser may read which libraries the server preloads, but most libraries
- * reveal themselves through their own settings. The copy preloads those that the database uses, and also timescaledb and pg_cron, which a
- * migration could not create otherwise.
+ * An SQL query for the roles and settings of the real server. Only a superuser may read which libraries the server preloads, but most
+ * libraries can be recognized by the settings that they define. The temporary server preloads the libraries that the database uses. It also
+ * preloads timescaledb and pg_cron, because a migration could not otherwise create these extensions.
  */
 const describeServerQuery = String.raw`select json_build_object(
   'user', session_user, 'database', current_database(), 'bytes', pg_database_size(current_database()),

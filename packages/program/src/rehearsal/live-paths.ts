@@ -1,5 +1,6 @@
-// A rehearsal reads kept volumes, the operator's mounts and granted paths directly, without copying them. The sandbox disconnects their
-// sockets and named pipes (R23). This file finds out whether the sandbox can do that, and whether a release may have failed because of it.
+// A rehearsal reads some paths directly, without copying them: kept volumes, the operator's mounts, and paths that the operator has opened
+// to the sandbox. The sandbox cuts the rehearsal off from the sockets and named pipes in these paths (R23). This file finds out whether the
+// sandbox can provide that isolation, and whether the isolation may have made a release fail.
 
 import { existsSync, realpathSync } from 'node:fs'
 import { opendir, stat } from 'node:fs/promises'
@@ -17,7 +18,7 @@ export type SocketNeedEstimate = 'likely' | 'possible' | 'none'
 const searchedEntriesMax = 10_000
 const socketErrorPattern = /connection refused|ECONNREFUSED|ENXIO|no such device or address|\b(socket|sock|fifo)\b/i
 
-/** Lists the real paths that a rehearsal of these programs shares with live processes. */
+/** Lists the paths that both a rehearsal of these programs and the live processes can access. Symbolic links are resolved. */
 export function listSharedLivePaths(
   { launcher, volumes, values }: ProgramJob,
   programs: readonly ProgramPlan[]
@@ -43,8 +44,8 @@ export async function findIsolationBlocker(job: ProgramJob, live: readonly strin
 }
 
 /**
- * Estimates whether a release failed for lack of a socket or named pipe. It checks whether a live path contains one, and whether the
- * failure looks like a refused connection or a blocked pipe.
+ * Estimates whether a release failed in a rehearsal because a socket or named pipe was unavailable. It checks whether a path that is shared
+ * with live processes contains a socket or pipe, and whether the failure looks like a refused connection or a blocked pipe.
  */
 export async function estimateSocketNeed(
   live: readonly string[],
@@ -70,7 +71,8 @@ async function searchSockets(path: string, entriesMax: number): Promise<'found' 
         if (entry.isDirectory()) folders.push(join(folder, entry.name))
       }
     } catch {
-      // The folder may still contain a socket, because a container's user may have access to a folder that the peer cannot list.
+      // The folder cannot be listed, so the result is unknown. It may still contain a socket that the program uses, because a container's
+      // user can have more access than the peer.
       isComplete = false
     }
   return isComplete ? 'absent' : 'unknown'

@@ -26,29 +26,34 @@ import { withReplayTarget } from './replay-target.js'
 
 /** The responses and row counts of the old release on a rehearsal's copy. The new release is compared with them. */
 export interface OldReleaseBaseline {
-  /** The reads that the old release served successfully, with its responses. If there are none, `replay` may give the reason. */
+  /**
+   * The replayed reads that the old release served successfully, each with the old release's response. If the list is empty, `replay` may
+   * say why the replay was skipped.
+   */
   readonly baselines: readonly ReadBaseline[]
   readonly replay?: ReplayResult
   /**
-   * Adds the routes that the replay skipped, and checks whether the old release now also refuses the callers that the new one locked out.
-   * This replaces the copy, so the count must have ended.
+   * Completes the result of the new release's replay. It adds the routes that the replay skipped. If the new release rejected some callers,
+   * it also checks whether the old release now rejects them too, which means that their tokens have expired.
+   *
+   * That check replaces the rehearsal's copy, so call this function only after the data has been counted.
    */
   readonly complete?: (replay: ReplayResult) => Promise<ReplayResult>
   /** Set if the old release was started on the current copy, and may have changed it. */
   readonly isCopyUsed?: true
-  /** The row counts from the old release's database servers, on the current copy. */
+  /** The row counts that the old release's database servers reported for the rehearsal's current copy of the data. */
   readonly observed?: ServerInventory | undefined
 }
 
 /**
- * Runs the old release on the copy, if the replay or the count needs it. Data that every start of the program purges is then not mistaken
- * for a loss.
+ * Runs the old release on the rehearsal's copy, if replaying reads or counting data needs that. Some programs purge data at every start.
+ * Because the old release runs first, such a purge is not mistaken for a data loss in the new release.
  */
 export async function runOldRelease(init: RehearsalContext): Promise<OldReleaseBaseline> {
   const learned: OldReleaseBaseline = init.replays ? await recordResponses(init) : { baselines: [] }
   if (learned.isCopyUsed || init.counts === undefined || !mayRunOldReleaseOnCopy(init)) return learned
   init.onProgress({ stage: 'counting the data' })
-  // The files can be counted even if the release does not start.
+  // Ignore a failure of the old release, because the files can be counted even if that release does not start.
   const observed = await ignoreReleaseFailure(
     init,
     withOldReleaseOnCopy(init, runner => countOldReleaseRows(init, runner))
@@ -62,7 +67,8 @@ async function recordResponses(init: RehearsalContext): Promise<OldReleaseBaseli
   const all = init.sample?.()
   if (all === undefined) return withoutReplay(noReplayReasons.setting)
   if (all.length === 0) return withoutReplay(noReplayReasons.noSample)
-  // Leave out reads that went to a future translator, because the copy lacks that translator's state.
+  // Leave out reads that went to a future translator (a simulation object for a newer version), because the rehearsal's copy lacks that
+  // translator's state.
   const sample = all.filter(each => each.revision <= plan.object.revision)
   if (sample.length === 0) return withoutReplay('all recent reads went to a future translator')
   if (!mayRunOldReleaseOnCopy(init)) return withoutReplay('the running release must not run on a copy')
@@ -91,7 +97,8 @@ async function recordResponses(init: RehearsalContext): Promise<OldReleaseBaseli
     return { ...withoutReplay('the running release does not start on the copy'), isCopyUsed: true }
 
   const complete = async (replay: ReplayResult): Promise<ReplayResult> => {
-    // If the old release does not start again, the replay's result stays as it is: no rejection is attributed to an expired token.
+    // Run the old release again, to find out whether the rejected callers' tokens have simply expired. If the old release does not start,
+    // keep the replay's result unchanged.
     const confirmed = await ignoreReleaseFailure(init, reclassifyExpiredTokens(replay, baselines, onCopy(false), pace))
     return addLeftOutRoutes({ ...(confirmed ?? replay), sampled: sample.length }, all, causes)
   }

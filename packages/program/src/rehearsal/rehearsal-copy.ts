@@ -24,10 +24,13 @@ export interface ProgramRehearsalInit extends StateRehearsalRequest {
   readonly serving: ServedPlan | undefined
   readonly network: string
   readonly values: ConfigValues
-  /** The folder for the copy. If the snapshots are on another disk, the rehearsal uses that disk instead. */
+  /**
+   * The folder for the rehearsal's copy of the data. If the program's snapshots are stored on another disk, the copy is made on that disk
+   * instead.
+   */
   readonly scratch: ScratchFolder
   readonly visit: WithIsolatedHost
-  /** Returns the peer's recent reads. Absent if the operator has switched the replay off. */
+  /** Returns the recent read requests that the rehearsal replays. Absent if the operator has switched the replay off. */
   readonly sample?: (() => readonly SampledRead[]) | undefined
   readonly log: Logger
 }
@@ -35,16 +38,20 @@ export interface ProgramRehearsalInit extends StateRehearsalRequest {
 /** A rehearsal in progress: its inputs, the location of its copy, and the launcher for commands on that copy. */
 export interface RehearsalContext extends ProgramRehearsalInit, RehearsalData {
   readonly serving: ServedPlan
-  /** The folders that are mounted as overlays. Undefined in a thorough rehearsal, which copies all files and waits for each first start to end. */
+  /**
+   * The folders that are mounted as overlays. Undefined in a thorough rehearsal, which copies all files and waits until each process has
+   * finished its startup migration.
+   */
   readonly overlays: Map<string, RootLayers> | undefined
   readonly launcher: MutingLauncher
 }
 
-/** Makes a fresh copy of the program's files and databases. If the result has an `obstacle`, no program may run on that copy. */
+/** Makes a fresh copy of the program's files and databases. If no program may run on that copy, the result's `obstacle` gives the reason. */
 export async function copyDataForRehearsal(init: RehearsalContext) {
   const copied = await copyFolders(init)
   const torn = 'a consistent copy of the files would suspend the running program for too long'
-  // A dump is a snapshot of the moment when it starts, so the copied rows are only slightly newer than the copied files.
+  // Dump the databases right after copying the files. A dump shows a database as it was when the dump began, so the copied rows are only
+  // slightly newer than the copied files.
   const blocker = copied.isTorn ? torn : await findRehearsalBlocker(init)
   return { ...copied, ...(await copyDatabases(createVersionJob(init, init.plan.object), init, blocker)) }
 }
@@ -72,8 +79,8 @@ export async function recreateRehearsalCopy(init: RehearsalContext): Promise<str
 }
 
 /**
- * Throws `Stopped` if the data could not be copied again, so that the peer retries the rehearsal later. Skipping it instead would let
- * through a release that has just failed.
+ * Throws `Stopped` if the data could not be copied again, so that the peer retries the rehearsal later. Skipping the rehearsal instead
+ * would let a release pass although it has just failed.
  */
 export function assertNoCopyBlocker(blocker: string | undefined): void {
   if (blocker !== undefined) throw new InstarError('Stopped', `The data cannot be copied again, because ${blocker}.`)
@@ -95,13 +102,16 @@ async function findRehearsalBlocker(init: RehearsalContext): Promise<string | un
   return findDatabaseCopyBlocker(programs, values) ?? findIsolationBlocker(job, listSharedLivePaths(job, programs))
 }
 
-/** Creates a runner for the copy. With `isQuiet`, the peer does not keep the output of its failures. */
+/**
+ * Creates a runner that starts programs on the rehearsal's copy. If `isQuiet` is set, the peer does not keep the output of commands that
+ * fail in this runner.
+ */
 export function createRehearsalRunner(init: RehearsalContext, isQuiet = false): ProgramRunner {
   const environment = createRehearsalEnvironment({ ...init.runner.environment, launcher: init.launcher }, init)
   return new ProgramRunner(isQuiet ? { ...environment, onFailed: undefined } : environment)
 }
 
-/** Whether the authors allow a second instance of the running release. */
+/** Whether the authors allow a rehearsal to start a second instance of the running release. */
 export function mayRunOldReleaseOnCopy(init: RehearsalContext): boolean {
   return rehearsalCommandOf(createVersionJob(init, init.serving.plan.object).program) !== undefined
 }
@@ -115,7 +125,8 @@ export async function withOldReleaseOnCopy<T>(
   // Discard the old version's output, because `instar why` must keep showing the output of the new version.
   const runner = createRehearsalRunner(init, true)
   try {
-    // Like the new version, the old one must open all ports that the live program has open.
+    // Pass `previousVersion`, so that the old version must open all ports that the live program has open. The new version must meet the
+    // same requirement.
     await runner.start(
       { ...createVersionJob({ ...init, runner }, plan.object), previousVersion: meta.current },
       meta.spaces.object

@@ -18,21 +18,27 @@ import { isInFirstStart } from '../supervisor/queries.js'
 import { createVersionJob, runSettledCheck } from '../switch/switch-steps.js'
 import type { RehearsalContext } from './rehearsal-copy.js'
 
-/** How long a release gets to pass its `settled` check. The old release gets less time, because it has just passed the check on the real data. */
+/**
+ * How long a release may take to pass its `settled` check, which fails while background work is in progress. The old release has less time,
+ * because it has just passed the check on the real data.
+ */
 const settleMsMax = { old: 10_000, next: 60_000 }
 const settledEveryMs = 250
-/** How long the count waits for a release without a `settled` check. Some programs open their port first, and migrate right afterwards. */
+/**
+ * How long a rehearsal waits before it counts the data, if the release has no `settled` check to signal the end of its background work.
+ * Some programs open their port first, and migrate right afterwards.
+ */
 const settleDelayMs = 1000
 /**
- * How long the count waits for a first start to end. Without a health check, a first start lasts for the whole start timeout, which would
- * delay a good release too much.
+ * How long a rehearsal waits for the new release's startup migration before it counts the data. Without a health check, the peer assumes
+ * that this migration lasts for the whole start timeout. Waiting that long would delay a good release too much.
  */
 const firstStartWaitMs = 2000
 const earlyGap = 'later changes in the first start were not counted, because a service has no health check'
 const serverCountMsMax = 60_000
 const abandonedDatabasesMax = 100
 
-/** Whether the count is enabled, and the rehearsal's copy has data that a release could lose. */
+/** Whether the rehearsal should count rows and files. It should if counting is enabled, and the copy holds data that a release could lose. */
 export async function shouldCountData(init: RehearsalContext): Promise<boolean> {
   if (init.counts === undefined) return false
   const { parts } = await listCountedParts(toCountedUpgrade(init), 'before')
@@ -48,8 +54,8 @@ export async function countOldReleaseRows(init: RehearsalContext, runner: Progra
 }
 
 /**
- * Waits until the new release has finished its migrations, and then counts the rows in its database servers. `isEarly` means that a process
- * was still in its first start.
+ * Waits until the new release has finished its migrations, and then counts the rows in its database servers. In the result, `isEarly` means
+ * that the wait timed out, so a process may still have been migrating.
  */
 export async function countNewReleaseRows(
   init: RehearsalContext,
@@ -58,14 +64,14 @@ export async function countNewReleaseRows(
   const [{ signal, overlays }, processes] = [init, runner.started?.processes]
   init.onProgress({ stage: 'counting the data' })
   const late = AbortSignal.timeout(overlays === undefined ? init.plan.limits.transformMs : firstStartWaitMs)
-  // A crash is ignored here, because the trial evaluates crashes.
+  // Ignore a crash of the new release here. Crashes are evaluated later, in the trial that follows the real switch.
   await processes?.awaitMigrations(AbortSignal.any([signal, late])).catch(() => signal.throwIfAborted())
   if (await awaitSettled(runner, settleMsMax.next, signal))
     return {
       isEarly: late.aborted && processes?.state.processes.some(isInFirstStart) === true,
       ...(await countAtServers(init, runner))
     }
-  // Do not count a release that has not settled, because an unfinished migration can look like data loss.
+  // Do not count the data if the release has not passed its `settled` check, because an unfinished migration can look like data loss.
   const cause = `the new release did not pass its \`settled\` check within ${formatDuration(settleMsMax.next)}`
   return { databases: [], gaps: [{ name: '', cause }] }
 }
@@ -80,9 +86,10 @@ async function countAtServers({ signal }: RehearsalContext, runner: ProgramRunne
 }
 
 /**
- * Counts the files before the migration, and returns the function that counts them after it. No program may run during either call.
+ * Counts the files before the migration, and returns a function that counts them again after the migration. No program may run during
+ * either count.
  *
- * @param old absent if the old release has not run on this copy
+ * @param old the row counts from the old release's database servers. Absent if the old release has not run on this copy
  */
 export async function beginDataCount(
   init: RehearsalContext,
@@ -102,8 +109,8 @@ export async function beginDataCount(
 }
 
 /**
- * Completes a count with the databases in the old image's files that a new image or mount hides. This needs no running program, so even a
- * skipped rehearsal finds them.
+ * Completes a rehearsal's data count by adding abandoned databases. These are databases in the old image's file system that a new image or
+ * a new mount hides. Finding them needs no running program, so they are reported even if the rehearsal is skipped.
  */
 export async function completeDataCount(
   init: RehearsalContext,
@@ -116,7 +123,7 @@ export async function completeDataCount(
   if (init.counts === undefined) return undefined
   const upgrade = toCountedUpgrade(init)
   const [{ losses: all, gaps }, { declared }] = [await findAbandonedDatabases(upgrade), init.counts]
-  // List undeclared losses first, so that the limit cuts off the declared ones.
+  // List the losses that the authors have not declared first. If the list is too long, the declared losses are then the ones that are cut off.
   const losses = [false, true]
     .flatMap(side => all.filter(each => isDeclaredLoss(declared, each.name) === side))
     .slice(0, abandonedDatabasesMax)
@@ -129,13 +136,16 @@ export async function completeDataCount(
   }
 }
 
-/** Whether a count shows an undeclared data loss that might not occur in a second run of the migration. */
+/** Whether a rehearsal's data count shows a loss that the authors have not declared, and that a second run of the migration might not reproduce. */
 export function hasUnconfirmedDataLoss(count: DataCount | undefined, order: DataCountRequest | undefined): boolean {
   const declared = order?.declared ?? []
   return count?.losses.some(each => each.kind !== 'database' && !isDeclaredLoss(declared, each.name)) === true
 }
 
-/** Whether a count shows an undeclared data loss, but was taken during a first start. An unfinished migration can look like data loss. */
+/**
+ * Whether a rehearsal's data count shows a loss that the authors have not declared, but was taken while the new release may still have been
+ * migrating (its first start). An unfinished migration can look like data loss.
+ */
 export function hasLossDuringFirstStart(count: DataCount | undefined, order: DataCountRequest | undefined): boolean {
   return count?.gaps.includes(earlyGap) === true && hasUnconfirmedDataLoss(count, order)
 }

@@ -52,7 +52,7 @@ export function createRehearsalEnvironment(live: ProgramEnvironment, copy: CopyF
       invariant(words !== undefined, 'a rehearsal skips a program that it may not start')
       return words
     },
-    // The copy is treated like restored data, so the program's `afterRestore` command runs on it once.
+    // The rehearsal's copy is treated like data that was restored from a backup. So the program's `afterRestore` command runs on the copy once.
     onEnter: async job => {
       if (!isEntered) await withTransformTimeout(job, runAfterRestoreCommand)
       isEntered = true
@@ -76,7 +76,7 @@ class VolumeCopies extends FolderVolumes {
     })
   }
 
-  /** Does nothing, because the copy of a volume must never be bound to an operator's folder. */
+  /** Does nothing, because a rehearsal's copy of a volume must never be linked to the folder that the operator has chosen for the real volume. */
   protected override applyBinding(): Promise<void> {
     return Promise.resolve()
   }
@@ -90,7 +90,7 @@ function isolateLauncher(launcher: ProgramEnvironment['launcher']): ProgramEnvir
     openNamespaces: init => launcher.openNamespaces({ ...init, ports: undefined, isVolatile: true }),
     whyUnenforced: controller => launcher.whyUnenforced(controller),
     openFiles: () => launcher.openFiles(),
-    // The prepared sandboxes belong to the live program.
+    // Do nothing here, because the launcher's prepared sandboxes belong to the live program. A rehearsal must neither add nor discard any.
     prepare: () => Promise.resolve(),
     discardPrepared: () => Promise.resolve()
   }
@@ -103,12 +103,12 @@ function isolateCommand({ reach, env, source, ...command }: LaunchCommand): Laun
     reach: { ...reach, container, isRehearsal: true },
     env: { ...env, INSTAR_REHEARSAL: '1' },
     source: source === 'check' || source === 'exec' ? source : 'rehearsal',
-    // No grace period is needed: if the peer crashes, the rehearsal's copy is not worth a clean shutdown.
+    // Set no grace period for stopping. If the peer crashes, a leftover rehearsal command needs no clean shutdown, because its data is only a copy.
     stopMs: undefined
   }
 }
 
-/** Returns a member list in which the program is the only member. Its addresses lead directly to its own ports. */
+/** Returns a member list in which the rehearsed program is the only member. The listed addresses point directly to that program's own ports. */
 async function listOnlySelf(members: MemberSource, job: ProgramJob): Promise<ProgramMemberList> {
   const folder = join(dirname(job.stateDirectory), 'members')
   const ports = new Map((await job.endpoints()).map(each => [each.name, innerPortOf(each)]))

@@ -1,5 +1,6 @@
 // Copies the files for a rehearsal. A small folder is simply copied. For a large folder, the peer prepares the next snapshot, which the
-// real switch later completes. The rehearsal mounts an overlay on that snapshot, so its copy of the folder holds only the upper layer.
+// real switch later completes. The rehearsal mounts an overlay file system on that snapshot, and so stores only the files that it changes
+// (the upper layer).
 
 import { existsSync, statSync } from 'node:fs'
 import { join } from 'node:path'
@@ -24,13 +25,19 @@ import type { ProgramRunner, RunningProgram } from '../processes/program-runner.
 interface CopyFilesInit extends Pick<StateRehearsalRequest, 'plan' | 'onProgress'> {
   readonly runner: ProgramRunner
   readonly serving: ServedPlan
-  /** The directory of the copy. */
+  /** The state directory of the rehearsal's copy of the data. */
   readonly stateDirectory: string
-  /** Receives the overlays that the copy uses. If it is undefined, all folders are copied. */
+  /**
+   * A map that the copy step fills with the overlay mounts that it sets up. If the map is undefined, no overlays are used and all folders
+   * are copied.
+   */
   readonly overlays: Map<string, RootLayers> | undefined
 }
 
-/** A program is suspended for the last round of a copy only if that round is expected to be shorter than this. */
+/**
+ * The last round of copying runs while the program is suspended. The peer suspends the program only if that round is expected to take less
+ * time than this.
+ */
 const suspendMsMax = 10_000
 
 /** Copies the files in rounds. The last round suspends the program, so that the copy is as consistent as the files after a crash. */
@@ -44,7 +51,8 @@ export async function copyFilesForRehearsal(init: CopyFilesInit, { processes }: 
     await createOverlayUpperFolder(directory, from)
   }
   overlays?.clear()
-  // A volume that only the operator has marked as kept gets an overlay, because the program's authors expect it to be writable.
+  // A kept volume is never copied, so a rehearsal normally cannot write to it. If only the operator has marked the volume as kept, the
+  // program's authors still expect it to be writable. So mount a writable overlay on it.
   for (const { name, path } of overlays ? programs.flatMap(each => volumes?.listKeptByOperator(each) ?? []) : [])
     await overlay(name, path, join(stateDirectory, 'kept', name), path)
   const onProgress = (done: number): void => init.onProgress({ stage: 'copying', done })
@@ -89,7 +97,10 @@ export async function sizeOfCopiedData(copy: ProgramEnvironment): Promise<number
   return bytes
 }
 
-/** Returns the bytes that a copy and its snapshots use on the disk of the data folder. The core checks the free space of that disk. */
+/**
+ * Returns how many bytes a rehearsal's copy and its snapshots use on the disk that holds the data folder. Other disks are ignored, because
+ * the peer's core logic checks the free space of only that disk.
+ */
 export async function sizeOfCopyOnDisk(copy: ProgramEnvironment): Promise<number> {
   const { dev } = statSync(copy.stateDirectory)
   let bytes = 0

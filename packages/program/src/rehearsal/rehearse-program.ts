@@ -1,5 +1,5 @@
-// Tries the upgrade of a program on a copy of its files. The rehearsal runs the same switch as the real upgrade, but in isolation.
-// Recent reads go to the running release before that switch, and to the new release after it. The data is
+// Tries the upgrade of a program on a copy of its files. The rehearsal runs the same switch as the real upgrade, but in isolation. It
+// replays recent read requests twice: against the old release before that switch, and against the new release after it. The data is
 // counted at the same two moments (rehearsal-count.ts).
 
 import { existsSync } from 'node:fs'
@@ -71,12 +71,15 @@ import { sizeOfCopiedData, sizeOfCopyOnDisk } from './rehearsal-files.js'
 import { withReplayTarget } from './replay-target.js'
 import { nothingComparedMessage, testExactRollback, type WithProgram } from './round-trip.js'
 
-/** A partial report of a rehearsal. `isEarly` means that the data was counted during a first start. */
+/**
+ * A partial report of a rehearsal. `isEarly` means that the data was counted during the new release's first start, when a process may still
+ * have been migrating it.
+ */
 type RehearsalOutcome = Partial<StateRehearsalReport> & { readonly isEarly?: boolean }
 
 /**
- * A longer pause on an overlay is measured again on a plain copy. An overlay copies a whole file at its first write, a delay that the real
- * switch would not have.
+ * If a rehearsal on an overlay measures a longer pause than this, the rehearsal is repeated on a plain copy. An overlay copies a whole file
+ * when that file is first written, and the real switch would not have this delay.
  */
 const overlayPauseMsMax = 30_000
 
@@ -88,12 +91,13 @@ export async function rehearseProgram(init: ProgramRehearsalInit): Promise<State
     new AbortController(),
     serving?.meta.current ?? 0
   ]
-  // Testing a reverse migration needs a plain copy instead of overlays, because it compares whole folders.
+  // Testing a reverse migration needs a plain copy instead of overlays, because the test compares whole folders.
   if (back !== undefined) return rehearseOnce(init, undefined)
   const over = AbortSignal.any([signal, end.signal])
   const trying = rehearseOnce({ ...init, signal: over }, overlays).then(async result => {
     const isFinal = over.aborted || isResultFinal(result, init, overlays.size > 0)
-    // On a machine without overlays, delete the prepared snapshots to free disk space for plain copies. If that fails, the next cleanup retries it.
+    // If the machine does not support overlays, delete the prepared snapshots to free disk space for plain copies. If the deletion fails,
+    // the next cleanup retries it.
     if (!isFinal && !result.ok && result.error.code === 'ProcessNotStarted')
       for (const each of listPartDirectories(runner.environment)) await discardSnapshot(each).catch(() => undefined)
     runner.rehearsal = undefined
@@ -102,10 +106,11 @@ export async function rehearseProgram(init: ProgramRehearsalInit): Promise<State
   runner.rehearsal = { version: stateVersion, end, ended: trying }
   const [first, isFinal] = await trying
   if (isFinal) return first
-  // The overlay may have caused the result: it cannot rename folders, and it breaks hard links. Some machines have no overlays at all.
+  // The first result may be an artefact of the overlay file system, which cannot rename folders and breaks hard links. Some machines do not
+  // support overlays at all. So repeat the rehearsal on a plain copy.
   init.log.info(`repeating the rehearsal on a plain copy of the data${first.ok ? '' : `: ${first.error.message}`}`)
   const second = await rehearseOnce(init, undefined)
-  // If the second rehearsal was skipped, it has not disproved the data loss that the first one found.
+  // Keep the first result if it found a data loss and the second rehearsal was skipped, because a skipped rehearsal does not disprove the loss.
   if (
     second.ok &&
     second.report.skipped !== undefined &&
@@ -134,7 +139,10 @@ const emptyMeasurements = {
   elapsedMs: 0
 }
 
-/** Whether a result is final: a second rehearsal, on a plain copy and with a wait for each first start, could not improve it. */
+/**
+ * Whether the result of a rehearsal is final. It is final if a more thorough rehearsal could not improve it. That second rehearsal would
+ * use a plain copy instead of overlays, and would wait until each process has finished its startup migration.
+ */
 function isResultFinal(result: StateRehearsalResult, { counts }: ProgramRehearsalInit, isOnOverlay: boolean): boolean {
   if (!isOnOverlay) return !result.ok || !hasLossDuringFirstStart(result.report.count, counts)
   if (!result.ok) return ['Stopped', 'DatabaseFailed'].includes(result.error.code)
@@ -171,7 +179,8 @@ async function rehearseOnce(
 }
 
 async function runRehearsal(init: RehearsalContext): Promise<Omit<StateRehearsalReport, 'elapsedMs'>> {
-  // A peer that lacks the sandbox or pasta fails here and waits, so that it does not occupy a place in the roll-out.
+  // Check for the sandbox and pasta first. A peer that lacks either one then fails during the rehearsal and waits, before it can take
+  // another peer's place in the roll-out.
   await assertPrivateNetworkAvailable(createVersionJob(init, init.plan.object))
   const { environment, running } = init.runner
   await environment.containers?.prepare(listPlanPrograms(init.plan), environment.folderOf)
@@ -202,7 +211,8 @@ async function runRehearsal(init: RehearsalContext): Promise<Omit<StateRehearsal
     copyMs,
     ...outcome,
     ...omitUndefined({ roundTrip, replay, count }),
-    // This can overestimate the size: an overlay holds only the written files, but some of them replace old files.
+    // This sum can overestimate the size. An overlay holds only the written files, but a written file that replaces an old file is counted
+    // together with the old one.
     bytesAfter: overlaidBytes + (outcome.bytesAfter ?? 0),
     ...overlap,
     pauseMs: overlap.overlaps === true ? 0 : lastRoundMs + savingMs + pauseMs
@@ -222,13 +232,15 @@ async function upgradeUnlessInconclusive(
     return await upgradeCopy(init, learned)
   } catch (thrown) {
     if (!isUpgradeAtFault(thrown, init.signal)) throw thrown
-    // Retry on a fresh copy. The old release may have left unfinished work on this one, which it would finish before a real switch.
+    // Retry on a fresh copy. The old release has run on the current copy, and may have left unfinished work there. Before a real switch,
+    // the old release would finish that work.
     if (learned.isCopyUsed) {
       assertNoCopyBlocker(await recreateRehearsalCopy(init))
       return upgradeUnlessInconclusive(init, { baselines: learned.baselines })
     }
     if (!init.launcher.isMuted()) return attributeFailureToIsolation(init, thrown)
-    // After the replay, the output is muted (R23). So retry without the replay, to see the cause of the failure, such as a full disk.
+    // Once a replay has run, the program's output is muted, because it could contain credentials (R23). So retry without the replay, to see
+    // the cause of the failure, such as a full disk.
     assertNoCopyBlocker(await recreateRehearsalCopy(init))
     const outcome = await upgradeUnlessInconclusive(withoutCount(init), { baselines: [] })
     if (outcome.skipped === undefined) throw thrown
@@ -236,7 +248,10 @@ async function upgradeUnlessInconclusive(
   }
 }
 
-/** Returns a skipped or inconclusive rehearsal if the isolation can explain a failure of the new version. @throws that failure otherwise */
+/**
+ * If the rehearsal's isolation can explain the new version's failure, returns a skipped or inconclusive outcome.
+ * @throws the original failure otherwise
+ */
 async function attributeFailureToIsolation(init: RehearsalContext, thrown: unknown): Promise<RehearsalOutcome> {
   const [job, message] = [createVersionJob(init, init.plan.object), messageOf(thrown)]
   const inconclusive = (doubt: InconclusiveRehearsalKind, summary: string, cause: string): RehearsalOutcome => ({
@@ -246,14 +261,15 @@ async function attributeFailureToIsolation(init: RehearsalContext, thrown: unkno
   const skipped = await renewDatabaseCopies(job, init)
   if (skipped !== undefined) return { skipped }
   const failure = await findOldReleaseFailure(init)
-  // If the old release starts in isolation, it does not need its grants, such as devices. Only a new grant can then explain the failure.
+  // A grant is the operator's permission to use, for example, a device. If the old release starts in isolation, its grants are not
+  // essential. Only a grant that the new release adds can then explain the new release's failure.
   const spared = failure === undefined ? listRequiredGrants(init.serving.plan.object.program) : []
   if (listRequiredGrants(init.plan.object.program, 'outside').some(each => !spared.includes(each)))
     return { skipped: "the new version does not start without the machine's network or devices" }
   if (failure !== undefined)
     return inconclusive('bothFail', 'neither the new nor the running version starts in isolation', failure)
-  // A release may write outside its data folder only at its first start. The old version then starts in isolation, although the isolation
-  // is what makes the new one fail.
+  // Some releases write outside their data folder only the first time that they start. The old version has already done so, and starts in
+  // isolation. The new version fails, but only because the isolation blocks that write.
   if (/read-only file system/i.test(message))
     return inconclusive('writesOutside', 'the new version cannot write outside its data folder in isolation', message)
   const isTimeout = errorCodeOf(thrown) === 'TransformTimeout'
@@ -282,7 +298,7 @@ async function upgradeCopy(
       const replay = await replayOnNewRelease(init, runner, replayed)
       const portWaitMs = runner.started?.processes.portWaitMs || undefined
       const next = counts && (await countNewReleaseRows(init, runner))
-      // Add the time of this stop to the pause, as an estimate for the stop with which the real switch begins.
+      // The real switch begins by stopping the old program. Measure this stop as an estimate for that one, and add it to the reported pause.
       const stoppingMs = performance.now()
       await runner.stop()
       return { pauseMs: pauseMs + performance.now() - stoppingMs, stagesMs, replay, portWaitMs, next }
@@ -309,7 +325,7 @@ async function upgradeCopy(
   return { ...outcome, back: { pauseMs: timings.pauseMs, entries: 0, differs } }
 }
 
-/** Sends the reads to the new release, which `runner` has started. */
+/** Replays the recorded read requests against the new release, which `runner` has started. */
 async function replayOnNewRelease(
   init: RehearsalContext,
   runner: ProgramRunner,
@@ -345,7 +361,7 @@ async function testRoundTripOnCopy(
   const reads = baselines.map(each => each.read)
   const hasQueries = plans.before.object.bundle !== routelessBundleId || hasTranslators(plans.before)
   if (!hasQueries && reads.length === 0) return { calls: 0, unchecked: [], failures: [nothingComparedMessage] }
-  // Make a fresh copy, because the new version has already run on the first one.
+  // Make a fresh copy of the data, because the new version has already run on the first copy.
   const blocker = await recreateRehearsalCopy(init)
   if (blocker !== undefined) return { calls: 0, unchecked: [], failures: [blocker] }
   init.onProgress({ stage: 'rehearsing old → new → old' })

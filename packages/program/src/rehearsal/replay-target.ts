@@ -1,4 +1,5 @@
-// Connects the replay with a program that runs on a copy, and with its translators.
+// Lets a rehearsal replay recent reads against the program that runs on the copied data, and against that program's translators (its
+// simulation objects).
 
 import { createConnection } from 'node:net'
 import { InstarError, invariant, messageOf, type HostPlan } from '@instar/core'
@@ -9,7 +10,10 @@ import { forwardFromNamespace } from '../network/relays.js'
 import { withProgramPort, type ProgramRunner } from '../processes/program-runner.js'
 import type { MutingLauncher } from './muting-launcher.js'
 
-/** Loads the code of a plan in an isolated host process, runs `work`, and stops that process. `isMuted` suppresses its output and its errors. */
+/**
+ * Loads the code of a plan in an isolated host process, runs `work`, and stops that process. If `isMuted` is set, the output and the errors
+ * of that process are suppressed.
+ */
 export type WithIsolatedHost = <T>(
   plan: HostPlan,
   signal: AbortSignal,
@@ -25,8 +29,8 @@ interface ReplayTargetInit {
 }
 
 /**
- * Gives `work` a target for sending reads to the started program, and to its translators if a read needs them. Their output is muted,
- * because it could contain replayed credentials.
+ * Runs `work` with a target to which it can send replayed reads. The target is the started program, plus its translators (simulation
+ * objects) if a read needs them. The output of the program and the translators is muted, because it could contain replayed credentials.
  */
 export async function withReplayTarget<T>(
   { visit, signal, launcher }: ReplayTargetInit,
@@ -54,8 +58,8 @@ export async function withReplayTarget<T>(
       network
     )
   )
-  // If a read has crashed the host process, its error quotes the muted output. Return the result of `work` instead, which shows the missing
-  // responses.
+  // If a replayed read has crashed the host process, the crash error quotes output that must stay muted. So return the result of `work`
+  // instead, which shows that responses are missing.
   return visiting.catch(() => working ?? visiting)
 }
 

@@ -1,5 +1,5 @@
-// Tests whether the old version can still use the files after the new version has opened them (`back: exact`). Four programs run in
-// sequence on the same copy of the state:
+// Tests whether the old version can still use the files after the new version has opened them (`back: exact`). The test starts the program
+// four times in sequence, on the same copy of the state:
 //
 // 1. The old version serves the queries of its contract, and the reads of the replay.
 // 2. The old version serves them again. Values that differ after this restart, such as the time, are ignored from here on.
@@ -38,7 +38,7 @@ import { compareQueryResults, formatJsonExcerpt, isObjectOrArray, type QueryOutc
 /** The failure message of a rollback test in which no query result could be compared. */
 export const nothingComparedMessage = 'no query returned data that could be compared'
 
-/** Starts the program of a plan on the copy, runs `work`, and stops the program. */
+/** Starts the program of a plan on the rehearsal's copy of the data, runs `work`, and stops the program. */
 export type WithProgram = <T>(plan: HostPlan, work: (target: ReplayTarget) => Promise<T>) => Promise<T>
 
 const queryTimeoutMs = 30_000
@@ -87,7 +87,10 @@ export async function testExactRollback(
   }
 }
 
-/** Repeats each sampled call, and returns the outcomes. An outcome is undefined if the pass ran out of time before that read. */
+/**
+ * Repeats each sampled call, and returns the outcomes. An outcome is undefined if the time limit for replaying reads passed before that
+ * read was sent.
+ */
 async function repeatSamples(
   samples: readonly Sample[],
   target: ReplayTarget,
@@ -108,7 +111,7 @@ async function repeatSamples(
   return outcomes
 }
 
-/** If the response to a read is larger than this, only its hash is kept. */
+/** If the response to a replayed read is larger than this, only the response's hash is kept. */
 const readBytesMax = 32 * 1024
 
 function sendReads(reads: readonly SampledRead[], target: ReplayTarget, signal: AbortSignal) {
@@ -120,7 +123,7 @@ function sendReads(reads: readonly SampledRead[], target: ReplayTarget, signal: 
         error: response === undefined ? 'it gets no answer' : `its status is ${response.status}`
       }
     const { body } = response
-    // A page is compared line by line, so that one token in it does not hide the rest.
+    // Compare a web page line by line, so that one changing value, such as a token, does not exclude the whole page from the comparison.
     const lines = (): string[] => body.toString('latin1').split('\n').filter(Boolean)
     return {
       value: body.length > readBytesMax ? hash('sha256', body) : (parseResponseBody(response) ?? lines()),
@@ -131,8 +134,8 @@ function sendReads(reads: readonly SampledRead[], target: ReplayTarget, signal: 
 
 /**
  * Compares the results after the rollback with those from before the upgrade.
- * @param isPrivate whether the programs have received reads of real callers. Any later result can then contain their credentials, and must
- *   not be quoted (R23)
+ * @param isPrivate whether read requests of real callers were replayed to the programs. Any later result can then contain those callers'
+ *   credentials, and must not be quoted (R23)
  */
 function evaluateRoundTrip(
   queries: readonly string[],
@@ -153,7 +156,7 @@ function evaluateRoundTrip(
     if (values > 0 || difference !== undefined) unchecked.delete(sample.method)
     if (difference === undefined || failures.has(sample.method)) continue
     const isQuery = sample.read === undefined
-    // The error of a replayed read is safe to quote, because the peer has written its text.
+    // The error of a replayed read is safe to quote, because its text comes from the peer and not from the program's response.
     const mayQuote = !isPrivate || (!isQuery && 'error' in after)
     const description = mayQuote
       ? difference
@@ -192,10 +195,10 @@ interface QueryCall {
   readonly args: readonly unknown[]
 }
 
-/** A call, and the old version's result for it before the upgrade. */
+/** A call, and the result that the old version returned for it before the upgrade. */
 interface Sample extends QueryCall {
   readonly value: unknown
-  /** Set for a read of the replay. `method` is then its route. */
+  /** Set if this sample is a replayed read request instead of a query call. `method` is then the request's route. */
   readonly read?: SampledRead
 }
 
@@ -264,8 +267,9 @@ function pickEvenly<T>(items: readonly T[], count: number): readonly T[] {
 }
 
 /**
- * Explains why a rollback at this peer would use a copy of the old state (`back: copy`), although the descriptor says `back: exact`.
- * Undefined if the peer uses `exact`, or has not rehearsed the upgrade yet.
+ * Explains why a rollback at this peer would restore a copy of the old state (`back: copy`), although the upgrade's descriptor says that
+ * the old version can keep the current files (`back: exact`). Returns undefined if the peer uses `exact`, or has not rehearsed the upgrade
+ * yet.
  */
 export function explainRollbackFallback(state: Readonly<PeerState>, progress: VersionProgress): string | undefined {
   const { version, phase, rehearsal } = progress
@@ -284,7 +288,10 @@ export function explainRollbackFallback(state: Readonly<PeerState>, progress: Ve
     : `the test of the exact rollback failed: ${failures.join('; ')}`
 }
 
-/** Warns about each pending version whose rollback would lose more data than its descriptor promises. */
+/**
+ * Returns a warning for each version, waiting or on trial, whose rollback at this peer would lose more data than the upgrade's descriptor
+ * promises.
+ */
 export function listRollbackFallbackWarnings(state: Readonly<PeerState>): string[] {
   return [...state.versions.values()].flatMap(progress => {
     const reason = ['waiting', 'trial'].includes(progress.phase) ? explainRollbackFallback(state, progress) : undefined

@@ -31,19 +31,19 @@ export interface ProcessSpecsInit {
   readonly program: ProgramPlan
   /** Set if this start is part of an upgrade, so that the data comes from another version. Such a start may migrate the data. */
   readonly upgrade?: 'withSnapshot' | 'withoutSnapshot' | undefined
-  /** Returns the observation of a process under the version that last ran on the data. */
+  /** Returns what the peer observed when the process ran under the version that last used the data. */
   readonly previous: (process: ProcessPlan) => ProcessObservation | undefined
-  /** Returns the observation of a process from an earlier run of this same version. */
+  /** Returns what the peer observed of the process in an earlier run of the version that is being started. */
   readonly own: (process: ProcessPlan) => ProcessObservation | undefined
 }
 
 /**
- * The condition that the peer awaits after the readiness checks have passed. If it is never met, the start still succeeds, and the trial
- * evaluates the release.
+ * The condition that the peer awaits after the readiness checks have passed. If the condition is never met, the start still succeeds, and
+ * the trial of the new version decides whether the release is healthy.
  *
- * - `available`: the main endpoint no longer responds with 503. Servers such as Ghost do so while they migrate.
+ * - `available`: the main endpoint no longer responds with 503. Servers such as Ghost respond with 503 while they migrate.
  * - `listening`: the process opens any port.
- * - `surviving`: the process runs for a moment.
+ * - `surviving`: the process keeps running for a moment without exiting.
  */
 type ReadyCondition = 'available' | 'listening' | 'surviving'
 
@@ -54,16 +54,19 @@ export interface ProcessSpec {
   readonly needs: readonly string[]
   /** The processes that should start before this one. The peer has only guessed this order, so their failure does not block this process. */
   readonly yieldsTo: readonly string[]
-  /** If this process exits before it is ready, it is restarted as long as one of these processes may still be starting. */
+  /**
+   * The processes that this process may be waiting for. If this process exits before it is ready, it is restarted as long as any listed
+   * process may still be starting.
+   */
   readonly retriesFor: readonly string[]
   readonly readyMs: number
   readonly hasCheck: boolean
   readonly sign: ReadyCondition | undefined
   /** How long the peer waits for the process to open a port, if the process has no readiness check. */
   readonly listeningMs: number
-  /** The endpoints that may stay closed. */
+  /** The endpoints whose ports the process does not have to open. */
   readonly optionalEndpoints: readonly string[]
-  /** The optional endpoints that will probably open, so that the start waits for them. */
+  /** The optional endpoints whose ports will probably open. The start waits for these ports. */
   readonly expectedEndpoints: readonly string[]
   /** Whether exit code 0 means that the process has finished its work, instead of a crash. */
   readonly mayFinish: boolean
@@ -71,11 +74,11 @@ export interface ProcessSpec {
   readonly isCalled: boolean
   /** Whether this start may migrate the data. */
   readonly mayMigrate: boolean
-  /** For how long the migration may continue after the process is ready (R25). */
+  /** How long the process may keep migrating data after it is ready (R25). */
   readonly firstStartMs: number
 }
 
-/** Returns the start rules for all processes of a program. Each process is listed after its dependencies. */
+/** Returns the rules for starting each process of a program, such as its dependencies and timeouts. Each process is listed after its dependencies. */
 export function buildProcessSpecs(facts: ProcessSpecsInit): ProcessSpec[] {
   const all = listProgramProcesses(facts.program)
   const traits = all.map(process => buildProcessSpec(facts, process, all))
@@ -87,7 +90,7 @@ export function buildProcessSpecs(facts: ProcessSpecsInit): ProcessSpec[] {
     return {
       ...spec,
       yieldsTo: spec.needs.length > 0 ? [] : unordered.filter(each => each.rank < rank).map(each => each.name),
-      // A process that may migrate is never retried, because a second start could hide that its migration has failed halfway (R25).
+      // A process that may migrate is never retried, because a second start could hide that the migration in the first start failed halfway (R25).
       retriesFor: spec.mayMigrate || process.once ? [] : suspects
     }
   })
@@ -123,7 +126,8 @@ function buildProcessSpec(facts: ProcessSpecsInit, process: ProcessPlan, all: re
     rank: startsAtOnce ? 0 : rankForStart(kind),
     needs: withNeeds.filter(each => each !== process).map(each => each.name),
     sign: chooseReadyCondition(kind),
-    // Limit the wait for a process that the peer has never observed. A new worker often uses the image of a server, but never opens the exposed port.
+    // If the peer has never seen this process run, limit the wait for its port. A new background worker often uses the same image as a
+    // server, but never opens the port that the image exposes.
     listeningMs: (previous ?? own) === undefined ? Math.min(readyMs, defaultReadyTimeoutMs) : readyMs,
     optionalEndpoints: optional.map(each => each.name),
     expectedEndpoints: expected.map(each => each.name),
@@ -135,7 +139,10 @@ function buildProcessSpec(facts: ProcessSpecsInit, process: ProcessPlan, all: re
 
 type ProcessTraits = Readonly<Record<'isMain' | 'isContainer' | 'hasCheck' | 'hasEndpoint' | 'listens', boolean>>
 
-/** Returns the rank in the guessed start order: internal servers first, then workers, and then the services with endpoints. */
+/**
+ * Returns a process's rank in the guessed start order. Servers that listen only internally come first, then workers (which do not listen),
+ * and then the services that expose an endpoint.
+ */
 function rankForStart({ hasEndpoint, isMain, listens }: ProcessTraits): number {
   if (hasEndpoint) return isMain ? 4 : 3
   return listens ? 1 : 2

@@ -1,4 +1,4 @@
-// Read-only queries of the supervisor's state. The driver calls them before it requests a start or a stop.
+// Read-only queries of the supervisor's state. The code that controls the program calls them before it requests a start or a stop.
 
 import { isProcessInPhase, isProcessUp, type SupervisedProcess, type SupervisorState } from './state.js'
 
@@ -18,8 +18,8 @@ export function canServeRequests(state: SupervisorState): boolean {
 }
 
 /**
- * Whether a process is in its first start, and so may be migrating data. That includes a process that the watchdog is terminating during
- * that start.
+ * Whether a process is in its first start after an upgrade, and so may be migrating data. The result is also true while the watchdog
+ * terminates a process that became unresponsive during that start.
  */
 export function isInFirstStart({ state }: SupervisedProcess): boolean {
   if (state.phase === 'stopping') return state.next.phase === 'crashed' && state.next.isFirstStart
@@ -27,8 +27,8 @@ export function isInFirstStart({ state }: SupervisedProcess): boolean {
 }
 
 /**
- * Whether a process that may migrate data has failed or crashed before the program has started. It must not be restarted, so the upgrade
- * fails (R25).
+ * Whether a process that may migrate data has failed or crashed before all processes of the program were ready. Such a process must not be
+ * restarted, so the upgrade fails (R25).
  */
 export function hasFailedMigratingStart({ hasStarted }: SupervisorState, process: SupervisedProcess): boolean {
   return !hasStarted && process.spec.mayMigrate && isProcessInPhase(process, 'failed', 'crashed')
@@ -49,8 +49,9 @@ export function findPossiblyStartingProcess({ processes }: SupervisorState, nowM
 }
 
 /**
- * Decides which processes stop after the migration steps of an upgrade, so that they flush the steps' writes to disk. A process without a
- * health check may still be migrating and must not be restarted, so it keeps running with its dependencies (R25).
+ * Decides which processes to stop after the migration commands of an upgrade have run. Stopping makes the processes flush the migration's
+ * writes to disk. A process without a health check may still be migrating by itself, and must not be restarted. Such a process keeps
+ * running, and so do its dependencies (R25).
  */
 export function selectProcessesToStopAfterSteps({ processes }: SupervisorState): 'all' | string[] {
   const staying = processes
@@ -61,8 +62,8 @@ export function selectProcessesToStopAfterSteps({ processes }: SupervisorState):
 }
 
 /**
- * Decides whether a backup may stop the program now. The backup waits for a first start. It is refused during `instar exec`, because such a
- * command can run for any time.
+ * Decides whether a backup may stop the program now. The backup waits during the first start after an upgrade, because a process may be
+ * migrating data. The backup is refused during `instar exec`, because such a command can run indefinitely.
  */
 export function decideStopForBackup({ firstStart, execs }: SupervisorState): 'stop' | 'wait' | 'refuse' {
   if (firstStart === 'running') return 'wait'
@@ -70,8 +71,8 @@ export function decideStopForBackup({ firstStart, execs }: SupervisorState): 'st
 }
 
 /**
- * Decides which processes restart after a configuration change or on the operator's request. `later` means that a first start is running,
- * so the program keeps its old configuration for now (R25).
+ * Decides which processes restart after a configuration change or on the operator's request. Returns `later` during the first start after
+ * an upgrade, because a process may still be migrating data. The program then keeps its old configuration for now (R25).
  * @param outdated the processes that must restart
  */
 export function decideRestartScope(state: SupervisorState, outdated: readonly string[]): 'all' | 'outdated' | 'later' {

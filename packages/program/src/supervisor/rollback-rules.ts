@@ -10,9 +10,9 @@ export type ProgramSwitchFailure = Pick<InstarError, 'code' | 'message'>
 const resourceErrorCodes: readonly ErrorCode[] = ['ProcessNotStarted', 'HostFailed', 'HostStartTimeout']
 
 /**
- * Decides whether to stop the bad release before the preparation of its rollback is retried (R27).
- * @param lasting an earlier failure that persisted after such a stop. The same failure causes no further stop, because each retry would
- *   interrupt the service in vain
+ * Decides whether to stop the bad release after the preparation of its rollback has failed, before that preparation is retried (R27).
+ * @param lasting an earlier failure that stopping the release did not fix. If the same failure recurs, the release is not stopped again,
+ *   because each retry would interrupt the service in vain
  */
 export function shouldStopBeforeRollbackRetry(
   { code, message }: ProgramSwitchFailure,

@@ -4,7 +4,8 @@
 //                  ↑        │  │        └──────────┴─→ crashed, or finished
 //                  └─ retry ┘  └─→ failed, or finished
 //
-// Only a first start without a check passes through `migrating`. All times are milliseconds of a monotonic clock.
+// A process stays in `migrating` only during its first start after an upgrade, and only if it has no health check. All times are
+// milliseconds of a monotonic clock.
 
 import type { ProcessSpec } from './process-specs.js'
 
@@ -13,7 +14,7 @@ export type InactiveProcessState =
   | { readonly phase: 'stopped' }
   /** The process has completed its work, and has exited with code 0. */
   | { readonly phase: 'finished' }
-  /** The process did not become ready. `blocker` is the dependency that was down. */
+  /** The process did not become ready. If the cause is a dependency that was down, `blocker` names that dependency. */
   | { readonly phase: 'failed'; readonly blocker?: string }
   /** The process was ready, and has then exited or stopped responding. */
   | { readonly phase: 'crashed'; readonly isFirstStart: boolean }
@@ -27,7 +28,7 @@ export type ProcessState =
   /** The process is ready, but may still be migrating the data. */
   | { readonly phase: 'migrating'; readonly untilMs: number }
   | { readonly phase: 'running' }
-  /** The process stops as soon as its dependents and its `instar exec` commands have ended. */
+  /** The process is due to stop. It stops as soon as the processes that depend on it, and its `instar exec` commands, have ended. */
   | { readonly phase: 'retiring' }
   | { readonly phase: 'stopping'; readonly next: InactiveProcessState }
 
@@ -43,16 +44,16 @@ export interface SupervisedProcess {
 export interface SupervisorState {
   /** All processes, each listed after its dependencies. */
   readonly processes: readonly SupervisedProcess[]
-  /** The running commands of `instar exec`, each with the name of the process beside which it runs. */
+  /** The commands that `instar exec` is running. `name` is the name of the process beside which the command runs. */
   execs: ReadonlyArray<{ readonly id: number; readonly name: string }>
   /**
-   * Whether all processes have started successfully at least once. From then on, the supervisor retries no start by itself, and the core
-   * decides about restarts.
+   * Whether all processes have started successfully at least once. From then on, the supervisor no longer retries a failed start by itself.
+   * The peer's core logic decides about restarts instead.
    */
   hasStarted: boolean
   /**
-   * The progress of the first start. It is set only if a process may keep migrating after it is ready, so that the peer must not interrupt
-   * it (R25).
+   * The progress of the first start after an upgrade, which the peer must not interrupt (R25). The field is set only if a process may keep
+   * migrating data after it is ready.
    */
   firstStart?: 'running' | FirstStartOutcome
 }
@@ -86,7 +87,10 @@ export type SupervisorEvent =
  */
 export type SupervisorEffect =
   | { readonly effect: 'launch'; readonly spec: ProcessSpec }
-  /** `terminate` gives the process a grace period to save its data. `kill` immediately kills a process that is not ready yet. */
+  /**
+   * `terminate` gives the process a grace period to save its data. `kill` ends the process immediately, and is used for a process that is
+   * not ready yet.
+   */
   | { readonly effect: 'terminate' | 'kill'; readonly name: string }
   | { readonly effect: 'killExec'; readonly id: number }
   | { readonly effect: 'reportCrash'; readonly name: string; readonly isFirstStart: boolean }

@@ -1,9 +1,9 @@
 // Decides when each process of a program starts and stops, without I/O or a clock. An event first changes the processes that it names. Then
 // every process advances as far as the others allow.
 //
-// Processes that do not depend on each other start and stop at the same time. If one ends, the others keep running, and the next `start`
-// brings only that one back. A process that fails to start does not interrupt the other starts, because a database may be creating its
-// files.
+// Processes that do not depend on each other start and stop at the same time. If one process ends, the others keep running, and the next
+// `start` event restarts only that process. A process that fails to start does not interrupt the other starts, because a database may be
+// creating its files.
 
 import { invariant } from '@instar/core'
 import type { ProcessSpec } from './process-specs.js'
@@ -23,7 +23,7 @@ interface SupervisionContext {
   readonly state: SupervisorState
   readonly nowMs: number
   readonly effects: SupervisorEffect[]
-  /** Whether this event has stopped or crashed a process that was migrating. */
+  /** Whether the current event has stopped or crashed a process that was migrating data. */
   hasInterrupted: boolean
 }
 
@@ -106,7 +106,10 @@ function requestStop(turn: SupervisionContext, process: SupervisedProcess): void
   else markInactive(turn, process, next)
 }
 
-/** Lets the processes that yield to this one start now. Its readiness check may be waiting for one of them, since the order is only a guess. */
+/**
+ * Lets the processes that were waiting for this process (`yieldsTo`) start now. The start order is only a guess, so this process's
+ * readiness check may in fact need one of those processes.
+ */
 function endHeadStart(process: SupervisedProcess): void {
   if (process.state.phase === 'starting') process.state = { ...process.state, headStartEndsMs: 0 }
 }
@@ -191,7 +194,7 @@ function toCrash(process: SupervisedProcess): InactiveProcessState {
   return { phase: 'crashed', isFirstStart: isProcessInPhase(process, 'migrating') }
 }
 
-/** Reports the outcome of the first start exactly once. An interrupted first start never counts as finished (R25). */
+/** Reports exactly once how the first start after an upgrade has ended. If that start was interrupted, it is never reported as finished (R25). */
 function concludeFirstStart({ state, effects, hasInterrupted }: SupervisionContext): void {
   if (state.firstStart !== 'running') return
   if (!hasInterrupted && (!state.hasStarted || state.processes.some(isInFirstStart))) return

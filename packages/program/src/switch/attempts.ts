@@ -1,9 +1,9 @@
-// Data on which new code has run is set aside, not deleted (R24). That code may have served a caller, emptied a queue, or moved files in
-// from a folder that no rollback covers.
+// Data on which new code has run is set aside (moved to a separate folder), not deleted (R24). That code may have served a caller, emptied
+// a queue, or moved files in from a folder that no rollback covers.
 //
 // So before any command runs, the state record marks the state of an upgrade attempt as unique: it may hold data that no other state has. A
-// successful attempt removes that mark. After a failure or a kill, the mark stays, and the state is set aside like that of a failed trial
-// (old-states.ts).
+// successful attempt removes that mark. After a failure or a kill, the mark stays, and the state is set aside like the state of a failed
+// trial (old-states.ts).
 
 import { existsSync } from 'node:fs'
 import {
@@ -32,8 +32,9 @@ interface JobAccess extends Pick<ProgramJob, 'program' | 'values'> {
 }
 
 /**
- * Marks the state that an upgrade attempt is about to build as unique, so that a failure sets it aside instead of deleting it. A
- * multi-version upgrade resumes from `walked`, which needs the mark too.
+ * Marks the state that an upgrade attempt is about to build as unique, which means that it may hold data that no other state has. After a
+ * failure, such a state is set aside instead of deleted. The mark is also set in `walked`, the checkpoint from which a multi-version
+ * upgrade resumes.
  */
 export function markAttemptAsUnique(meta: StateMeta, { spaces, current }: StateMeta): StateMeta {
   const mark = (each: StateMeta): StateMeta => markUniqueWrites(each, [spaces.object], current)
@@ -43,8 +44,8 @@ export function markAttemptAsUnique(meta: StateMeta, { spaces, current }: StateM
 }
 
 /**
- * Marks the last state of an unfinished multi-version upgrade as unique, so that it is never just deleted. The mark is removed if that
- * upgrade resumes and succeeds.
+ * Marks the last state of an unfinished multi-version upgrade as unique (it may hold data that no other state has), so that the state is
+ * set aside instead of deleted. The mark is removed if that upgrade resumes and succeeds.
  *
  * @returns undefined if the record needs no change
  */
@@ -55,8 +56,8 @@ export function markUnfinishedAsUnique(meta: StateMeta): StateMeta | undefined {
 }
 
 /**
- * Returns which files to activate, keep and set aside in order to return to the recorded state.
- * @param discarded a state whose files are deleted although it is marked as unique
+ * Returns which files to activate, keep and set aside in order to return to the state that the state record names.
+ * @param discarded a state whose files are deleted, even though it is marked as holding writes that no other state has
  */
 export function planReturnToRecordedState(meta: StateMeta, discarded?: string): OccupantRequest {
   const { walked, ...own } = meta
@@ -69,8 +70,9 @@ export function planReturnToRecordedState(meta: StateMeta, discarded?: string): 
 }
 
 /**
- * Whether a migration can consume data that a rollback would not restore, such as from a kept volume or from direct callers. Outgoing
- * connections do not count, because every migration may open some.
+ * Whether a migration can consume data that a rollback would not restore. Examples are data in a kept volume (which snapshots do not
+ * cover), and requests from callers that connect to the program directly. Outgoing connections are ignored, because every migration may
+ * open some.
  */
 export function canConsumeOutsideData(job: JobAccess): boolean {
   const { program } = job
@@ -82,7 +84,7 @@ export function canConsumeOutsideData(job: JobAccess): boolean {
   )
 }
 
-/** Whether a program can write to a folder or a declared database that no rollback covers. */
+/** Whether a program can write to a folder or a declared database that a rollback would not restore. */
 export function canWriteOutsideState(job: JobAccess): boolean {
   const { program, values } = job
   const { sandbox } = job.launcher

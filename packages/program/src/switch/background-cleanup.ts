@@ -8,7 +8,7 @@ import { listExposedPortWarnings } from '../network/ports.js'
 import type { ProgramGate } from '../network/program-gate.js'
 import { deleteUnusedStateFiles } from './old-states.js'
 
-/** How long the deletion of unused files waits for the requests that are running. */
+/** The longest time that the cleanup waits for running requests to finish before it deletes unused files. */
 const delayMsMax = 50
 
 /** Does the slow work after a switch in the background: it deletes unused files, and collects warnings about the running program. */
@@ -31,7 +31,7 @@ export class BackgroundCleanup {
     return [...this.#warnings, ...this.#ownerWarnings]
   }
 
-  /** Queues a cleanup for the program that runs on the state `meta`, after any earlier cleanup. */
+  /** Schedules a cleanup, which runs after any earlier cleanup. `meta` is the state record of the running program. */
   begin(job: ProgramJob, meta: StateMeta): void {
     const { signal } = this.#cancelled
     this.done = this.done

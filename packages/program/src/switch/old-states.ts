@@ -1,6 +1,6 @@
-// Cleans up the files of states that are no longer in use. The state record lists the states that the operator can restore, and marks as
-// unique those with writes that no other state has. The files of unique states are set aside. Files that the record does not name are
-// deleted.
+// Cleans up the files of states that are no longer in use. The state record lists the states that the operator can restore. It also marks a
+// state as unique if that state holds writes that no other state has. The files of unique states are set aside (moved to a separate
+// folder). The files of states that the record does not list are deleted.
 
 import type { OldState, StateMeta } from '@instar/core'
 import {
@@ -26,7 +26,7 @@ import { listPartDirectories } from '../launch/job.js'
 import { createJobDatabases } from '../processes/program-runner.js'
 import type { StateRecord } from './state-record.js'
 
-/** The generation numbers of the old states that must stay. */
+/** Identifies the old states that must not be deleted, by their generation numbers (the ids of these backups). */
 type RetainedGenerations = readonly number[] | 'all'
 
 /** How long a snapshot that a rehearsal has prepared is kept for the real switch. */
@@ -38,8 +38,8 @@ export function hasStatesToPrune(meta: StateMeta, stay: RetainedGenerations): bo
 }
 
 /**
- * Removes old states from the record, and sets aside those with unique writes. A state stays marked as unique until its move has been
- * flushed to disk.
+ * Removes old states from the state record. A state with unique writes (writes that no other state has) is set aside instead of deleted. It
+ * stays marked as unique until the move of its files has been flushed to disk.
  */
 export async function pruneOldStates(
   environment: ProgramEnvironment,
@@ -55,7 +55,10 @@ export async function pruneOldStates(
   }
 }
 
-/** Sets aside the files of unused states with unique writes, in the data folder and in all volumes (R24). It is idempotent. */
+/**
+ * Sets aside (moves to a separate folder) the files of each unused state that holds writes that no other state has. This covers the data
+ * folder and all volumes (R24). The function is idempotent.
+ */
 export async function setUniqueFilesAside(
   environment: ProgramEnvironment,
   meta: StateMeta,
@@ -68,8 +71,8 @@ export async function setUniqueFilesAside(
 }
 
 /**
- * Deletes the files and database dumps of all states that the record does not name. Also sets aside the files of unused states with unique
- * writes.
+ * Deletes the files and database dumps of all states that the state record does not list. If an unused state holds writes that no other
+ * state has, its files are set aside instead.
  */
 export async function deleteUnusedStateFiles(job: ProgramJob, meta: StateMeta, signal: AbortSignal): Promise<void> {
   await deleteUnreferencedSnapshots(job.stateDirectory, collectReferencedKeySpaces(meta), signal)
@@ -82,7 +85,10 @@ export async function deleteUnusedStateFiles(job: ProgramJob, meta: StateMeta, s
   for (const each of listPartDirectories(job)) await deduplicateAside(each, signal)
 }
 
-/** Deletes the copies that only speed up the next upgrade, if they are old, if disk space is short, or if the operator requests it. */
+/**
+ * Deletes the cached snapshots, whose only purpose is to speed up the next upgrade. They are deleted if they are old, if disk space is
+ * short, or if the operator requests it.
+ */
 export async function deleteCachedCopies(environment: ProgramEnvironment, isAsked: boolean): Promise<void> {
   for (const each of listPartDirectories(environment)) {
     await discardSnapshot(each, isAsked || !(await hasSpaceForSnapshotBase(each)) ? 0 : preparedSnapshotTtlMs)
@@ -91,14 +97,17 @@ export async function deleteCachedCopies(environment: ProgramEnvironment, isAske
 }
 
 /**
- * Saves the file fingerprints of large folders, so that the peer need not read those folders again after its next start. No program may run
- * afterwards.
+ * Saves the cached file fingerprints of large folders, which show whether a file has changed. The peer then need not read those folders
+ * again after its next start. Do not run any program after this call.
  */
 export async function saveAllFingerprints(environment: ProgramEnvironment): Promise<void> {
   for (const each of listPartDirectories(environment)) if (await isDataFolderLarge(each)) await saveFingerprints(each)
 }
 
-/** Lists the old states, each with the total size of its folders and dumps (R26). A file that several states share counts for the newest of them. */
+/**
+ * Lists the old states, each with the total size of its folders and dumps (R26). If several states share a file, its size is attributed
+ * only to the newest of those states.
+ */
 export async function listOldStates(environment: ProgramEnvironment, meta: StateMeta): Promise<readonly OldState[]> {
   const spaces = (meta.kept ?? []).toSorted((a, b) => b.generation - a.generation).map(each => each.spaces.object)
   const sizes = await measureStateSizes(listPartDirectories(environment), environment.databases, spaces)

@@ -1,5 +1,6 @@
-// Decides whether a switch starts the next release beside the running one. The newer of the two releases must declare `overlap`, also for a
-// rollback. The two must then share nothing that the peer copies, restores or can give to only one of them.
+// Decides whether a switch can overlap two releases, that is, start the next release while the current one still runs. The newer of the two
+// releases must declare `overlap`, even if the switch is a rollback. In addition, the two releases must not share anything that the peer
+// copies or restores, or that only one of them can use at a time.
 
 import {
   endpointsOf,
@@ -17,7 +18,7 @@ import { resolveEndpointSettings } from '../network/endpoint-binding.js'
 /** Whether two releases overlap, or why not. Both fields are absent if the authors have not requested an overlap, or if no other release runs. */
 export type OverlapDecision = Pick<StateRehearsalSummary, 'overlaps' | 'whyNoOverlap'>
 
-/** Decides whether `next`, the program of `plan`, can start while the `running` release still serves. */
+/** Decides whether the `next` program can start while the `running` program still serves. `plan` is the plan to which `next` belongs. */
 export function decideOverlap(plan: HostPlan, running: ProgramJob | undefined, next: ProgramJob): OverlapDecision {
   if (running === undefined || running.version === next.version) return {}
   const [older, newer] = plan.rollBack === undefined ? [running, next] : [next, running]

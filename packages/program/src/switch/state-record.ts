@@ -28,7 +28,7 @@ interface StateRecordInit extends StateRecordLocation {
   readonly onRecord?: (meta: StateMeta) => void
 }
 
-/** How long to wait for the host process of a killed peer, which may still have the database open. */
+/** How long to wait for the lock on the record's database. If the peer was killed, its host process may still have the database open. */
 const lockTimeoutMs = 10_000
 
 /** Whether a plan has translators (simulation objects), which need a host process. */
@@ -37,9 +37,11 @@ export function hasTranslators({ past, future }: HostPlan): boolean {
 }
 
 /**
- * The record that says which version of a program runs on which files. It is stored in a database, like the record of a class. Translators
- * keep their own states there, so their host process can write to that folder. That process must have exited before the peer opens the
- * record, or it could redirect the peer with a symbolic link.
+ * The record that says which version of a program runs on which files. It is stored in a database, like the record of a class.
+ *
+ * Translators (simulation objects) keep their states in the same database, so their host process can write to the database's folder. The
+ * host process must have exited before the peer opens the record. Otherwise the host could attack the peer by planting a symbolic link in
+ * that folder.
  */
 export class StateRecord {
   readonly init: MetaRecordContext
@@ -54,7 +56,8 @@ export class StateRecord {
   }
 
   /**
-   * Opens the record. If none exists yet, writes `first`, or else a record for the adopted files or for an empty folder.
+   * Opens the record, and creates it if it does not exist yet. A new record is `first`, if that is given. Otherwise it describes the
+   * adopted files, or an empty folder.
    *
    * @throws InstarError StateDamaged, WrongNetwork, DataDirectoryInUse, DiskFull
    */
@@ -84,7 +87,7 @@ export class StateRecord {
     return this.#stored.meta
   }
 
-  /** Records a change. If this fails, the disk may have either the old or the new record. */
+  /** Writes a version change to the record. If this fails, the disk may have either the old or the new record. */
   async write(change: StateVersionChange, traces?: StateMeta['traces']): Promise<void> {
     this.#noteWritten(await change.record(omitUndefined({ traces })))
   }
@@ -94,7 +97,10 @@ export class StateRecord {
     this.#noteWritten(await writeMetaRecord(this.init, { ...this.#stored, meta }))
   }
 
-  /** Finalizes the record before the program serves calls. If the plan has translators, their host process adds and drops their states itself. */
+  /**
+   * Finalizes the record before the program serves calls. If the plan has translators (simulation objects), this method leaves their states
+   * alone, because their host process adds and drops those states.
+   */
   async settle(): Promise<StateMeta> {
     this.#noteWritten(
       await finaliseMetaRecord(this.init, hasTranslators(this.init.plan) ? undefined : { past: [], future: [] })

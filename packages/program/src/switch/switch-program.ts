@@ -1,7 +1,8 @@
-// The two kinds of switch of a program: stop then start, or an overlap. Their shared steps are in switch-steps.ts.
+// A program can be switched in two ways: stop the old release and then start the new one, or let both run for a moment (an overlap). The
+// shared steps are in switch-steps.ts.
 //
-// Only the state record decides which state is current, and it is written only after the new program is ready. So after a failure or a kill
-// at any point, the next switch moves the recorded files back into the data folder, and continues from there (R13).
+// Only the state record decides which state is current, and the record is written only after the new program is ready. So after a failure
+// or a kill at any point, the next switch moves the recorded files back into the data folder, and continues from there (R13).
 
 import { randomBytes } from 'node:crypto'
 import { invariant, type StateMeta } from '@instar/core'
@@ -28,9 +29,10 @@ import {
 } from './switch-steps.js'
 
 /**
- * Replaces the running program, if any, with the program of a plan, and brings the state to that version. After a failure, no program runs,
- * unless the failure came before requests were queued. In an overlap, the old program keeps running unless the state record was already
- * open.
+ * Replaces the running program, if any, with the program of a plan, and brings the state to that version.
+ *
+ * If the switch fails before it has begun to queue requests, the old program keeps running. After a later failure, no program runs. In a
+ * switch with an overlap, the old program keeps running if the failure comes before the state record is opened.
  * @throws InstarError
  */
 export async function switchProgram(init: ProgramSwitchInit): Promise<StateMeta> {
@@ -65,7 +67,7 @@ async function stopThenStart(init: ProgramSwitchContext): Promise<StateMeta> {
   await awaitInFlightWork(init, 'all')
   clock.markPauseStart()
   const record = await openRecordForSwitch(init, () => runner.stop())
-  // Each intermediate version starts once too, because many programs convert their files at startup.
+  // In an upgrade through several versions, start each intermediate version once too, because many programs convert their files at startup.
   await applyVersionChanges(init, record, async (change, version) => {
     const next = { ...version, ...buildUpgradeJobFields(init, change) }
     const space = change.to.spaces.object
@@ -77,7 +79,8 @@ async function stopThenStart(init: ProgramSwitchContext): Promise<StateMeta> {
       await runner.migrate(next, space, migrations)
       await runner.start(next, space)
     } else {
-      // The previous version may still be migrating in its first start, which the stop must not interrupt (R25).
+      // The previous version may have started just now, and may still be migrating the data. Wait for that migration, because the stop must
+      // not interrupt it (R25).
       await runner.started?.processes.awaitMigrations(init.signal)
       await runner.stop()
       await runner.start(next, space, await convertProgramData(init, change, record.meta, migrations))
@@ -87,14 +90,16 @@ async function stopThenStart(init: ProgramSwitchContext): Promise<StateMeta> {
 }
 
 /**
- * The switch with an overlap (overlap.ts): start the new program, take a snapshot, write the state record, hand over the callers, and stop
- * the old program. Neither release uses the files that the snapshot covers, so the old one serves until the record is written.
+ * Switches with an overlap, in which both releases run for a moment (overlap.ts). The steps are: start the new program, take a snapshot,
+ * write the state record, hand over the callers, and stop the old program. Neither release uses the files that the snapshot covers, so the
+ * old program can serve until the record is written.
  */
 async function startThenStop(init: ProgramSwitchContext): Promise<StateMeta> {
   const { runner, clock, plan } = init
   await copyFilesAheadOfSwitch(init)
   if (!(await startBeside(init))) return stopThenStart(init)
-  // The remaining steps are short, and cannot be aborted. If a halt interrupted them, the old program would have to restart.
+  // The remaining steps are short, so they get a signal that never aborts. If halting the upgrade could interrupt them, the old program
+  // would have to restart.
   const rest = { ...init, signal: new AbortController().signal }
   const record = await openRecordForSwitch(rest)
   await applyVersionChanges(rest, record, async change => {
@@ -102,7 +107,7 @@ async function startThenStop(init: ProgramSwitchContext): Promise<StateMeta> {
     await runner.prepareStateBeside(change.to.spaces.object)
   })
   const meta = await finishProgramSwitch(init, record)
-  // After a rollback or a repair, the old program gets only `drainMs` for its running requests.
+  // If the switch undoes or replaces a bad release (a rollback or a repair), the outgoing program has only `drainMs` to finish its running requests.
   const { transfersMs = plan.limits.drainMs, mustSettle = false } = plan.patience ?? {}
   await runner.handOver({ limitMs: transfersMs, mustSettle })
   clock.markPauseStart()
@@ -112,7 +117,8 @@ async function startThenStop(init: ProgramSwitchContext): Promise<StateMeta> {
 /**
  * Starts the new program while the old one serves. A failure changes neither the state record nor the data folder.
  *
- * @returns false if a rollback has to stop the running program first
+ * @returns false if this is a rollback and the program could not start beside the running one. The caller must then stop the running
+ *   program first
  */
 async function startBeside(init: ProgramSwitchContext): Promise<boolean> {
   const { plan, runner, meta, clock, signal, job } = init
@@ -129,7 +135,8 @@ async function startBeside(init: ProgramSwitchContext): Promise<boolean> {
   } catch (error) {
     if (plan.rollBack === undefined) throw addFailedStepToError(job.version, error)
     signal.throwIfAborted()
-    // Fall back to stopping first. The bad release may hold what the good one needs, such as a lock, memory or all database connections.
+    // Fall back to stopping the running program before starting the other one. The bad release may hold a resource that the good release
+    // needs, such as a lock, memory or all database connections.
     await runner.stopBeside()
     init.onNoOverlap?.(`version ${job.version} could not start while version ${meta.current} was running`)
     return false

@@ -1,4 +1,4 @@
-// The steps that both kinds of switch share (switch-program.ts).
+// The steps that both ways of switching a program share: stop then start, and an overlap (switch-program.ts).
 
 import {
   createThrottle,
@@ -66,7 +66,10 @@ export interface ProgramSwitchInit extends StateRecordLocation {
   readonly signal: AbortSignal
   /** Stops the translators' host process, which must not run while the state record is open. */
   readonly closeHost?: () => Promise<void>
-  /** Starts the translators, and opens the gate for requests. Returns the newest state record. Absent in a rehearsal, which has no callers. */
+  /**
+   * Starts the translators (simulation objects), and lets requests through to the program again. Returns the newest state record. Absent in
+   * a rehearsal, which has no callers.
+   */
   readonly release?: (recorded: StateMeta) => Promise<StateMeta>
   /** Work to run while no process has the state open, such as a backup. */
   readonly whileClosed?: (() => Promise<void>) | undefined
@@ -76,15 +79,15 @@ export interface ProgramSwitchInit extends StateRecordLocation {
   readonly onRecord?: (meta: StateMeta) => void
 }
 
-/** A switch in progress: its inputs, and the job of the target version. */
+/** A switch in progress: its inputs, and the context for running the target version's commands. */
 export interface ProgramSwitchContext extends ProgramSwitchInit {
-  /** The job of the version to which the switch leads. */
+  /** The context for running the commands of the switch's target version. */
   readonly job: ProgramJob
   /** Called once the state record is open, so that a failed switch can close it. */
   readonly onOpen: (record: StateRecord) => void
 }
 
-/** Creates the job that runs the commands of one version, with the limits of the plan. */
+/** Creates the context (`ProgramJob`) for running the commands of one version. The context uses the plan's limits. */
 export function createVersionJob(
   { runner, plan: { limits }, values, signal }: Pick<ProgramSwitchInit, 'runner' | 'plan' | 'values' | 'signal'>,
   { version, program }: { readonly version: number; readonly program?: ProgramPlan | undefined }
@@ -94,8 +97,8 @@ export function createVersionJob(
 }
 
 /**
- * Returns the job fields that mark a start as part of an upgrade, so that it may migrate data. They are empty for a rollback, whose start
- * is not expected to migrate.
+ * Returns the `ProgramJob` fields that mark a program's start as part of an upgrade, during which the program may migrate data. For a
+ * rollback it returns no fields, because that start is not expected to migrate.
  */
 export function buildUpgradeJobFields(
   { plan }: ProgramSwitchInit,
@@ -106,8 +109,8 @@ export function buildUpgradeJobFields(
 }
 
 /**
- * Checks the preconditions of a switch that do not depend on any running process, such as its configuration. It starts and stops no process
- * (R27).
+ * Checks those preconditions of a switch that do not depend on a running process, such as the program's configuration. This function
+ * neither starts nor stops a process (R27).
  */
 export async function assertSwitchPreconditions(init: ProgramSwitchInit): Promise<void> {
   const { plan, meta } = init
@@ -117,8 +120,8 @@ export async function assertSwitchPreconditions(init: ProgramSwitchInit): Promis
 }
 
 /**
- * Unpacks the new release while the old one serves, and detects failures before the old one is stopped. For example, a version change must
- * dump the program's own databases, so their servers must respond.
+ * Unpacks the new release while the old one serves, and detects failures before the old release is stopped. For example, it checks that the
+ * servers of the program's own databases respond, because a version change must dump those databases.
  */
 export async function prepareProgramSwitch({
   plan,
@@ -129,7 +132,8 @@ export async function prepareProgramSwitch({
   whileClosed
 }: ProgramSwitchContext): Promise<void> {
   await runner.prepare(plan, job)
-  // A plain restart skips this check, because a restart is the remedy for a program that has used up the process limit.
+  // Check the private network only if work such as a backup runs while the program is stopped. A plain restart skips the check, because a
+  // restart is the remedy for a program that has used up the process limit.
   if (whileClosed !== undefined) await assertPrivateNetworkAvailable(job)
   const savesDatabases = whileClosed !== undefined || (meta !== undefined && meta.current !== job.version)
   const outcome = savesDatabases ? await job.databaseWatch?.check(job.program, 'own') : undefined
@@ -173,9 +177,10 @@ export async function copyFilesAheadOfSwitch({ plan, runner, meta, clock, signal
 }
 
 /**
- * Waits for the running program to finish its requests, transfers and jobs, while it still serves. A rollback does not wait, because the
- * writes made meanwhile might be set aside.
- * @param which `leaving` before an overlap, when only the old release of the previous overlap has to finish
+ * Waits for the running program to finish its requests, transfers and jobs, while the program still serves. A rollback does not wait,
+ * because the writes made during the wait might be set aside by the rollback.
+ * @param which the requests to wait for. Before an overlap, pass `leaving`: only the release that the previous overlap replaced then has to
+ *   finish
  * @throws InstarError Stopped with the reason `unsettled`, if the program has begun work that the switch must not interrupt
  */
 export async function awaitInFlightWork(
@@ -184,23 +189,25 @@ export async function awaitInFlightWork(
 ): Promise<void> {
   const { gate, running } = runner
   const { drainMs } = plan.limits
-  // A backup restarts the program with the plan of its last upgrade. That plan's grace periods (`patience`) do not apply to the restart.
+  // A backup restarts the program with the plan of its last upgrade. That plan says which running work the upgrade had to wait for
+  // (`patience`). Ignore these settings for the restart.
   const isRestart = running === undefined || running.job.version === plan.object.version
   const patience = isRestart ? undefined : plan.patience
-  // A rollback, a revert or a repair aborts long uploads and downloads instead of waiting for them.
+  // Abort long uploads and downloads instead of waiting for them, if the switch undoes or replaces a bad release (a rollback, a revert or a repair).
   if (!isRestart && patience === undefined) await gate.abortTransfers(signal, which)
   if (plan.rollBack === undefined && which === 'all') await gate.awaitRunningRequests(drainMs, signal)
   const onWait = (): void => clock.reached('loaded', { awaitsTransfers: true })
   if (patience !== undefined) await gate.awaitTransfers({ ...patience, drainMs }, signal, onWait, which)
   signal.throwIfAborted()
   if (patience?.mustSettle !== true) return
-  // Queue requests during the check, so that none can start a job between the check and the stop. A leaving release gets no new requests anyway.
+  // Queue requests during the `settled` check, so that no request can start a job between the check and the stop. In the scope `leaving` no
+  // queue is needed, because that release has already been replaced and receives no new requests.
   assertSettledCheckPassed(
     await (which === 'all' ? gate.holdDuring(() => runSettledCheck(runner)) : runSettledCheck(runner))
   )
 }
 
-/** Runs the program's `settled` check. Returns why it failed, or undefined if it passed. */
+/** Runs the program's `settled` check, which fails while background work is in progress. Returns why the check failed, or undefined if it passed. */
 export function runSettledCheck(runner: ProgramRunner): Promise<string | undefined> {
   return runner.check(readyCheckTimeoutMs, 'settled').then(each => each?.words, messageOf)
 }
@@ -210,7 +217,10 @@ export function assertSettledCheckPassed(failure: string | undefined): void {
   if (failure !== undefined) throw new InstarError('Stopped', failure, { detail: { reason: 'unsettled' } })
 }
 
-/** Stops the translators, and opens the state record. `stop` runs as late as possible, so that the old program keeps serving meanwhile. */
+/**
+ * Stops the translators (simulation objects), and opens the state record. The callback `stop` stops the old program. It is called as late
+ * as possible, so that the old program serves for as long as possible.
+ */
 export async function openRecordForSwitch(
   init: ProgramSwitchContext,
   stop?: () => Promise<void>
@@ -223,7 +233,8 @@ export async function openRecordForSwitch(
   }
   clock.reached('holding')
   await init.closeHost?.()
-  // Try to open the record before the stop, to shorten the pause. If that fails, the second attempt below reports the error.
+  // Try to open the state record before the old program is stopped, to shorten the pause. If opening fails, the second attempt below
+  // reports the error.
   const early = runner.running && !whileClosed ? await open().catch(() => undefined) : undefined
   await stop?.()
   clock.reached('drained')
@@ -234,7 +245,10 @@ export async function openRecordForSwitch(
   return record
 }
 
-/** Brings the state to the version of the plan. `apply` performs each version change, which is recorded only after it has succeeded. */
+/**
+ * Brings the state to the version of the plan. The callback `apply` performs each version change. A change is written to the state record
+ * only after it has succeeded.
+ */
 export async function applyVersionChanges(
   init: ProgramSwitchContext,
   record: StateRecord,
@@ -250,8 +264,8 @@ export async function applyVersionChanges(
     const next =
       to.current === job.version ? job : createVersionJob(init, { version: to.current, program: step?.program })
     const traces = plan.rollBack === 'exact' ? await collectTrialTraces(job, from, to) : undefined
-    // R24: durably mark the state as unique before new code runs, so that a failure sets it aside. A rehearsal skips this, because its data
-    // is only a copy.
+    // Before new code runs, durably mark the state as unique (it may hold data that no other state has). A failure then sets the state
+    // aside instead of deleting it (R24). A rehearsal skips the mark, because its data is only a copy.
     if (change.made !== undefined && job.isDurable) await record.replace(markAttemptAsUnique(record.meta, to))
     try {
       await apply(change, next)
@@ -265,8 +279,8 @@ export async function applyVersionChanges(
 }
 
 /**
- * Starts the program, unless a version change has already done that, and closes the state record. On newly created data, `onUpgrade` runs
- * before each start until it has succeeded once.
+ * Starts the program, unless a version change has already started it, and closes the state record. If the data is newly created, the
+ * program's `onUpgrade` command runs first. It runs before every start until it has succeeded once.
  */
 export async function finishProgramSwitch(
   { runner, job }: ProgramSwitchContext,
@@ -281,8 +295,8 @@ export async function finishProgramSwitch(
   try {
     if (runner.started === undefined) await runner.start(job, meta.spaces.object)
   } catch (error) {
-    // Set the data of a failed attempt aside now, so that the status names it even while no program starts. If the move fails, the next
-    // start retries it.
+    // Set the data of a failed upgrade attempt aside now, so that the peer's status lists that data even if no program can start. If moving
+    // the data fails, the next start retries the move.
     await setUniqueFilesAside(job, meta, job.signal).catch(() => undefined)
     throw error
   }
@@ -290,18 +304,27 @@ export async function finishProgramSwitch(
   return meta
 }
 
-/** Deletes the snapshots that `copyFilesAheadOfSwitch` has prepared, unless a rehearsal uses them. @param keptMs see `discardSnapshot` */
+/**
+ * Deletes the snapshots that `copyFilesAheadOfSwitch` has prepared, unless a rehearsal uses them.
+ * @param keptMs a snapshot that was prepared within this time is not deleted
+ */
 export async function discardPreparedSnapshots({ environment, rehearsal }: ProgramRunner, keptMs = 0): Promise<void> {
   if (rehearsal === undefined) for (const each of listPartDirectories(environment)) await discardSnapshot(each, keptMs)
 }
 
-/** Moves the files of the recorded state into the data folder, which may still hold the files of a failed or interrupted attempt. */
+/**
+ * Moves the files of the state that the state record names into the data folder. That folder may still hold the files of a failed or
+ * interrupted upgrade attempt.
+ */
 async function restoreRecordedFiles({ runner }: ProgramSwitchInit, meta: StateMeta, discarded?: string): Promise<void> {
   await runner.activateStateFiles(planReturnToRecordedState(meta, discarded), new AbortController().signal)
   await requireStateFolder(runner.environment.stateDirectory, meta.spaces.object)
 }
 
-/** Takes a snapshot, and runs the migrations of one version change. A migration and its reverse both run with the files of the newer version. */
+/**
+ * Takes a snapshot, and runs the migrations of one version change. A migration and its reverse both run with the program files of the newer
+ * version.
+ */
 export async function convertProgramData(
   init: ProgramSwitchInit,
   change: StateVersionChange,
@@ -332,8 +355,8 @@ export async function convertProgramData(
 }
 
 /**
- * Undoes a failed migration that had access only to data that the snapshot also has. Its files are deleted instead of set aside if a full
- * disk would keep the old program down (R24, R27).
+ * Undoes a failed migration that could access only data that the snapshot also contains. The files of the failed attempt are normally set
+ * aside. They are deleted instead if a full disk would otherwise keep the old program from starting (R24, R27).
  */
 async function undoFailedMigration(init: ProgramSwitchInit, recorded: StateMeta, attempt: string): Promise<void> {
   const discard = (): Promise<void> => restoreRecordedFiles(init, recorded, attempt)
@@ -372,7 +395,10 @@ export function snapshotAndMigrate(
   })
 }
 
-/** Lists up to five paths that the trial of the new version has added to the files that the old version takes over. */
+/**
+ * Lists up to five paths that the new version has created during its trial. After an exact rollback, the old version continues with the
+ * same files, including these paths.
+ */
 async function collectTrialTraces(
   { stateDirectory }: ProgramJob,
   from: StateMeta,

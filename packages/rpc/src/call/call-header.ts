@@ -141,7 +141,7 @@ export function encodeCallHeader(header: CallHeader): Uint8Array {
  * Writes a header into a buffer with room for `callHeaderBytesMax`.
  *
  * @returns the offset after the header
- * @throws RangeError as `encodeCallHeader`
+ * @throws RangeError if a field does not fit
  */
 export function writeCallHeader(target: Buffer, start: number, header: CallHeader): number {
   const { session, chainId, caller, peer } = header

@@ -30,8 +30,8 @@ export interface RpcCall extends Pick<
   readonly remainingMs: number
   readonly signal?: AbortSignal
   /**
-   * Lets the caller choose the class and version for each attempt: the function calls `send` with its choice. By default, every attempt
-   * uses the call's own class and version.
+   * Lets the caller choose the class and version for each attempt. This callback must call `send` with the chosen class and version.
+   * Without the callback, every attempt uses the call's own class and version.
    */
   readonly address?: (send: (at: CallTarget) => Promise<Uint8Array>) => Promise<Uint8Array>
 }
@@ -347,7 +347,7 @@ function computeRetryDelayMs(
       ? computeBackoffMs(retryBackoff, retry) * (0.5 + 0.5 * random())
       : Math.min(Math.max(retryAfterMs, 1), retryAfterMsMax) * (1 + 0.25 * random())
   if (wantedMs + attemptMsMin <= remainingMs) return wantedMs
-  // The delay would end after the deadline. Make one last attempt just before the deadline, because it is cheap and often succeeds.
+  // The retry delay would end after the deadline. Make one last attempt just before the deadline, because that attempt is cheap and often succeeds.
   return remainingMs > 2 * attemptMsMin ? remainingMs - attemptMsMin : undefined
 }
 

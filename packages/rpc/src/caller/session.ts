@@ -7,7 +7,7 @@ export interface RequestId {
   readonly seq: number
   /** All requests with a lower sequence number are done: the caller has their responses. */
   readonly doneBelow: number
-  /** Whether an earlier attempt may have run. */
+  /** Whether an earlier attempt of this request may have run. */
   readonly isRepeat: boolean
 }
 
@@ -189,7 +189,7 @@ export class CallerSessionPool {
 
   /**
    * Returns the session for a call. All commands to one peer share a session, regardless of version. Flows (methods with several steps) and
-   * calls of unknown kind get their own session, because a long call would stall the shared session.
+   * calls of unknown kind do not use that shared session, because a long call would stall it.
    *
    * @param kind the kind of method, if known
    */

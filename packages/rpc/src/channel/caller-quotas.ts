@@ -25,7 +25,10 @@ export interface ChannelQuota {
   /** Reserves a quota slot for one call, or returns false if no slot is free. Call `endCall` to release the slot. */
   tryBeginCall(): boolean
   endCall(): void
-  /** Reports how many bytes the channel currently holds. Exceeding a limit closes a caller's channels, possibly including this one. */
+  /**
+   * Reports how many bytes the channel currently holds. If a limit is then exceeded, the channels of one caller are closed, and this
+   * channel may be among them.
+   */
   reportHeldBytes(bytes: number): void
   /** Call this when the channel has ended. Running calls keep their quota slots until they finish. */
   close(): void

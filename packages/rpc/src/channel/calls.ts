@@ -351,7 +351,7 @@ class RunningCall implements IncomingCall, Cancellation {
     return Math.max(0, this.deadline - this.#now())
   }
 
-  /** Called at most once per call, so that listeners need no `once` flag. */
+  /** Aborts the call. This runs at most once per call, so listeners need no `once` flag. */
   abort(why: string): void {
     this.#aborted = new Error(why)
     this.#controller?.abort(this.#aborted)

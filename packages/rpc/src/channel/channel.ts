@@ -76,8 +76,8 @@ export class Channel {
   readonly #heartbeat: NodeJS.Timeout | undefined
 
   /**
-   * Creates a channel on a transport. The channel then owns the transport, and accepts calls immediately. Between peers use `greet`, which
-   * exchanges hellos first.
+   * Creates a channel on a transport. The channel then owns the transport, and accepts calls immediately. For a channel between peers, use
+   * `exchangeHellos`, which exchanges hellos first.
    */
   constructor(init: ChannelInit) {
     const { transport, now = () => performance.now(), name = 'the other end', isLocal = false } = init
@@ -220,7 +220,7 @@ export class Channel {
    */
   #applyBackpressure(): void {
     this.#share?.reportHeldBytes(this.#sendQueue.bytes + this.#incoming.bytes + this.#decoder.buffered)
-    // Check whether the channel has ended, because the previous call closes it if the caller is over its quota.
+    // Check whether the channel has ended, because `reportHeldBytes` closes the channel if the caller exceeds its quota.
     if (this.#end !== undefined) return
     const { queuedBytesMax, servingBytesMax } = this.#limits
     const part = this.#paused ? 0.5 : 1

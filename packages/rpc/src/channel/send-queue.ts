@@ -18,8 +18,8 @@ export interface SendQueueInit {
 }
 
 /**
- * The queue of outgoing frames. Each write has a fixed overhead, so the frames of one event-loop tick are batched, up to `sendBytes`.
- * Longer frames are split, so that they do not block the connection's other streams.
+ * The queue of outgoing frames. Each write has a fixed overhead, so the frames of one event-loop tick are batched into writes of at most
+ * `sendBytes`. A frame that is longer than this is split, so that it does not block the connection's other streams.
  */
 export class SendQueue {
   bytes = 0

@@ -73,15 +73,15 @@ function createMuxerFactory(): () => StreamMuxerFactory {
 }
 
 /**
- * Makes a write to an ended connection return false instead of throwing. Yamux writes inside event listeners, where an exception ends the
- * process. A relayed connection can end while received bytes still wait for Yamux.
+ * Makes a write to an ended connection return false instead of throwing. Such a write happens if a relayed connection ends while Yamux
+ * still has received bytes to process. Yamux writes inside event listeners, where an exception would end the process.
  */
 function dropLateWrites(connection: MessageStream): MessageStream {
   return wrapSend(connection, send => data => {
     try {
       return send(data)
     } catch {
-      // libp2p has closed the connection by now, and the close event reports that to all streams.
+      // Ignore the error. libp2p has already closed the connection, and its close event notifies all streams.
       return false
     }
   })

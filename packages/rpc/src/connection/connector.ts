@@ -34,7 +34,10 @@ export function formatDialFailures(failures: readonly AddressFailure[]): string 
 
 /** The timeout for dialling one address, including the handshake. */
 export const dialTimeoutMs = 9000
-/** The delay before the next address is dialled: while the current address has not responded, and after its handshake has begun. */
+/**
+ * How long to wait before dialling the next address. `silent` applies while the current address has not responded, and `answering` applies
+ * once its handshake has begun.
+ */
 const nextDialDelayMs = { silent: 300, answering: 5000 }
 
 interface DialAttempt {
@@ -46,7 +49,10 @@ interface DialAttempt {
 export class Connector {
   readonly #node: Libp2p
   readonly #attempts = new Map<string, DialAttempt>()
-  /** One callback for each running `#raceDials`. Whenever a connection opens, each callback checks whether its peer is now connected. */
+  /**
+   * One callback for each running call of `#raceDials`. Whenever a connection opens, each callback checks whether the peer that it is
+   * dialling is now connected.
+   */
   readonly #races = new Set<() => void>()
 
   constructor(node: Libp2p) {
@@ -83,7 +89,7 @@ export class Connector {
 
   async #raceDials(addresses: readonly string[], existing: () => Connection | undefined): Promise<Connection> {
     const won = Promise.withResolvers<Connection>()
-    // The peer may open an inbound connection while a dial to one of its addresses is still pending.
+    // Watch for new connections too, because the other peer may connect to this one while a dial to one of its addresses is still pending.
     const check = (): void => {
       const found = existing()
       if (found !== undefined) won.resolve(found)

@@ -53,7 +53,7 @@ export function limitInboundStreams<T extends StreamMuxer>(muxer: T): T {
   const counts = ({ direction, protocol }: Stream) => direction === 'inbound' && !relayed.includes(protocol)
   filterInboundData(muxer, stream => {
     const isWithinLimit = muxer.streams.filter(counts).length < yamuxLimits.inboundStreamsMax
-    // The muxer must register the stream first, or it would miss the stream's end.
+    // Defer the abort until the muxer has registered the stream. Otherwise the muxer would not notice that the stream has ended.
     if (!isWithinLimit) queueMicrotask(() => stream.abort(new Error('too many streams')))
     return () => isWithinLimit
   })
@@ -64,8 +64,8 @@ export function limitInboundStreams<T extends StreamMuxer>(muxer: T): T {
  * Creates a function that validates the Yamux frames in the received chunks, in order. That function describes the first violation, or
  * returns undefined. Do not call it again after a violation.
  *
- * If a chunk contains only one frame body and ends with it, the function hands the chunk's buffer over to the reader of that stream. Yamux
- * has read the headers before the reader can free the buffer.
+ * If a chunk contains only one frame body and ends with that body, the function lets the reader of that stream take ownership of the
+ * chunk's buffer and free it. This is safe, because Yamux has read the frame headers by then.
  */
 export function createFrameInspector(
   now: () => number

@@ -15,8 +15,8 @@ export const yamuxLimits = Object.freeze({
   /** Maximum unread bytes that a stream buffers. Exceeding this limit resets the stream. */
   unreadBytesMax: 1024 * 1024,
   /**
-   * The connection ends if more bytes than this are unsent. Only pings and resets can cause that, because streams stop writing when the
-   * socket is full.
+   * The connection ends if more bytes than this are unsent. Only ping and reset frames can exceed the limit, because streams stop writing
+   * when the socket is full.
    */
   unsentBytesMax: 16 * 1024 * 1024,
   /**

@@ -6,7 +6,8 @@ type Chunks = Uint8Array | Iterable<Uint8Array>
 
 /**
  * Splits received bytes into Noise packets: `u16be length | bytes`. A packet that arrives within one chunk is returned as a view, not
- * copied. A packet of 16 KiB or more is valid only until the generator resumes. Noise has decrypted it into a new buffer by then.
+ * copied. A packet of 16 KiB or more is valid only until the generator resumes. That is long enough, because Noise has decrypted the packet
+ * into a new buffer by then.
  *
  * The decoder owns the received chunks, and frees the large ones.
  */
@@ -29,7 +30,8 @@ export function createPacketDecoder(): (chunks: Chunks) => Generator<Uint8Array>
         const length = ((high ?? chunk[at++] ?? 0) << 8) | (chunk[at++] ?? 0)
         high = undefined
         if (length === 0) continue
-        // Noise may decrypt a short packet in place. So a short packet is copied if its chunk will be freed.
+        // Noise may decrypt a short packet in place, so the plaintext would still point into the received chunk. If that chunk will be
+        // freed, copy the short packet first.
         if (length <= chunk.byteLength - at && (length >= pooledPacketBytesMin || !willFree)) {
           yield chunk.subarray(at, at + length)
           at += length
@@ -59,8 +61,8 @@ export function createPacketDecoder(): (chunks: Chunks) => Generator<Uint8Array>
 }
 
 /**
- * Packets of at least this length are reassembled in one buffer that all connections reuse. `noiseCrypto` must not decrypt such a packet in
- * place.
+ * Packets of at least this length are reassembled in one buffer that all connections reuse. Because that buffer is reused, `noiseCrypto`
+ * must not decrypt such a packet in place.
  */
 export const pooledPacketBytesMin = 16 * 1024
 const packetBytesMax = 0xffff
@@ -84,7 +86,7 @@ export function installPacketDecoder(secured: MessageStream): MessageStream {
 /**
  * Makes the connection send each message with one system call. By default, the TCP transport writes the length, data and tag of a Noise
  * packet separately, which takes three to five system calls. This function copies small messages into one buffer, and sends large messages
- * with one vectored write. It frees their encrypted bytes if the kernel has taken all of them.
+ * with one vectored write. If the kernel has accepted a whole large message, the function frees the buffer with the encrypted bytes.
  */
 export function combineWrites(connection: MessageStream): MessageStream {
   const socket = socketOf(connection)

@@ -52,8 +52,9 @@ export function createTrafficDetector(connection: Connection): () => boolean {
 }
 
 /**
- * Pings a connection, and returns whether the other end responded in time. It prefers a Yamux ping frame, which costs much less than a
- * stream. While an earlier frame has no pong yet, it opens a stream, which shows the other end that this end is alive.
+ * Pings a connection, and returns whether the other end responded in time. The ping is normally a Yamux ping frame, which costs much less
+ * than a stream. If an earlier ping frame still awaits its pong, the function opens a stream instead, so that the other end still sees that
+ * this end is alive.
  */
 function sendPing(connection: Connection, withinMs: number): Promise<boolean> {
   const pong = maybeSendYamuxPing(connection)

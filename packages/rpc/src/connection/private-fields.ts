@@ -67,7 +67,8 @@ export function wrapStreamHandlers<T extends Pick<Components, 'registrar'>>(
 
 /** Creates libp2p's circuit relay transport, without relay discovery and without automatic relay reservations. */
 export function createPassiveRelayTransport(components: Components): Transport {
-  // Disable `listen`. The transport does not know this peer's relay reservations, and would make its own at the first relayed connection.
+  // Disable `listen`. The transport does not know this peer's relay reservations, so it would otherwise make a reservation of its own when
+  // the first relayed connection arrives.
   const transportManager = { value: { listen: () => Promise.resolve() } }
   const discoveryFilter = { has: () => true, add: () => undefined, remove: () => undefined }
   const transport = circuitRelayTransport({ discoveryFilter })(
@@ -200,21 +201,24 @@ interface GossipInboundStream {
 /** Hooks between gossipsub and its libp2p streams, which can encode, delay or filter its frames. */
 export interface GossipLayer {
   /**
-   * The id of a libp2p protocol that gossipsub prefers to its standard protocols. Streams of this protocol pass each frame through the
-   * encoder and the decoder.
+   * The id of an additional libp2p protocol, which gossipsub prefers to its standard protocols. On streams of this protocol, each frame
+   * passes through this layer's encoder and decoder.
    */
   readonly protocol: string
   createEncoder(): (frame: Uint8Array) => Uint8Array
-  /** If the decoder throws, its stream is reset. */
+  /** Creates the decoder for one inbound stream. If the decoder throws, that stream is reset. */
   createDecoder(): (bytes: Uint8Array) => Uint8Array
   /**
-   * Runs once for each outbound stream, whatever its protocol. The returned link sends all frames to that neighbour, and is notified of all
-   * frames from it.
+   * Creates the `FrameLink` for one neighbour. It is called once for each outbound stream, whatever the stream's protocol. The link sends
+   * all frames to that neighbour, and is notified of all frames from that neighbour.
    */
   createLink(stream: GossipOutboundStream['rawStream'], send: (frame: GossipFrame) => boolean): FrameLink
-  /** Converts each message that arrives over a standard gossipsub protocol, before the link and gossipsub process it. */
+  /**
+   * Converts each message that arrives over a standard gossipsub protocol. The conversion runs before the `FrameLink` and gossipsub process
+   * the message.
+   */
   convertReceived(message: GossipFrame['messages'][number]): GossipFrame['messages'][number]
-  /** Returns the id of a converted message, as gossipsub's `msgIdToStrFn` would. */
+  /** Returns the id of a message that `convertReceived` has returned. The id has the same form as the result of gossipsub's `msgIdToStrFn`. */
   identify(message: GossipFrame['messages'][number]): string
 }
 
@@ -244,8 +248,8 @@ export function addGossipLayer(pubsub: object, layer: GossipLayer): void {
   }
   gossipsub.sendRpc = (peer, frame) => findLink(peer)?.send(frame) ?? false
   gossipsub.handleReceivedRpc = async (peer, received) => {
-    // Gossipsub drops unaccepted senders, empty messages and unknown topics without a score penalty. Drop them first, so that they cost no
-    // decompression and no hashing.
+    // Gossipsub drops messages from unaccepted senders, empty messages and messages on unknown topics, without lowering the sender's score.
+    // Drop these messages here already, so that they cost no decompression and no hashing.
     if (gossipsub.acceptFrom?.(peer.toString()) === false) return
     const allowed = received.messages.filter(each => !!each.data?.length && allowedTopics?.has(each.topic) !== false)
     const isPlain = streamsInbound?.get(peer.toString())?.rawStream.protocol === layer.protocol
@@ -271,8 +275,8 @@ async function* decodeFrames({ source, rawStream }: GossipInboundStream, decode:
 }
 
 /**
- * Removes a message from gossipsub's cache of seen messages, so that gossipsub validates the next duplicate again. `id` is the result of
- * its `msgIdToStrFn`.
+ * Removes a message from gossipsub's cache of seen messages, so that gossipsub validates the next duplicate again. `id` is the message id
+ * as gossipsub's `msgIdToStrFn` returns it.
  */
 export function evictSeenGossipMessage(pubsub: object, id: string): void {
   const { seenCache }: Gossipsub = pubsub
@@ -280,8 +284,8 @@ export function evictSeenGossipMessage(pubsub: object, id: string): void {
 }
 
 /**
- * Stops gossipsub from recording which peers have sent each message, which takes 500 bytes for two minutes. A message then changes only the
- * peer score of its first sender.
+ * Stops gossipsub from recording which peers have sent each message. Such a record takes 500 bytes, and is kept for two minutes. Without
+ * the records, a message affects only the score of the peer that delivered it first.
  */
 export function disableGossipDeliveryRecords(pubsub: object): void {
   const records = (pubsub as Gossipsub).score?.deliveryRecords

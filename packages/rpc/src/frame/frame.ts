@@ -128,7 +128,10 @@ export class FrameDecoder {
     this.#filled = 0
   }
 
-  /** This must be a function: TypeScript would otherwise assume that `fault` has not changed since the last check. */
+  /**
+   * This check must be a method. With a direct comparison, TypeScript's type narrowing would assume that `fault` has not changed since the
+   * last check.
+   */
   #hasFailed(): boolean {
     return this.#fault !== undefined
   }

@@ -1,5 +1,6 @@
 // Node allocates a buffer for each read, encryption and decryption. V8 starts a major garbage collection after about 8 MB of such buffers.
-// The client library must not change that through V8's flags, so the last reader of a large buffer frees it immediately.
+// The client library must not raise that threshold through V8's flags. Instead, the last reader of a large buffer frees the buffer
+// immediately.
 //
 // Freeing a buffer detaches its `ArrayBuffer`. All its views become empty, so a use after free cannot expose the bytes of another call.
 

@@ -13,7 +13,10 @@ import * as z from 'zod'
 import type { CallHandler } from '../channel/calls.js'
 import { Channel, type ChannelCloseReason, type ChannelInit } from '../channel/channel.js'
 
-/** The size limit of a hello. It fits the largest certificate with full lists of versions, addresses, strangers and revoked peers. */
+/**
+ * The size limit of a hello, the handshake message. It has room for the largest certificate, together with full lists of versions,
+ * addresses, non-members and revoked peers.
+ */
 const helloBytesMax = 28 * 1024
 export const helloVersionsMax = 64
 export const helloAddressesMax = 32
@@ -28,7 +31,7 @@ const helloSchema = z.object({
   network: z.string().regex(/^[0-9a-f]{64}$/),
   role: z.enum(['peer', 'client']),
   peer: z.string().max(128).optional(),
-  /** The certificate of a member, in base64. With it, a member can call before its announcement has arrived. */
+  /** The sender's membership certificate, in base64. It lets a member make calls before the member's announcement has reached the receiver. */
   certificate: z.base64().optional(),
   /** A client's proof that it holds a token. */
   token: z
@@ -40,14 +43,18 @@ const helloSchema = z.object({
   /** Lowest and highest version that the sender serves now. */
   served: z.tuple([version, version]).optional(),
   /**
-   * The newest versions that the sender trusts. Each comes with the first 8 bytes of its chain id, the hash of its upgrade history (§6).
+   * The newest versions that the sender trusts. Each version is paired with the first 8 bytes of its chain id, a hash that identifies the
+   * version and all versions before it (§6).
    */
   versions: z.array(z.tuple([version, z.string().regex(/^[0-9a-f]{16}$/)])).max(helloVersionsMax),
-  /** Numbers and hashes of the newest trust documents. This package passes them on without reading them. */
+  /**
+   * The revision numbers and hashes of the newest trust documents (the signed lists of keys and versions). This package passes them on
+   * without interpreting them.
+   */
   heads: z.json().optional(),
   /** Addresses of other peers, so that a client can discover peers that are not listed in its ticket. */
   addresses: z.array(z.string().max(256)).max(helloAddressesMax).optional(),
-  /** The peers in `addresses` that the sender does not know as members. A client calls them only by their id. */
+  /** The peers in `addresses` that the sender does not know to be members. A client calls such a peer only if the call names that peer's id. */
   strangers: z.array(z.string().max(128)).max(helloAddressesMax).optional(),
   /** Peers that the sender knows to be revoked. */
   revoked: z.array(z.string().max(128)).max(helloRevokedMax).optional(),
@@ -80,7 +87,10 @@ export interface HelloExchangeInit extends Omit<ChannelInit, 'onHello' | 'onCall
   /** Handles an incoming call. The last argument is the caller's latest hello. */
   readonly onCall?: (...call: [...Parameters<CallHandler>, hello: RpcHello]) => ReturnType<CallHandler>
   readonly hello: RpcHello
-  /** If given, this end first waits for the other end's hello, and then sends this function's result instead of `hello`. Only one end may set it. */
+  /**
+   * If given, this end first waits for the other end's hello, and then sends this function's result instead of `hello`. Only one end may
+   * set this option, or both ends would wait.
+   */
   readonly answer?: (theirs: RpcHello) => RpcHello
   /** Called whenever the other end sends an updated hello. */
   readonly onUpdate?: (hello: RpcHello) => void

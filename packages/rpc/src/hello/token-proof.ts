@@ -1,8 +1,8 @@
 import { createPrivateKey, createPublicKey, randomBytes, sign, verify, type KeyObject } from 'node:crypto'
 import { InstarError, tokenPrefix, tokenSecretPattern } from '@instar/core'
 
-// A token's secret is the seed of an Ed25519 key. A libp2p client never sends the secret: it signs its own peer id with it. Noise has
-// authenticated that id, so a peer that sees the proof cannot use it to call other peers.
+// A token's secret is the seed of an Ed25519 key. A libp2p client never sends the secret: it uses the key to sign its own peer id. The
+// Noise handshake has authenticated that id, so a peer that sees the proof cannot replay the proof to call other peers.
 
 /** The proof that a client holds the secret of a token. Both fields are hexadecimal. */
 export interface TokenProof {
@@ -15,7 +15,10 @@ export function createTokenSecret(): string {
   return `${tokenPrefix}${randomBytes(32).toString('base64url')}`
 }
 
-/** Derives a token's public key from its secret. The admission document identifies the token by this key. @throws InstarError BadInput */
+/**
+ * Derives a token's public key from its secret. The network's signed admission document identifies the token by this key.
+ * @throws InstarError BadInput
+ */
 export function deriveTokenPublicKey(secret: string): string {
   const { x = '' } = derivePrivateKey(secret).export({ format: 'jwk' })
   return Buffer.from(x, 'base64url').toString('hex')

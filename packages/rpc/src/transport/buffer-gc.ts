@@ -23,13 +23,16 @@ const checkEveryBytes = mebibyte / 4
  * freed only by a major one.
  */
 const minorGcThresholdBytes = { speed: 32 * mebibyte, memory: 4 * mebibyte }
-/** Major garbage collections are postponed once buffers have grown by this much. V8 itself allows at least this much growth between two of them. */
+/**
+ * Major garbage collections are postponed once buffers have grown by this much. By default, V8 allows at least this much growth between two
+ * major collections.
+ */
 const busyThresholdBytes = 8 * mebibyte
-/** The most garbage that may wait for a major collection. V8 itself decides for a heap that is larger than this. */
+/** The most garbage that may accumulate before a major collection. If the heap is larger than this, V8's default growth limit applies. */
 const garbageBytesMax = 96 * mebibyte
 /**
- * The maximum heap growth before a major garbage collection, in multiples of the heap size. A host has a small heap, so with V8's own
- * maximum of 3, major collections would begin before minor ones.
+ * The maximum heap growth before a major garbage collection, in multiples of the heap size. V8's own maximum of 3 is too low for the small
+ * heap of a host process: a major collection would begin before a minor one could free the buffers.
  */
 const heapGrowthFactorMax = 10
 /** The usual heap growth limit applies again once buffers have not grown by `busyThresholdBytes` for this long. */
@@ -37,7 +40,7 @@ const quietMs = 1000
 
 let isEnabled = false
 let uncheckedBytes = 0
-/** The lowest total size of all buffers since this module last ran a garbage collection. V8's own collections lower it too. */
+/** The lowest total size of all buffers since this module last ran a garbage collection. The value also drops when V8 runs a collection by itself. */
 let lowestBytes = Infinity
 let collect: NodeJS.GCFunction | undefined
 const requestedHeapGrowth = { buffers: 0, usual: 0 }
@@ -86,9 +89,12 @@ function postponeMajorCollections(heapBytes: number): void {
   quietTimer.refresh()
 }
 
-/** Sets by how many percent the heap may grow after the next major collection. `buffers` overrides `usual`. If both are 0, V8 decides. */
+/**
+ * Sets the percentage by which the heap may grow after the next major collection. `usual` is the normal setting. `buffers` is the setting
+ * while many buffers are allocated, and takes precedence unless it is 0. If both are 0, V8 decides.
+ */
 export function setHeapGrowth(change: Partial<typeof requestedHeapGrowth>): void {
-  // Only the main thread sets the flag. It applies to all threads, and a worker could exit before its timer has reset the flag.
+  // Only the main thread sets the flag, because the flag applies to all threads. A worker could exit before its timer has reset the flag.
   if (!isMainThread || process.execArgv.some(each => /^--heap.growing.percent/.test(each))) return
   const { buffers, usual } = Object.assign(requestedHeapGrowth, change)
   const percent = buffers === 0 ? usual : buffers

@@ -3,7 +3,7 @@ import type { CallErrorCode } from '@instar/core'
 
 /** The kinds of frame in a tunnel. A frame's `id` identifies the tunnelled connection. */
 export const tunnelFrameKind = {
-  /** Requests a new connection. The payload is the connection's label. */
+  /** Requests a new connection. The payload is the connection's label, a header that names the target. */
   open: 1,
   accept: 2,
   data: 3,
@@ -49,7 +49,10 @@ export class TunnelSocket extends Duplex {
   readonly remoteAddress = '127.0.0.1'
   bytesRead = 0
   bytesWritten = 0
-  /** Whether the other end has closed the connection without a clean end. The received bytes and the event `end` still follow. */
+  /**
+   * Whether the other end has reset the connection, that is, closed it without first ending its data. The socket still delivers the
+   * received bytes, and then emits `end`.
+   */
   isReset = false
   /** Receives what the other end passes to {@link reportOutcome}. */
   onOutcome: ((outcome: CallOutcome, method: string) => void) | undefined
@@ -110,7 +113,7 @@ export class TunnelSocket extends Duplex {
     }
     this.#hasReceivedEnd = true
     if (kind === tunnelFrameKind.end) return true
-    // As with TCP, the received bytes can still be read, and a write fails.
+    // The other end has closed the connection. As with TCP, the bytes that were already received can still be read, but any write fails.
     this.#isClosed = true
     if (this.readableEnded) this.destroy()
     else this.once('end', () => this.destroy())
@@ -153,7 +156,7 @@ export class TunnelSocket extends Duplex {
 
   override _writev(chunks: Array<{ chunk: Buffer }>, done: (error?: Error) => void): void {
     this.#sendOutcomes()
-    // This makes a copy, because a writer may reuse its buffer before the tunnel has sent it.
+    // `Buffer.concat` copies the bytes. The copy is needed because a writer may reuse its buffer before the tunnel has sent the bytes.
     this.#unsent = { bytes: Buffer.concat(chunks.map(each => each.chunk)), done }
     this.flush()
   }

@@ -18,8 +18,8 @@ export type TunnelSocketHandler = (socket: TunnelSocket) => void
 export interface TunnelInit {
   readonly transport: FrameTransport
   /**
-   * Decides whether to accept a connection with this label. It rejects with a CallError to refuse the connection. Absent at the end that
-   * opens connections.
+   * Decides whether to accept a connection, given its label (the header that names the target). To refuse the connection, the function
+   * rejects with a CallError. Absent at the end that opens connections.
    */
   readonly onOpen?: (label: Uint8Array) => Promise<TunnelSocketHandler>
 }
@@ -39,7 +39,7 @@ export class Tunnel {
   readonly #ended = Promise.withResolvers<undefined>()
   /** Resolves when the tunnel has ended for any reason. */
   readonly closed = this.#ended.promise
-  /** When the last bytes have arrived, on the clock of `performance.now`. */
+  /** The time at which bytes last arrived, on the clock of `performance.now`. */
   heardAtMs = -Infinity
   readonly #init: TunnelInit
   readonly #queue: SendQueue
@@ -92,7 +92,7 @@ export class Tunnel {
    * @returns a function that cancels the request, after which the callback does not run
    */
   open(label: Uint8Array, onResponse: (response: TunnelSocket | CallError) => void): () => void {
-    // An id has 32 bits. A tunnel that has used them all ends, and the next connection opens a new one.
+    // A connection id has 32 bits. A tunnel that has used all ids is closed, and the next connection opens a new tunnel.
     if (this.#lastId === 2 ** 32 - 1) this.abort('it has used all numbers')
     const id = ++this.#lastId
     if (this.#isOpen) {
@@ -137,7 +137,7 @@ export class Tunnel {
       return kind === tunnelFrameKind.outcome ? handleOutcome(socket, payload) : socket.receive(kind, payload)
     const onResponse = this.#pendingOutbound.get(id)
     if (kind === tunnelFrameKind.close) this.#pendingInbound.delete(id)
-    // This end has closed the connection, and the other end has not noticed yet.
+    // Ignore the frame. This end has closed the connection, and the other end has not noticed yet.
     if (onResponse === undefined) return true
     if (kind !== tunnelFrameKind.accept && kind !== tunnelFrameKind.close) return false
     this.#pendingOutbound.delete(id)
@@ -203,7 +203,7 @@ export class Tunnel {
 
 function handleOutcome(socket: TunnelSocket, payload: Uint8Array): boolean {
   const [, code = '', method = ''] = /^(\w+) ([\w./-]{0,200})/.exec(Buffer.from(payload).toString('latin1')) ?? []
-  // A later release may send codes that this one does not know.
+  // Ignore an unknown code, which a peer with a later release of Instar may send.
   if (code === 'ok' || isCallErrorCode(code)) socket.onOutcome?.(code, method)
   return true
 }

@@ -31,8 +31,8 @@ interface ChannelSubscription extends Omit<SubscribeBody, 'number'> {
 const pendingWatchesMax = 64
 const busyRetryDelayMs = 50
 /**
- * The call header of `$pull` and `$unwatch`. It names no class, because the peer does not route these calls. It has the longest deadline,
- * because the channel's pings detect a dead peer.
+ * The call header of `$pull` and `$unwatch`. It names no class, because the peer does not route these calls. Its deadline is the longest
+ * possible one. A shorter deadline is unnecessary, because the channel's pings detect a dead peer.
  */
 const unroutedHeader = { className: '', version: 1, seq: 0, doneBelow: 0, remainingMs: 0xffffffff }
 
@@ -71,7 +71,8 @@ export class ChannelSubscriber {
       this.#close(number)
       ended.resolve(outcome)
     }
-    // An update from a pending `$pull` can arrive before the reply to `$watch`. Buffer it until that first result is delivered.
+    // An update from a pending `$pull` can arrive before the reply to `$watch`. Buffer the update until the first result, which that reply
+    // contains, has been delivered.
     let early: SubscriptionUpdate['outcome'] | undefined
     this.#receivers.set(number, outcome => (early = coalesceUpdates(early, outcome)))
     signal.addEventListener('abort', onAbort)
@@ -113,7 +114,8 @@ export class ChannelSubscriber {
   }
 
   #sendUnwatch(): void {
-    // The request fails only if the channel has ended or the caller is not admitted. The peer then ends the subscriptions itself.
+    // Ignore errors. The request fails only if the channel has ended or the caller is not admitted, and in both cases the serving peer ends
+    // the subscriptions itself.
     while (this.#closedSubscriptions.length > 0)
       this.#request(
         unwatchMethod,

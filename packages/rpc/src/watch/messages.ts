@@ -4,7 +4,7 @@ import { isUtf8 } from 'node:buffer'
 import { accept, CallError, reject, type Verdict } from '@instar/core'
 import { decodeCallError, encodeCallError } from '../call/call-error-codec.js'
 
-/** Opens a subscription. The body is an {@link SubscribeBody}, and the reply has the first update. */
+/** Opens a subscription. The body is a {@link SubscribeBody}, and the reply contains the first update. */
 export const watchMethod = '$watch'
 /** Waits for updates of any subscriptions of the channel. The body is empty. */
 export const pullMethod = '$pull'
@@ -26,7 +26,10 @@ export interface EncodedWatchEvent {
   readonly isReset: boolean
 }
 
-/** A result of a subscription, or the error that ends it. The layout is `u32 number | u8 kind | u8 n | u32 length | id | bytes`. */
+/**
+ * A result of a subscription, or the error that ends it. The layout is `u32 subscription number | u8 kind | u8 length of id | u32 length of
+ * bytes | id | bytes`.
+ */
 export interface SubscriptionUpdate {
   readonly number: number
   readonly outcome: EncodedWatchEvent | CallError

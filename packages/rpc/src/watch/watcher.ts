@@ -107,7 +107,8 @@ export class QueryWatcher {
       })
       const openedMs = performance.now()
       const error = toRetryable(await ended)
-      // Another peer or version may still serve the query, so retry. If none does, the next attempt throws that error.
+      // Another peer or version may still serve the query, so retry after a failover error. If no peer or version serves the query, the
+      // next attempt throws.
       if (!failoverErrorCodes.has(error.code) || query.signal.aborted) throw error
       failures = performance.now() - openedMs < resubscribeBackoff.retryMaxMs ? failures + 1 : 1
       await sleep(computeBackoffMs(resubscribeBackoff, failures) * (0.5 + 0.5 * Math.random()), signal)
@@ -122,7 +123,8 @@ export class QueryWatcher {
     const { channel, hello } = await this.#init.reach(peer, { signal: query.signal, withinMs: remainingMs })
     if (!supportsSubscriptions(hello)) {
       const message = `${shortenPeerId(peer)} runs Instar ${hello?.instar}, which cannot watch queries: update that peer to 0.5.0 or later`
-      // This peer's release is now known, so `peers` may no longer list it. In that case, `Unreachable` makes the retry use another peer.
+      // The handshake has revealed that this peer's release of Instar is too old, so `peers` may no longer list the peer. In that case,
+      // throw `Unreachable`, so that the retry uses another peer.
       throw new CallError(peers().includes(peer) ? 'UnknownMethod' : 'Unreachable', { message })
     }
     const subscriber = this.#subscribers.get(channel) ?? new ChannelSubscriber(channel)
@@ -134,8 +136,8 @@ export class QueryWatcher {
 }
 
 /**
- * Converts temporary errors to `Unreachable`, so that a subscription that has had its first result retries them. These are timeouts, and
- * errors of the service's code that a rollback may fix.
+ * Converts temporary errors to `Unreachable`, so that an established subscription retries after them. An error is temporary if it is a
+ * timeout, or if it comes from the service's code and a rollback may fix it.
  */
 function toRetryable(error: CallError): CallError {
   const { code, detail } = error

@@ -1,5 +1,6 @@
-// A command switches to its image's root from inside the ordinary sandbox. The tool that does this creates mount points among files that
-// the authors control. So even if a symbolic link misleads the tool, it can access no more than any sandboxed program.
+// A command switches to its image's root from inside the ordinary sandbox. The tool that switches the root creates mount points among the
+// image's files, where the authors could have placed a malicious symbolic link. Because the tool runs inside the sandbox, such a link gives
+// it no more access than any sandboxed program has.
 
 import { readlinkSync } from 'node:fs'
 import { dirname, join } from 'node:path'
@@ -11,7 +12,7 @@ export interface ImageRoot {
   /** The user id and group id that the command sees as its own. */
   readonly uid: number
   readonly gid: number
-  /** The paths of the outer sandbox that are bind-mounted into the image. */
+  /** The paths that are bind-mounted from the surrounding sandbox into the image. */
   readonly mounts: ReadonlyArray<{
     readonly from: string
     /** For a container: the subfolder of `from` to mount, instead of all of `from`. */
@@ -19,7 +20,7 @@ export interface ImageRoot {
     readonly to: string
     readonly isReadOnly?: boolean
   }>
-  /** The signal that asks the command to end. Its children do not get it. */
+  /** The signal that requests the command to exit. It is not sent to the command's child processes. */
   readonly stopSignal: NodeJS.Signals
 }
 

@@ -1,15 +1,16 @@
 // A container can mount a subfolder of a volume. Another service can replace that subfolder with a symbolic link at any moment, and crun
-// would follow the link to any path of the sandbox. So a script first changes into the subfolder, verifies its real path, and then
-// bind-mounts its working directory for crun.
+// would follow the link to any path of the sandbox. To prevent this symlink attack, a script first changes into the subfolder, verifies its
+// real path, and then bind-mounts its working directory for crun.
 //
 // The script runs in the sandbox, because the peer can neither enter the folders of a container's users nor open a rehearsal's overlay.
 
 import { crunRuntimeFolder } from './container-spec.js'
 import type { ImageRoot } from './image-root.js'
 
-// The script creates a missing subfolder with the owner of its parent, so that the service that mounts the parent can use it. As with a
-// volume, a new subfolder, or an empty one that root owns, is then chowned to the user who writes to it. A rehearsal cannot create a
-// subfolder in a kept volume, so it gets an empty folder instead.
+// The script creates a missing subfolder with the same owner as its parent, so that a service that mounts the parent can use the subfolder.
+// If a subfolder is new, or is empty and owned by root, the script then gives it to the user who will write to it, as is done for a volume.
+//
+// A rehearsal does not copy a kept volume, and cannot create a subfolder in it. So the rehearsal mounts an empty folder instead.
 const mountSubpathsScript = `
 PATH=/usr/bin:/bin:/usr/sbin:/sbin; IFS=/; set -f; umask 022
 fail() { echo "The folder $subpath in $volume cannot be mounted, because $1" >&2; exit 1; }
@@ -34,8 +35,8 @@ done
 shift; cd /; exec "$@"`
 
 /**
- * Returns the image with each subpath mount replaced by a plain bind mount, and the command prefix for crun that mounts the sources of
- * those bind mounts.
+ * Replaces each mount of a subfolder with a plain bind mount from a staging path. Returns the changed image, and a prefix for crun's
+ * command line. The prefix runs a script that mounts each subfolder at its staging path.
  */
 export function prepareSubpathMounts(image: ImageRoot): {
   readonly image: ImageRoot

@@ -1,4 +1,4 @@
-// An image in a release that Instar 0.3.0 built runs as a single user, inside a second, nested bubblewrap.
+// Runs the images of releases that were built with Instar 0.3.0. Such an image runs as a single user, inside a second, nested bubblewrap sandbox.
 
 import { imageRootMountPoint, resolvePathInRoot, type ImageRoot } from '../images/image-root.js'
 
@@ -70,7 +70,7 @@ export function buildSingleUserSeccompFilter(): Buffer {
 const userProblemPattern =
   /\b(su|sudo|runuser): |\b(as|be|not|non-?) ?"?root\b|\broot"? (user|execution|privileges)|\bset(re|res|e)?[ug]id\b|drop(ping)? privileges?/i
 
-/** Returns advice if the output of an image shows that it needs another user. */
+/** Returns advice for the operator if the output of a single-user image shows that the image needs to run as more than one user. */
 export function findSingleUserHint(output: string, { uid }: ImageRoot): string | undefined {
   if (!userProblemPattern.test(output)) return undefined
   return `this image runs as one user, here ${uid === 0 ? 'root' : uid}, and may need several: ask the authors to release it again with Instar 0.4.0 or newer`

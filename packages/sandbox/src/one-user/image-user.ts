@@ -9,7 +9,10 @@ import { symlinkSafeFs } from '@instar/disk'
 import { resolvePathInRoot } from '../images/image-root.js'
 
 const userSwitchPattern = /\b(?:gosu|su-exec|setuidgid|reuid|userspec)[ =]+["']?([\w$-]+)/g
-/** The user id and group id for a script that takes its user name from a variable. */
+/**
+ * The user id and group id to use if the user to which an entrypoint script switches is not found in /etc/passwd, for example because the
+ * name is a variable.
+ */
 const fallbackUserId = 1000
 const textBytesMax = 256 * 1024
 
@@ -38,7 +41,7 @@ function loadTextInRoot(root: string, path: string): string {
     const file = root + resolvePathInRoot(root, path)
     return symlinkSafeFs.on(file, pinned => (statSync(pinned).size > textBytesMax ? '' : readFileSync(pinned, 'utf8')))
   } catch {
-    // Most arguments of a command are not the path of a file.
+    // Ignore the error, because most arguments of a command are not paths of files.
     return ''
   }
 }

@@ -53,8 +53,9 @@ function mergeWaits(waits: readonly Wait[], conjunction: 'and' | 'or'): Schedule
   const untilMs = conjunction === 'and' ? Math.max(...moments) : Math.min(...moments)
   const named = [...new Set(waits.flatMap(each => each.waitsFor ?? []))]
   const listed = waits.map(each => new Set(each.waitsFor))
-  // A peer listed in `waitsFor` is skipped if it does not act before a timeout. With `and`, list a peer only if every waiting schedule
-  // lists it. Otherwise the peer could time out while it is blocked by another schedule, such as a closed time window.
+  // `waitsFor` starts a timeout for each listed peer, after which this peer stops waiting for it. So if the schedules are combined with
+  // `and`, list a peer only if every waiting schedule lists it. Otherwise the listed peer's timeout could expire while another schedule,
+  // such as a closed time window, keeps that peer from upgrading.
   const waitsFor = conjunction === 'or' ? named : named.filter(peer => listed.every(peers => peers.has(peer)))
   const blockedBy = waits.flatMap(each => each.blockedBy ?? [])
   return {

@@ -3,7 +3,7 @@ import type { ScheduleFunction } from '../facts.js'
 import type { MaintenanceWindow } from '@instar/core'
 import { formatCount, formatNextWindowOpening, formatShortPeerIds, isWindowOpenAt } from '@instar/core/for-schedules'
 
-/** Upgrades as soon as the core's other conditions allow it. */
+/** Adds no condition of its own. The peer upgrades as soon as its other checks, such as trust and health, allow it. */
 export function eager(): ScheduleFunction {
   return () => go('eager: nothing to wait for')
 }
@@ -59,14 +59,18 @@ export function whenIdle({ callsPerSecond }: { readonly callsPerSecond: number }
         })
 }
 
-/** Safety margin: up to this share of peers can falsely claim to have upgraded, and no other peer upgrades earlier as a result. */
+/**
+ * A safety margin against lying peers. If at most this fraction of the peers falsely claims to have upgraded, the claims cannot make
+ * another peer upgrade earlier.
+ */
 const falseClaimShareMax = 0.05
 /** The roll-out is considered complete when this share of peers has upgraded. The rest may be offline or newly joined. */
 const rollOutCompleteShare = 0.95
 
 /**
- * Spreads the upgrades evenly over `overMs`, in roll-out order. Each peer measures its delay from the moment it became ready. A peer that
- * became ready late, such as a new peer, upgrades as soon as the roll-out has reached its position.
+ * Spreads the upgrades evenly over `overMs`. Each peer waits for a delay that depends on its position in the roll-out order, and that
+ * starts when the peer becomes ready. A peer that became ready late, such as a new peer, skips the rest of its delay once the roll-out has
+ * passed its position.
  */
 export function gradual({ overMs }: { readonly overMs: number }): ScheduleFunction {
   return ({ self, peers, now }) => {
@@ -81,10 +85,10 @@ export function gradual({ overMs }: { readonly overMs: number }): ScheduleFuncti
   }
 }
 
-/** The upgrade begins even if this share of the peers is not ready, because some peers are always joining or being repaired. */
+/** The upgrade begins even if up to this fraction of the peers is not ready, because some peers are always joining or being repaired. */
 const notReadyShareMax = 0.05
 
-/** All peers upgrade together, once the given time has come and they are ready. Use this if two versions cannot run side by side. */
+/** All peers upgrade together, once the given time has come and nearly all peers are ready. Use this if two versions cannot run side by side. */
 export function bigFlip({ time }: { readonly time: string }): ScheduleFunction {
   const fromMs = Date.parse(time)
   return ({ peers, now }) => {
@@ -105,7 +109,7 @@ export function afterClass({ class: name }: { readonly class: string }): Schedul
     if (others.admitted() === 0)
       return wait(`afterClass: no admitted peer of class ${name} is known`, { kind: 'peers' })
     if (others.share('committed') >= classCompleteShare) return go(`afterClass: ${name} is done`)
-    // If too many peers have failed for the class to finish, name them instead of the peers that are merely late.
+    // If so many peers have failed that the class cannot finish its roll-out, report the failed peers instead of the peers that are merely late.
     if (1 - others.share('failed') < classCompleteShare) {
       const waitsFor = others.some('failed')
       const peerList = formatPeerList(waitsFor, others.count('failed'))

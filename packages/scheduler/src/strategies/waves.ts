@@ -4,7 +4,7 @@ import { go } from '../decision.js'
 import type { ScheduleFacts, ScheduleFunction } from '../facts.js'
 import { standingOf } from '../upgrade-status.js'
 
-/** Upgrades the peers wave by wave, in the given order. A peer counts as `passed` once it has committed the version. */
+/** Upgrades the peers wave by wave, in the given order. When it computes the waves, a peer that has committed the version has the status `passed`. */
 export function inWaves(order: WaveOrder): ScheduleFunction {
   return facts => {
     const { self, now } = facts
@@ -15,7 +15,7 @@ export function inWaves(order: WaveOrder): ScheduleFunction {
   }
 }
 
-/** Upgrades in one wave for each stage, and a last wave for all other peers. */
+/** Upgrades the peers of each stage in a wave of their own. All remaining peers upgrade in a final wave. */
 export function canary({ stages }: { readonly stages: readonly RollOutStage[] }): ScheduleFunction {
   const decide: ScheduleFunction = facts => {
     if (!facts.inputs.isWholeClass && stages.some(stage => 'peers' in stage))
@@ -26,8 +26,8 @@ export function canary({ stages }: { readonly stages: readonly RollOutStage[] })
 }
 
 /**
- * Lets at most `maxUnavailable` peers of the class, or members of a group, upgrade at the same time. The limit relies on announcements,
- * so it is not a safety guarantee (R17).
+ * Lets at most `maxUnavailable` peers upgrade at the same time. The limit applies to the given group, or otherwise to the whole class. It
+ * relies on the other peers' announcements, so it is not a safety guarantee (R17).
  */
 export function rolling(limit: {
   readonly maxUnavailable: number
@@ -45,8 +45,8 @@ function enclosingWaveOrder({ stages }: ScheduleFacts): WaveOrder {
 }
 
 /**
- * Lists the other peers of this peer's class. A scheduling function receives most peers only as counts with a few sample ids, so several
- * entries may have the same id.
+ * Lists the other peers of this peer's class, one entry for each peer. A scheduling function receives most peers only as counts with a few
+ * sample ids. A peer whose id is unknown is listed under a sample id, so several entries may have the same id.
  */
 function listOtherWavePeers({ self, inputs }: ScheduleFacts, isInGracePeriod: boolean): readonly WavePeer[] {
   const others = inputs.members.map(each => toWavePeer(each, toWaveStatus(each, isInGracePeriod)))
@@ -66,7 +66,7 @@ function toWaveStatus(peer: Partial<RemotePeerAttributes>, isInGracePeriod: bool
   if (peer.hasFailed) return 'failing'
   if (standing === 'committed') return 'passed'
   if (peer.isInconclusive) return 'inconclusive'
-  // A peer that goes silent during its upgrade still counts as upgrading, so no other peer starts in its stead (R18).
+  // A peer that becomes unreachable during its upgrade still counts as upgrading. So no other peer takes its place and starts to upgrade (R18).
   if (standing === 'upgrading') return peer.overstays ? 'stuck' : 'trying'
   if (!peer.reachable) return 'gone'
   return peer.overstays || (!isInGracePeriod && (peer.isBlocked || standing === 'behind')) ? 'late' : 'waiting'

@@ -10,7 +10,7 @@ const issuedSchema = z.strictObject({
   peer: z.string().optional(),
   class: z.string(),
   groups: z.array(z.string()),
-  /** When the last membership that this certificate or invitation grants expires. Absent if it never expires. */
+  /** The latest time at which a membership granted by this certificate or invitation can expire. Absent if the membership never expires. */
   expiresMs: z.int().optional(),
   atMs: z.int()
 })

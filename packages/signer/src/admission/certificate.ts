@@ -26,9 +26,11 @@ import {
   type AdmissionTerms
 } from './terms.js'
 
-// A peer signs its own certificate with the key of an invitation, so it could backdate the certificate after the invitation has expired.
-// Such a certificate is therefore provisional, and expires with the invitation. The invitation names a few peers as witnesses. A witness
-// that sees the certificate in time adds its signature, the confirmation. Only a confirmed certificate outlasts its invitation.
+// A new peer signs its own certificate with the key of an invitation. So the peer could create a certificate after the invitation has
+// expired, and backdate it. Such a certificate is therefore provisional: it expires together with the invitation.
+//
+// The invitation names a few peers as witnesses. A witness that sees the certificate before the invitation expires adds its own signature,
+// called the confirmation. Only a confirmed certificate stays valid after the invitation has expired.
 
 /** A document that admits one peer to the network, with one class and some groups (§5). */
 export interface Certificate extends AdmissionTerms {
@@ -36,11 +38,17 @@ export interface Certificate extends AdmissionTerms {
   readonly peer: string
   /** The serial number of the invitation that this certificate was created from. Revoking the invitation revokes the certificate too. */
   readonly invitation?: string
-  /** The membership duration that the admission keys have granted, or Infinity. A renewal grants the same duration again. */
+  /** How long a membership lasts, as granted by the admission keys. It can be Infinity. Renewing the certificate grants the same duration again. */
   readonly memberMs: number
-  /** The ids of the witnesses that can confirm the certificate. Present only while the certificate is provisional. */
+  /**
+   * The ids of the witnesses: the peers that can confirm that the certificate was created before its invitation expired. Present only while
+   * the certificate is provisional, that is, not yet confirmed.
+   */
   readonly awaits?: readonly string[]
-  /** The witness that has confirmed the certificate, and the provisional certificate from before that confirmation. */
+  /**
+   * Set once a witness has confirmed the certificate. `by` is the witness's peer id. `provisional` is the certificate as it was before the
+   * confirmation.
+   */
   readonly confirmed?: { readonly by: string; readonly provisional: Certificate }
 }
 
@@ -52,7 +60,10 @@ export interface CertificateParts {
   readonly confirmation?: z.infer<typeof confirmationSchema>
 }
 
-/** The schema of a witness's confirmation of a certificate. `witness` is an index into the invitation's list of witnesses. */
+/**
+ * The schema of a confirmation: a witness's signature which attests that a certificate was created before its invitation expired. `witness`
+ * is an index into the invitation's list of witnesses.
+ */
 export const confirmationSchema = z.strictObject({ witness: z.int().min(0), sig: z.string() }).optional()
 
 /** The schema of a certificate. Never add a field, because older releases would reject the certificate and not admit its peer (§16). */
@@ -153,7 +164,10 @@ export function restoreCertificate(bytes: Uint8Array, network: string): Verdict<
   return parts.verdict === 'accept' ? readCertificate(parts.value) : parts
 }
 
-/** Returns the bytes that a witness signs. They include the invitation, so that the confirmation cannot be reused with another invitation. */
+/**
+ * Returns the bytes that a witness signs to confirm a certificate. The bytes include the invitation, so that the confirmation cannot be
+ * reused with another invitation.
+ */
 export function encodeConfirmationPayload({ certificate, invitation }: CertificateParts): Uint8Array {
   return Buffer.concat([Buffer.from('/instar/confirmation/1\n'), certificate.body, invitation?.body ?? Buffer.of()])
 }
@@ -164,23 +178,24 @@ function isConfirmedBy(peer: string, parts: CertificateParts): boolean {
 }
 
 /**
- * Makes a certificate provisional again if its witness has been revoked. Otherwise an attacker with the witness's key could confirm
- * certificates from expired invitations for ever.
+ * Drops a certificate's confirmation if the witness that signed the confirmation has been revoked. The certificate then expires with its
+ * invitation again. Otherwise an attacker with the witness's key could confirm certificates from expired invitations for ever.
  */
 export function withoutRevokedWitness(trusted: TrustState, certificate: Certificate): Certificate {
   const { confirmed } = certificate
   return confirmed !== undefined && isPeerRevoked(trusted, confirmed.by) ? confirmed.provisional : certificate
 }
 
-/** Whether the admission document revokes this peer id. A member that is only declared gone does not count as revoked. */
+/** Whether the admission document revokes this peer id. A member that is only declared gone (excluded until it restarts) is not revoked. */
 export function isPeerRevoked(trusted: TrustState, peer: string): boolean {
   const exclusion = effectiveAdmissionRules(trusted).excluded.get(peer)
   return exclusion !== undefined && exclusion.upToEpoch === undefined
 }
 
 /**
- * Compares two certificates of one peer, so that the best sorts first. The later expiry wins. On a tie, a directly signed certificate beats
- * a confirmed one, which beats a provisional one. On a further tie, the newer certificate wins.
+ * Compares two certificates of one peer, so that the best sorts first. The later expiry wins. On a tie, a certificate that the admission
+ * keys signed directly comes first, then one that a witness has confirmed, and then an unconfirmed one. On a further tie, the newer
+ * certificate wins.
  */
 export function compareCertificates(a: Certificate, b: Certificate): number {
   if (a.expiresMs !== b.expiresMs) return b.expiresMs - a.expiresMs

@@ -68,7 +68,7 @@ export function encodeCertificateOrInvitation(type: AdmissionType, json: JsonObj
   )
 }
 
-/** These parser limits allow a certificate with 16 groups and two lists of 16 signatures. */
+/** These parser limits are large enough for a certificate with 16 groups and two lists of 16 signatures each. */
 const limits = { bytesMax: certificateBytesMax, depthMax: 5, itemsMax: 400 }
 
 /**
@@ -82,7 +82,7 @@ export function parseBoundedCertificate(bytes: Uint8Array): Verdict<JsonObject> 
 }
 
 /**
- * Checks the signatures of a certificate or invitation against the admission keys and their threshold. Returns the valid signatures.
+ * Checks that enough admission keys have signed a certificate or invitation. Returns the valid signatures.
  *
  * If a known key's signature is invalid, the result is `reject`, because the document can never become valid. If too few known keys have
  * signed, the result is `ignore`, because this peer may learn of more keys later.

@@ -17,7 +17,8 @@ const witnessKeys = new Map<string, PublicKey>()
 
 /** Like {@link readEnvelope}, but cached: it returns the same object for recently seen invitations with identical JSON. */
 export function readCachedInvitation(value: Json, network: string): Verdict<AdmissionEnvelope> {
-  // Bypass the cache for values without a canonical form. Their cache key could collide with another value's, because -0 is written as 0.
+  // Bypass the cache for values without a canonical form, because two such values could have the same cache key. For example,
+  // `JSON.stringify` writes both -0 and 0 as 0.
   if (validateJsonValues(value) !== undefined) return readEnvelope(value, 'invitation', network)
   const key = `${network} ${JSON.stringify(value)}`
   const known = envelopes.get(key)
@@ -26,12 +27,15 @@ export function readCachedInvitation(value: Json, network: string): Verdict<Admi
   return verdict
 }
 
-/** Like {@link readInvitation}, but caches the result for each envelope from {@link readCachedInvitation}. */
+/** Like {@link readInvitation}, but caches the result. The cache key is the envelope object that {@link readCachedInvitation} returned. */
 export function loadCachedInvitationTerms(envelope: AdmissionEnvelope): Verdict<Invitation> {
   return getOrInsert(terms, envelope, () => readInvitation(envelope))
 }
 
-/** Like {@link verifyAdmissionSignatures}, but caches the verdict for each trust state and each envelope from {@link readCachedInvitation}. */
+/**
+ * Like {@link verifyAdmissionSignatures}, but caches the verdict. The cache key is the trust state together with the envelope object that
+ * {@link readCachedInvitation} returned.
+ */
 export function verifyCachedInvitation(trusted: TrustState, envelope: AdmissionEnvelope): Verdict<unknown> {
   const known = getOrInsert(verdicts, trusted, () => new WeakMap())
   return getOrInsert(known, envelope, () => verifyAdmissionSignatures(trusted, envelope))

@@ -96,7 +96,8 @@ export function countCertificateSignatures(
 }
 
 /**
- * Creates a peer's provisional certificate from an invitation. It has the invitation's terms and expires with it.
+ * Creates a peer's certificate from an invitation. The certificate has the invitation's terms. It is provisional: it expires with the
+ * invitation unless a witness confirms it.
  *
  * @throws InstarError BadTicket if the invitation cannot be used
  */
@@ -117,7 +118,8 @@ export async function acceptInvitation(
     nowMs,
     lifeMs: expiresMs - nowMs
   })
-  // The certificate must not start before the invitation does. With clock skew, the invitation's start may lie in the future.
+  // The certificate must not become valid before the invitation does. Because of clock skew, the invitation's start time may still lie in
+  // this peer's future.
   const notBefore = formatTufTime(Math.max(notBeforeMs, Date.parse(base.notBefore)))
   const signed = { ...base, peer, notBefore }
   const signatures = [await signBody(encodeCanonicalJson(signed), signer)]
@@ -131,15 +133,18 @@ export async function acceptInvitation(
   return bytes
 }
 
-/** A peer that confirms certificates. It signs with the private key that belongs to its peer id. */
+/**
+ * A witness: a peer that confirms that a certificate was created before its invitation expired. The witness signs with the private key that
+ * belongs to its peer id.
+ */
 interface Witness {
   readonly peer: string
   sign(bytes: Uint8Array): Uint8Array | Promise<Uint8Array>
 }
 
 /**
- * Adds a witness's confirmation to a provisional certificate. Returns undefined unless the certificate is valid now and its invitation
- * names this witness.
+ * Adds a witness's signature to a provisional certificate, to confirm that the certificate was created before its invitation expired.
+ * Returns undefined if the certificate is not valid now, or if the invitation does not name this witness.
  */
 export async function confirmCertificate(
   trusted: TrustState,

@@ -17,7 +17,7 @@ export interface AdmissionTerms {
   readonly class: string
   readonly groups: readonly string[]
   readonly notBeforeMs: number
-  /** Infinity for a certificate that is valid until it is revoked. */
+  /** When the certificate or invitation expires. Infinity for a certificate that is valid until it is revoked. */
   readonly expiresMs: number
   /** A random number of 32 hexadecimal digits. It identifies the certificate or invitation when it is revoked. */
   readonly serial: string
@@ -54,7 +54,7 @@ export const admissionTermsFields = {
   serial: z.string().regex(/^[0-9a-f]{32}$/)
 }
 
-/** Checks the period of validity in parsed fields and returns the terms. */
+/** Checks the period of validity in the parsed fields of a certificate or invitation, and converts the fields to `AdmissionTerms`. */
 export function toAdmissionTerms(read: z.infer<z.ZodObject<typeof admissionTermsFields>>): Verdict<AdmissionTerms> {
   const notBeforeMs = Date.parse(read.notBefore)
   const expiresMs = read.expires === undefined ? Infinity : Date.parse(read.expires)
@@ -86,7 +86,7 @@ export function buildAdmissionTermsBody(
 
 /**
  * Checks the lifetime of a certificate or invitation.
- * @throws InstarError BadInput unless it is Infinity, or between one second and 100 years
+ * @throws InstarError BadInput if the lifetime is neither Infinity nor between one second and 100 years
  */
 export function assertValidLifetime(lifeMs: number): void {
   if (lifeMs !== Infinity && !lifetimeMsSchema.safeParse(lifeMs).success)

@@ -39,8 +39,8 @@ function describeNumberAndExpiry(proposal: Proposal, trusted: TrustState): strin
   const role = proposalRoleOf(proposal)
   const what = role === 'targets' ? 'targets revision' : role
   const { base } = proposal
-  // Show `none` if the document has no predecessor, in which case `base.hash` is the network id. Root documents are excluded from this
-  // test, because the network id is also the hash of root 1.
+  // Show `none` if the document has no predecessor. In that case, `base.hash` is the network id. Skip this test for root documents: the
+  // network id is also the hash of root 1, so root 2 would seem to have no predecessor.
   const from = role !== 'root' && base.hash === trusted.network ? 'none' : String(base.version)
   const until = formatExpiry(jsonField(proposal.body, 'expires'))
   const before = currentRoleDocument(trusted, role)

@@ -34,11 +34,11 @@ export interface CreateNetworkInit {
   readonly thresholds?: Partial<Record<MetadataRole, number>>
   /** A client token to list in the first admission document. */
   readonly token?: Token | undefined
-  /** The ids of the network's first support members. */
+  /** The ids of the network's first support members (members that may read the errors that other peers share). */
   readonly support?: readonly string[]
   /**
-   * Whether the network is private: peers reveal nothing about members to strangers, and only support members see the members' names. This
-   * setting can never be changed.
+   * Whether the network is private. In a private network, peers reveal nothing about members to non-members, and only designated support
+   * members see the members' names. This setting can never be changed.
    */
   readonly isPrivate?: boolean
 }

@@ -127,7 +127,7 @@ export function assertOnlineKeysAuthorized(trusted: TrustState, onlineKeys: Onli
 
 /**
  * Returns the number of the next snapshot or timestamp. After a key rotation, skips all numbers that the old keys could have signed.
- * Otherwise a mirror's clients could see the number decrease, and report a rollback attack.
+ * Otherwise TUF clients that read a mirror of the trust documents could see the number decrease, and report a rollback attack.
  */
 function nextOnlineDocumentNumber(trusted: TrustState, role: 'snapshot' | 'timestamp', onlineKeys: OnlineKeys): number {
   const { roots, snapshot, timestamp, timestampAhead } = trusted
@@ -167,11 +167,12 @@ export function acceptOwnDocument(state: TrustState, document: Uint8Array, nowMs
   return next
 }
 
-/** When a peer with online keys has to sign the next snapshot or timestamp, and why. */
+/** When and why a peer that has the online keys (the snapshot key and the timestamp key) must sign the next snapshot or timestamp. */
 export interface TimestampRenewal {
   /**
    * The reason for the new signature:
-   * - `join`: the snapshot is outdated, or peers refuse the snapshot or the timestamp. The peer must sign immediately.
+   * - `join`: the snapshot is outdated, or the snapshot or timestamp is missing or is one that peers refuse. This peer must sign
+   *   immediately.
    * - `halfLife`: the timestamp or the snapshot has reached half its lifetime.
    */
   readonly why: 'join' | 'halfLife'
@@ -190,8 +191,8 @@ export function computeNextTimestampRenewal(state: TrustState, nowMs: number): T
   const absent = snapshot === undefined ? [] : listRolesBehindSnapshot(snapshot, state)
   if (absent.includes('targets')) return undefined
   if (snapshot === undefined || timestamp === undefined) return { why: 'join', atMs: 0 }
-  // Renew a timestamp or snapshot whose lifetime exceeds the maximum. The peer may have accepted it while its clock was wrong, or under an
-  // older Instar release.
+  // Renew a timestamp or snapshot whose lifetime exceeds the maximum. The peer may have accepted such a document while the peer's clock was
+  // wrong, or while it ran an older Instar release.
   if (exceedsMaxLifetime(timestamp, nowMs) || exceedsMaxLifetime(snapshot, nowMs)) return { why: 'join', atMs: 0 }
   if (isSnapshotOutdated(snapshot, state) || (absent.length === 0 && !matchesSnapshot(snapshot, state)))
     return { why: 'join', atMs: 0 }

@@ -8,10 +8,10 @@ import type { TrustState } from '../trust/state.js'
 /** The roles whose documents are signed manually. Snapshots and timestamps are excluded, because peers sign them automatically. */
 export type ManuallySignedRole = 'root' | 'targets' | 'halt' | 'admission'
 
-/** The trusted document of a role, without its parsed content. */
+/** The trusted document of a role, reduced to its number, hash, signed body and bytes. */
 export type RoleDocument = Pick<VerifiedDocument<unknown>, 'version' | 'bodyHash' | 'signed' | 'bytes'>
 
-/** The number, the expiry and the predecessor of a new document. */
+/** The number and the expiry of a new document, and the previous document on which it builds. */
 export interface NextDocumentHeader {
   /** The document that the new one builds on; see {@link findBaseDocument}. */
   readonly base: RoleDocument | undefined
@@ -34,10 +34,11 @@ export function findBaseDocument(trusted: TrustState, role: ManuallySignedRole):
   return currentRoleDocument(trusted, role) ?? lapsed
 }
 
-/** Returns the highest halt or admission document number that clients may have seen. Clients treat a lower number as a rollback attack. */
+/** Returns the highest halt or admission document number that TUF clients may have seen. Those clients treat a lower number as a rollback attack. */
 export function highestSeenDocumentNumber(trusted: TrustState, role: DelegatedRole): number {
   const named = trusted.snapshot?.model[role].version ?? 0
-  // Ignore a document number beyond the role's limit. An attacker with a stolen snapshot key could have put it into the snapshot.
+  // Ignore the document number in the snapshot if it exceeds the role's limit. An attacker with a stolen snapshot key could have put that
+  // number there.
   const possible = named < documentNumberLimit(role, findDelegatingDocument(trusted, role)?.version ?? 0) ? named : 0
   return Math.max(findBaseDocument(trusted, role)?.version ?? 0, possible)
 }
@@ -54,7 +55,7 @@ export interface ProposalRules<Change> {
   readonly describe: (trusted: TrustState, change: Change, body: JsonObject) => readonly string[]
   /** Parses a change from an untrusted file. @throws Error if the change is malformed */
   readonly parse: (value: unknown) => Change
-  /** Adapts a change to a newer trusted document. If absent, the change is used as it is. */
+  /** Adapts a change to a newer trusted document. If this function is absent, the change is used unmodified. */
   readonly rebase?: (change: Change, trusted: TrustState) => Change
 }
 

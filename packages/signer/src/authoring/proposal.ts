@@ -12,13 +12,16 @@ export interface ProposalChangeByKind {
   readonly upgrade: UpgradeChange
   /** Changes the keys for halt and admission documents. An empty change renews the targets document. */
   readonly targets: TargetsChange
-  /** Changes keys and thresholds, or resolves forks. An empty change renews the root document. */
+  /** Changes keys and thresholds, or resolves forks (versions with two conflicting descriptors). An empty change renews the root document. */
   readonly root: RootChange
   readonly halt: HaltChange
   readonly admission: AdmissionChange
 }
 
-/** The kinds of proposal. Each kind produces the next trust document of one role; `upgrade` adds a version to the targets document. */
+/**
+ * The kinds of proposal. Each kind produces the next trust document of one role; the kind `upgrade` produces a targets document that adds a
+ * version.
+ */
 export type ProposalKind = keyof ProposalChangeByKind
 
 /**
@@ -29,7 +32,7 @@ export interface ProposalOf<Kind extends ProposalKind> {
   readonly format: 1
   readonly kind: Kind
   readonly network: string
-  /** The number and body hash of the role's previous document. For a role's first document, these are 0 and the network id. */
+  /** The number and body hash of the role's previous document. For a role's first document, the number is 0 and the hash is the network id. */
   readonly base: { readonly version: number; readonly hash: string }
   readonly change: ProposalChangeByKind[Kind]
   /** The content of the next document. The signatures cover it. */
@@ -43,11 +46,11 @@ export interface ProposalOf<Kind extends ProposalKind> {
 export interface DiscardedProposal {
   /** The hash of the discarded proposal's upgrade descriptor. */
   readonly hash: string
-  /** The keys that are known to have signed the discarded proposal. */
+  /** The ids of the keys that are known to have signed the discarded proposal. */
   readonly keyIds: readonly string[]
 }
 
-/** A proposal of any kind. It passes from signer to signer until enough of them have signed it (§5). */
+/** A proposal of any kind. The proposal is passed from signer to signer until it has enough signatures (§5). */
 export type Proposal = { readonly [Kind in ProposalKind]: ProposalOf<Kind> }[ProposalKind]
 
 /** For each kind of proposal: the functions that parse it, build its document, and describe it. */

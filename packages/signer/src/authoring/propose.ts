@@ -113,8 +113,8 @@ export function proposedDocumentNumber({ body }: Proposal): number {
 }
 
 /**
- * Refuses a malformed or oversized document before it is signed. A signed document cannot be corrected, because a key never signs two
- * documents with the same number.
+ * Refuses a malformed or oversized document before it is signed. After signing, the document could not be corrected, because a key never
+ * signs two documents with the same number.
  */
 export function assertValidDocumentBody(role: ManuallySignedRole, body: JsonObject): void {
   if (parseExpires(jsonField(body, 'expires')) === undefined)
@@ -132,7 +132,7 @@ export function assertValidDocumentBody(role: ManuallySignedRole, body: JsonObje
   )
 }
 
-/** Returns the next unused document number. Numbers that earlier keys have signed are not reused. */
+/** Returns the next unused document number. After a key rotation, it skips all numbers that the earlier keys could have signed. */
 function nextDocumentNumber(trusted: TrustState, role: ManuallySignedRole): number {
   const next =
     (isDelegatedRole(role)

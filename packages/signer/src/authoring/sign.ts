@@ -70,8 +70,8 @@ export async function signProposal<P extends Proposal>(
 }
 
 /**
- * Returns two ledger entries for an upgrade: one for the targets document and one for the version. The version needs its own entry: two
- * descriptors for one version cause a fork, even if their targets documents have different numbers.
+ * Returns two ledger entries for an upgrade: one for the targets document and one for the version. The version needs its own entry, because
+ * two descriptors for one version conflict (a fork) even if their targets documents have different numbers.
  */
 function buildUpgradeLedgerEntries(
   proposal: ProposalOf<'upgrade'>,
@@ -199,7 +199,7 @@ export interface FinishedProposals {
   readonly documents: readonly Uint8Array[]
   /** The descriptor of the new version, if one of the proposals is an upgrade. */
   readonly descriptor?: Uint8Array
-  /** The trust state of a peer that has accepted the documents. */
+  /** The trust state that a peer has after it accepts these documents. */
   readonly state: TrustState
 }
 
@@ -207,8 +207,8 @@ export interface FinishedProposals {
  * Turns sufficiently signed proposals into publishable documents. A proposal may build on the previous proposal: for example, a key
  * rotation can be followed by documents that the new keys sign.
  *
- * Repeating the call is safe, even after publication: only the timestamp changes. If no online keys are given, the result has no snapshot
- * or timestamp. A peer that has these keys signs both later.
+ * Repeating the call is safe, even after publication: only the timestamp changes. Without the online keys (the snapshot key and the
+ * timestamp key), the result has no snapshot or timestamp. A peer that has these keys then signs the snapshot and the timestamp later.
  *
  * @throws InstarError ProposalOutdated if a proposal is not based on the newest document, NotTrusted if signatures are missing,
  *   KeyNotAuthorized if the root does not list the online keys
@@ -237,7 +237,7 @@ export async function finishProposals(
     const joined = await refreshTimestamp(state, onlineKeys, nowMs, expiry)
     for (const document of joined.documents) {
       const taken = verifyTrustDocument(state, document, nowMs)
-      // Skip the new timestamp if the peer already has a timestamp that expires later.
+      // The new timestamp is not accepted if the trust state already has a timestamp that expires later. In that case, leave it out.
       if (taken.verdict.verdict !== 'accept') continue
       documents.push(document)
       state = taken.state
@@ -252,7 +252,8 @@ function encodeSignedProposal(proposal: Proposal, trusted: TrustState): Uint8Arr
   assertProposalValid(proposal, trusted)
   const role = proposalRoleOf(proposal)
   const held = currentRoleDocument(trusted, role)
-  // If the document is already published, return it without verifying it again. Verifying a root would need the previous root's keys.
+  // If the document is already published, return it without verifying it again. For a root document, verification would need the previous
+  // root's keys, which are no longer the current keys.
   if (held !== undefined && isProposalPublished(proposal, trusted)) return held.bytes
   const unmet = listProposalQuorums(proposal, trusted).find(({ signed, threshold }) => signed.length < threshold)
   if (unmet !== undefined) {

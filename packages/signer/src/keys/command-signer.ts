@@ -47,7 +47,7 @@ async function runSigningCommand(
   signingEnv: Readonly<Record<string, string>>
 ): Promise<Buffer> {
   const [program = '', ...args] = init.command
-  // The program must not see the passphrase of other keys.
+  // Remove `INSTAR_PASSPHRASE` from the environment, because the signing program must not see the passphrase of other keys.
   const { INSTAR_PASSPHRASE: _, ...env } = process.env
   const child = spawn(program, args, { cwd, shell: false, env: { ...env, ...signingEnv }, stdio: 'pipe' })
   // Ignore a broken pipe. A program can write a signature without reading its input, and its signature is verified anyway.

@@ -14,7 +14,7 @@ interface PassphraseRequest {
  */
 export type PassphraseSource = (request: PassphraseRequest) => Promise<string>
 
-/** Decrypts a private key. It asks for a passphrase only if none of the passphrases that were already entered works. */
+/** Decrypts a private key. It first tries the passphrases that were already entered, and asks for a new one only if they all fail. */
 export type KeyDecrypter = (sealed: SealedKey, label: Uint8Array, file: string) => Promise<Buffer>
 
 const attemptsMax = 3
@@ -44,7 +44,7 @@ export function createKeyDecrypter(source: PassphraseSource): KeyDecrypter {
     let before: string | undefined
     for (let wrong = 0; wrong < attemptsMax; wrong++) {
       const passphrase = await source({ file, wrong })
-      // Give up if the source repeats the wrong passphrase that it just returned. A different passphrase gets another attempt.
+      // Give up if the passphrase source returns the same wrong passphrase twice in a row. Retry only with a different passphrase.
       if (passphrase === before) break
       before = passphrase
       const opened = await tryWith(passphrase)

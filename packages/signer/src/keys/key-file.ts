@@ -97,7 +97,7 @@ export function parseKeyFile(text: string, file: string, unlock: KeyDecrypter): 
     const signer = createStoredKeySigner(part, stored, unlock)
     return Object.freeze(signer === undefined ? stored : { ...stored, signer })
   } catch {
-    // Drop the cause and its message, because the message of a parser can quote the private key.
+    // Do not attach the original error or its message, because a parser's message can quote the private key.
     throw damagedKeyFileError(file)
   }
 }

@@ -76,8 +76,8 @@ export async function createKeystore(
 }
 
 /**
- * Adds keys to a keystore and returns their files. Creates the keystore if it does not exist. `protection` applies only to key pairs in
- * memory.
+ * Adds keys to a keystore and returns the paths of their files. Creates the keystore if it does not exist. `protection` applies only to
+ * keys that are given as key pairs, because the files of other keys contain no private key.
  *
  * @throws InstarError BadInput if a key exists already or the passphrase is too short, KeyUnsafe if other users can access the directory
  */

@@ -15,7 +15,7 @@ export interface SigningLedger {
   /**
    * Discards the recorded signatures for a version, so that the keys can sign a different upgrade with that version number.
    *
-   * @param signers given a descriptor's hash, returns the ids of all keys that are known to have signed that upgrade
+   * @param signers a callback that takes a descriptor's hash, and returns the ids of all keys that are known to have signed that upgrade
    */
   discard(network: string, version: number, nowMs: number, signers?: (hash: string) => readonly string[]): Promise<void>
 }
@@ -30,7 +30,10 @@ const entrySchema = z.strictObject({
   format: z.literal(1),
   network: z.string(),
   keyId: z.string(),
-  /** The kind of entry. For `upgrade`, `number` is a network version. For the other kinds, `number` is a document number of that role. */
+  /**
+   * The kind of entry. For `upgrade`, `number` is a network version. The other kinds are role names, and `number` is then the number of
+   * that role's document.
+   */
   kind: z.enum(['targets', 'upgrade', 'root', 'halt', 'admission']),
   number: z.int().min(1),
   /** sha-256 of the document's canonical body. In an `upgrade` entry, it is the sha-256 of the descriptor. */
@@ -129,7 +132,8 @@ function isRecorded(known: readonly LedgerEntry[], entry: LedgerEntry): boolean 
   if (before.hash === hash) return true
   const version = kind === 'upgrade' ? number : before.adds === entry.adds ? entry.adds : undefined
   const what = version === undefined ? `${kind} revision ${number}` : `version ${version}`
-  // Suggest using the next number only if the document is not an upgrade. An upgrade cannot skip a version number.
+  // Word the error's advice. Suggest the next document number only if the document is not an upgrade, because an upgrade cannot skip a
+  // version number.
   const remedy =
     version === undefined
       ? 'Use the next number, or publish what was signed'

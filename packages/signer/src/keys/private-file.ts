@@ -22,7 +22,7 @@ export async function assertOwnerOnlyAccess(path: string): Promise<void> {
 /** Creates a directory (mode 0700) and its parents. If the directory already exists, checks that only its owner can access it. */
 export async function makePrivateDirectory(path: string): Promise<void> {
   const made = await mkdir(path, { recursive: true, mode: 0o700 })
-  // `mkdir` applies the umask to the mode, so set the new directory's mode explicitly.
+  // `mkdir` applies the umask to the mode, so set the mode of a new directory explicitly. If the directory already existed, only check its mode.
   if (made === undefined) await assertOwnerOnlyAccess(path)
   else await chmod(path, 0o700)
 }

@@ -2,15 +2,18 @@ import { createCipheriv, createDecipheriv, randomBytes, scrypt } from 'node:cryp
 import * as z from 'zod'
 
 /**
- * A private key encrypted with AES-256-GCM. The encryption key is derived from a passphrase by scrypt. GCM also authenticates the other
- * fields of the key file, so an attacker cannot change the key's role. The file contains the scrypt parameters, so later releases can
- * choose stronger ones.
+ * The schema of a private key that is encrypted with AES-256-GCM. The encryption key is derived from a passphrase by scrypt. GCM also
+ * authenticates the other fields of the key file, so an attacker cannot change the key's role. The file contains the scrypt parameters, so
+ * later releases can choose stronger ones.
  */
 export const sealedSchema = z.strictObject({
   protection: z.literal('passphrase'),
   kdf: z.strictObject({
     name: z.literal('scrypt'),
-    /** log₂ of the scrypt cost. The limit protects against manipulated files that would use up all memory: 2^20 needs 1 GiB. */
+    /**
+     * The base-2 logarithm of scrypt's cost parameter N. The upper limit keeps a manipulated key file from using up all memory: N = 2^20
+     * already needs 1 GiB.
+     */
     logN: z.int().min(10).max(20),
     r: z.literal(8),
     p: z.literal(1),

@@ -1,6 +1,6 @@
-// Revocations and gone members that do not fit into the admission document are stored in separate documents, called pages (§5). The
-// admission document links to the first page by its hash, and that page lists the hashes of the others. So the admission document's
-// signatures and number also cover all pages.
+// The admission document lists revocations and members that were declared gone. Entries that do not fit into it are stored in separate
+// documents, called pages (§5). The admission document contains the hash of the first page, and the first page lists the hashes of the
+// others. So the admission document's signatures and number also cover all pages.
 
 import { accept, omitUndefined, reject, type Verdict } from '@instar/core'
 import * as z from 'zod'
@@ -8,15 +8,18 @@ import { exclusionSchema, serialNumberSchema, type PeerExclusion } from './admis
 import { encodeCanonicalJson, jsonField, type JsonObject, nativeSha256Hex } from './canonical-json.js'
 import { sha256HexSchema } from './target-entry.js'
 
-/** How many revocations and gone members one page of the admission document holds. */
+/** The maximum number of entries (revocations and members declared gone) on one overflow page of the admission document. */
 export const admissionPageEntriesMax = 1000
-/** The maximum number of pages of an admission document. Gone members may fill at most half of them, so that space remains for revocations. */
+/**
+ * The maximum number of overflow pages of an admission document. Entries that declare members gone may fill at most half of the pages, so
+ * that space remains for revocations.
+ */
 export const admissionPagesMax = 256
 
 /** The range of Instar releases that can read the pages of an admission document. */
 export const admissionPagesInstarRange = '>=0.5.0'
 
-/** The serial number of a revoked certificate or invitation, or an excluded peer. */
+/** One entry that removes members. It is either the serial number of a revoked certificate or invitation, or the exclusion of a peer. */
 export type AdmissionRemoval = string | PeerExclusion
 
 const pageType = 'admission-page'
@@ -35,7 +38,10 @@ export interface AdmissionPage {
   readonly removals: readonly AdmissionRemoval[]
 }
 
-/** Whether a removal is a permanent revocation. Any other removal declares a member gone until it restarts. */
+/**
+ * Whether a removal is a permanent revocation. The only other kind of removal declares a member gone, which excludes the member until it
+ * restarts.
+ */
 export function isRevocation(removal: AdmissionRemoval): boolean {
   return typeof removal === 'string' || removal.upToEpoch === undefined
 }
@@ -50,7 +56,7 @@ export function createAdmissionPage(
   return { hash: nativeSha256Hex(bytes), bytes, pages, removals }
 }
 
-/** Splits removals into pages. Every page except the last is full. */
+/** Splits removals (revocations and members declared gone) into overflow pages. Every page except the last is full. */
 export function splitIntoAdmissionPages(removals: readonly AdmissionRemoval[]): AdmissionPage[] {
   return Array.from({ length: Math.ceil(removals.length / admissionPageEntriesMax) }, (_, i) =>
     createAdmissionPage(removals.slice(i * admissionPageEntriesMax, (i + 1) * admissionPageEntriesMax))
@@ -67,7 +73,7 @@ export function isAdmissionPage(shape: JsonObject): boolean {
   return jsonField(shape, '_type') === pageType
 }
 
-/** Reads a page from its bytes and their parsed JSON. Never throws. */
+/** Reads an overflow page of the admission document. It takes both the page's bytes and the JSON parsed from them. Never throws. */
 export function readAdmissionPage(bytes: Uint8Array, shape: JsonObject): Verdict<AdmissionPage> {
   const { data } = pageSchema.safeParse(shape)
   if (data === undefined) return reject('BadMetadata', 'a page of the admission document has an unknown form')

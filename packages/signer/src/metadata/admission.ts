@@ -13,7 +13,10 @@ const revokedValueSchema = z.strictObject({
 })
 export const exclusionSchema = z.strictObject({
   peer: peerIdSchema,
-  /** The peer stays excluded until its epoch (its number of starts) exceeds this value. Without a value, the exclusion is permanent. */
+  /**
+   * The peer stays excluded until its epoch (the number of times that it has started) exceeds this value. If the value is absent, the
+   * exclusion is permanent.
+   */
   upToEpoch: z.int().min(1).max(epochMax).optional()
 })
 const excludedValueSchema = z.strictObject({
@@ -62,7 +65,10 @@ export type GroupConfiguration = Readonly<z.infer<typeof groupConfigurationSchem
  */
 export type PeerExclusion = Readonly<z.infer<typeof exclusionSchema>>
 
-/** The content of an admission document: the revocations, the tokens of clients, the members of each group, and the support members. */
+/**
+ * The content of an admission document: the revocations, the tokens of clients, the members of each group, and the support members (members
+ * that may read the errors that other peers share).
+ */
 export interface AdmissionMetadata {
   /** Serial numbers of revoked certificates and invitations. */
   readonly revoked: ReadonlySet<string>
@@ -70,9 +76,15 @@ export interface AdmissionMetadata {
   /** The tokens of clients, by name. */
   readonly tokens: ReadonlyMap<string, Token>
   readonly groups: ReadonlyMap<string, GroupConfiguration>
-  /** The ids of the support members. They may read the output that other members share, and the members' names in a private network. */
+  /**
+   * The ids of the support members. Support members may read the output that other members share. In a private network, they may also read
+   * the members' names.
+   */
   readonly support: ReadonlySet<string>
-  /** Links to the document's pages. Present only if some revocations or gone members did not fit into the document. */
+  /**
+   * Links to the document's overflow pages. Present only if some revocations, or some entries that declare members gone, did not fit into
+   * the document.
+   */
   readonly links?: readonly PageLink[]
 }
 
@@ -85,7 +97,7 @@ export const emptyAdmission: AdmissionMetadata = Object.freeze({
   support: new Set<string>()
 })
 
-/** The hash of the first page, and whether any page contains a revocation. */
+/** An admission document's link to its overflow pages: the hash of the first page, and whether any page contains a revocation. */
 interface PageLink {
   readonly hash: string
   readonly hasRevocations: boolean
@@ -94,15 +106,22 @@ interface PageLink {
 const pageLinkPattern = /^([GR])([z1-9a-f]{64})seePages$/
 
 /**
- * Encodes the link to the pages as a gone member, with a fake peer id that belongs to no key. Instar 0.4.0 copies such an entry when it
- * builds the next admission document. It would drop a link in `signed.instar`, and so lose all revocations in the pages (§16). The hash's
- * digit 0 is written as z, because base 58 has no 0.
+ * Encodes the link to the overflow pages as an entry that declares a member gone. The entry has a fake peer id, which contains the first
+ * page's hash and belongs to no key.
+ *
+ * This disguise is for Instar 0.4.0, which copies such an entry when it builds the next admission document. That release would drop a link
+ * stored in `signed.instar`, and so lose all revocations in the pages (§16).
+ *
+ * Each digit 0 of the hash is written as z, because peer ids use base 58, which has no 0.
  */
 export function pageLinkToExclusion({ hash, hasRevocations }: PageLink): PeerExclusion {
   return { peer: `${hasRevocations ? 'R' : 'G'}${hash.replaceAll('0', 'z')}seePages`, upToEpoch: 1 }
 }
 
-/** Decodes the page link that {@link pageLinkToExclusion} wrote as an exclusion. Returns undefined for the exclusion of a real peer. */
+/**
+ * Decodes the link to the overflow pages, which {@link pageLinkToExclusion} has disguised as the exclusion of a fake peer. Returns
+ * undefined for the exclusion of a real peer.
+ */
 export function exclusionToPageLink({ peer }: PeerExclusion): PageLink | undefined {
   const [, kind, hash] = pageLinkPattern.exec(peer) ?? []
   return hash === undefined ? undefined : { hash: hash.replaceAll('z', '0'), hasRevocations: kind === 'R' }
@@ -141,7 +160,10 @@ export function readAdmission(signed: JsonObject): AdmissionMetadata {
   }
 }
 
-/** Reads the ids of the support members. They are stored in `signed.instar`, because older releases would reject an unknown target entry (§16). */
+/**
+ * Reads the ids of the support members (members that may read the errors that other peers share). The ids are stored in the field
+ * `signed.instar` and not as a TUF target entry, because older releases would reject an unknown entry (§16).
+ */
 function readSupport(signed: JsonObject): ReadonlySet<string> {
   const parsed = supportSchema.safeParse(jsonField(jsonField(signed, 'instar'), 'marked'))
   if (!parsed.success) throw new TypeError('its list of support members is malformed')

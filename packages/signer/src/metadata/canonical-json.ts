@@ -17,8 +17,8 @@ export function hashCanonicalJson(value: Json): string {
 }
 
 /**
- * Computes sha-256 in hexadecimal. This is eight times as fast as the portable function in core. The speed matters, because any peer can
- * send data that must be hashed.
+ * Computes sha-256 in hexadecimal. This is eight times as fast as the portable implementation in `@instar/core`. The speed matters, because
+ * any peer can send data that must be hashed.
  */
 export function nativeSha256Hex(bytes: Uint8Array): string {
   return hash('sha256', bytes, 'hex')

@@ -1,8 +1,8 @@
 import type { MetadataRole } from './document.js'
 
 /**
- * The step by which each role's highest allowed document number rises; see {@link documentNumberLimit}. Snapshots and timestamps have a larger
- * step, because they are signed often and by several signers.
+ * For each role, how much the limit on document numbers rises with each new root or targets document; see {@link documentNumberLimit}. The
+ * step is larger for snapshots and timestamps, because they are signed often and by several signers.
  */
 const numberLimitStepByRole: Readonly<Record<MetadataRole, number>> = {
   // Root numbers need no limit, because they must be consecutive.
@@ -15,8 +15,8 @@ const numberLimitStepByRole: Readonly<Record<MetadataRole, number>> = {
 }
 
 /**
- * Returns the limit that a role's document numbers must stay below. A root or targets document lists the role's keys, and each new version
- * of that document raises the limit.
+ * Returns the limit that a role's document numbers must stay below. The limit rises with each new version of the document that lists the
+ * role's keys (the root or the targets document).
  *
  * An attacker with a stolen key can use up all numbers below the limit (a fast-forward attack). Replacing the stolen key also raises the
  * limit, so the new keys always have numbers available.

@@ -38,12 +38,12 @@ export const documentBytesMax: Readonly<Record<MetadataRole, number>> = {
 }
 export const signaturesMax = 16
 
-/** Returns the maximum size of a document's body. The rest is reserved for 16 signatures and their key ids. */
+/** Returns the maximum size of a document's body. The rest of the document's size limit is reserved for 16 signatures and their key ids. */
 export function documentBodyBytesMax(role: MetadataRole): number {
   return documentBytesMax[role] - 4096
 }
 
-/** Parser limits for the largest targets document: 256 KiB holds about 2,200 upgrades of 9 JSON items each. */
+/** Parser limits, sized for the largest targets document. Its 256 KiB hold about 2,200 upgrades, and each upgrade takes 9 JSON items. */
 const limits = { bytesMax: documentBytesMax.targets, depthMax: 10, itemsMax: 24_000 }
 
 export interface Signature {
@@ -90,7 +90,7 @@ export function parseTrustDocumentJson(bytes: Uint8Array): Verdict<JsonObject> {
   return isJsonObject(json.value) ? accept(json.value) : reject('NotATrustDocument', 'not a JSON object')
 }
 
-/** Reads the fields of a document without verifying them. This is cheap enough for untrusted input. Never throws. */
+/** Reads the fields of a document without verifying them. It is fast enough to be safe on untrusted input. Never throws. */
 export function parseEnvelope(shape: JsonObject, byteLength: number): Verdict<TufEnvelope> {
   const signed = jsonField(shape, 'signed')
   if (!isJsonObject(signed)) return reject('NotATrustDocument', 'no `signed` object')
@@ -147,7 +147,7 @@ export function parseExpires(value: Json | undefined): number | undefined {
   return Number.isNaN(ms) ? undefined : ms
 }
 
-/** A signature in hexadecimal: 64 bytes for Ed25519, up to 72 for ECDSA. `verifies` checks which length fits the key. */
+/** A signature in hexadecimal: 64 bytes for Ed25519, up to 72 for ECDSA. `isValidSignature` later checks that the length matches the key's scheme. */
 const signaturePattern = /^(?:[0-9a-f]{2}){8,72}$/
 const keyIdPattern = /^[0-9a-f]{64}$/
 
@@ -196,7 +196,7 @@ export function encodeDocument(body: Uint8Array, signatures: readonly Signature[
 
 const lineEnd = 0x0a
 
-/** Canonical JSON escapes only quotes and backslashes. So line breaks in public keys must be escaped here. */
+/** Escapes the line breaks in PEM public keys, so that the result is valid JSON. Canonical JSON itself escapes only quotes and backslashes. */
 function escapeLineBreaks(body: Uint8Array): Uint8Array {
   return body.includes(lineEnd) ? Buffer.from(Buffer.from(body).toString('utf8').replaceAll('\n', '\\n')) : body
 }

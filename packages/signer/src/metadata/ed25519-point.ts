@@ -14,6 +14,6 @@ const smallOrder = new Set([0n, 1n, p - 1n, order8, p - order8])
 export function isSafeEd25519Key(text: string): boolean {
   if (!digits.test(text)) return false
   const y = BigInt(`0x${Buffer.from(text, 'hex').reverse().toString('hex')}`) & (2n ** 255n - 1n)
-  // y and y + p encode the same point. If both were accepted, one key would have two ids.
+  // Require y < p, because y and y + p encode the same point. If both were accepted, one key would have two ids.
   return y < p && !smallOrder.has(y)
 }

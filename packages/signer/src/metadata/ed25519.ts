@@ -10,8 +10,8 @@ interface Sodium {
 }
 
 /**
- * The number of verified signatures after which libsodium is loaded. Most commands and peer start-ups verify fewer, and so avoid the cost
- * of loading it.
+ * The number of verified signatures after which libsodium is loaded. Most commands and peer start-ups verify fewer signatures, and so avoid
+ * the cost of loading the library.
  */
 export const sodiumLoadThreshold = 500
 
@@ -42,7 +42,7 @@ function verifyWithNode(key: Uint8Array, message: Uint8Array, signature: Uint8Ar
   try {
     return verify(null, message, { format: 'jwk', key: jwk }, signature)
   } catch {
-    // The bytes are not a key, so no signature by them is valid.
+    // The bytes are not a valid public key, so no signature can be valid for them.
     return false
   }
 }

@@ -77,7 +77,8 @@ function isCanonicalPem(text: string): boolean {
   return (
     der.byteLength === prefix.byteLength + p256PointBytes &&
     der.subarray(0, prefix.byteLength).equals(prefix) &&
-    // The unused bits of the last base64 digit must be zero, so that each key has exactly one encoding.
+    // Check that re-encoding gives the same text. It does only if the unused bits of the last base64 digit are zero, so each key has
+    // exactly one encoding.
     der.toString('base64') === first + second
   )
 }

@@ -9,7 +9,7 @@ export interface RoleKeys {
   readonly threshold: number
 }
 
-/** A document that lists the keys of other roles: the root or the targets (§5). */
+/** The root or targets document, in its function of listing the keys and thresholds of other roles (§5). */
 export interface Delegator {
   /** The keys whose algorithm is supported. A role may list other keys too, but their signatures are ignored. */
   readonly keys: ReadonlyMap<string, PublicKey>

@@ -24,8 +24,9 @@ export type ForkDecision = string
 export const keepNoDescriptor = 'none'
 
 /**
- * The value of `signed.instar` that marks the first root of a private network. It is a string on purpose, because Instar 0.2.0 would leak
- * information about members. That release expects an object here, so it rejects the root and tells its operator to update.
+ * The value of `signed.instar` that marks the first root document of a private network. Instar 0.2.0 must not join such a network, because
+ * it would leak information about members. So the value is deliberately a string where that release expects an object. Instar 0.2.0 then
+ * rejects the root and tells its operator to update.
  */
 export const privateNetworkMarker = 'private'
 
@@ -37,8 +38,8 @@ export function readRoot(signed: JsonObject): RootMetadata {
 }
 
 /**
- * Reads a root's keys and its decisions between conflicting descriptors, in linear time. The input is still unverified, because verifying a
- * new root requires that root's own keys.
+ * Reads a root document's keys and its decisions between conflicting descriptors. The document is not verified yet, because verifying a new
+ * root requires the keys that it contains. So this function must take only linear time.
  */
 export function readRootKeys(signed: JsonObject): RootMetadata {
   const listed = jsonField(signed, 'keys')

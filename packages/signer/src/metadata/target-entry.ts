@@ -19,8 +19,8 @@ export interface TargetEntry {
 type ModelJson = Parameters<typeof Targets.fromJSON>[0]
 
 /**
- * Reads a document's `targets` table. The TUF library takes quadratic time on large tables, so it validates the document without the
- * entries. `readTargetEntry` then validates each entry separately.
+ * Reads a document's `targets` table. The TUF library takes quadratic time on large tables, so the library is given the document without
+ * the entries. `readTargetEntry` then validates each entry separately.
  *
  * @throws TypeError if there is no table
  */
@@ -41,7 +41,8 @@ export function readTargetEntry(path: string, entry: JsonObject): TargetEntry {
   const hashes = jsonField(entry, 'hashes')
   const hash =
     isJsonObject(hashes) && Object.keys(hashes).length === 1 ? asSha256Hex(jsonField(hashes, 'sha256')) : undefined
-  // If an entry had several hashes, two readers that support different algorithms could accept different files for it.
+  // Require exactly one hash. If an entry had several, two readers that support different hash algorithms could accept different files for
+  // that entry.
   if (hash === undefined) throw new TypeError(`target ${path} does not have exactly one sha-256`)
   const byteLength = asPositiveInteger(jsonField(entry, 'length'))
   if (byteLength === undefined) throw new TypeError(`target ${path} has no length`)

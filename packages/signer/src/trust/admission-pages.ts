@@ -1,6 +1,6 @@
 // Merges the newest admission document with its overflow pages (§5). The document applies immediately, even if its pages arrive later or
-// never. Until all pages have arrived, the removals from earlier documents stay in force. So a neighbour cannot readmit a revoked peer by
-// withholding a page (R19).
+// never. Until all pages have arrived, the revocations and exclusions from earlier admission documents stay in force. So a neighbour cannot
+// readmit a revoked peer by withholding a page (R19).
 
 import { isDeepStrictEqual } from 'node:util'
 import { accept, ignore, type Verdict } from '@instar/core'
@@ -18,32 +18,38 @@ import { type JsonObject, nativeSha256Hex } from '../metadata/canonical-json.js'
 import { parseTrustDocumentJson } from '../metadata/document.js'
 import type { AcceptedDocument, PagedAdmission, TrustState } from './state.js'
 
-/** Returns the content of the newest admission document without its pages, even if a key rotation invalidated it. */
+/**
+ * Returns the content of the newest admission document without its overflow pages. The document is used even if a key rotation has
+ * invalidated it.
+ */
 export function admissionWithoutPages({ admission, lapsed }: TrustState): AdmissionMetadata {
   return (admission ?? lapsed.admissions[0])?.model ?? emptyAdmission
 }
 
 /**
- * Returns the content of the newest admission document, merged with the linked pages that have arrived. Pages of earlier documents are not
- * included.
+ * Returns the content of the newest admission document, merged with those of its overflow pages that have arrived. Pages of earlier
+ * documents are not included.
  */
 export function admissionWithListedPages(state: TrustState): AdmissionMetadata {
   return withRemovals(admissionWithoutPages(state), state.paged?.listed.flatMap(each => each.removals) ?? [])
 }
 
-/** Returns the hashes of the pages that the admission document links to, but that this peer has not received. */
+/** Returns the hashes of the overflow pages that the admission document links to, but that this peer has not received. */
 export function missingAdmissionPages({ paged }: TrustState): readonly string[] {
   return paged?.missing ?? []
 }
 
-/** Whether some revocations did not fit into the admission document and are in its pages. Releases before 0.5.0 do not enforce those revocations. */
+/**
+ * Whether some revocations did not fit into the admission document and are in its overflow pages. Releases before 0.5.0 do not enforce
+ * those revocations.
+ */
 export function hasPagedRevocations({ links = [] }: AdmissionMetadata): boolean {
   return links.some(each => each.hasRevocations)
 }
 
 /**
- * Whether a page that this peer lacks may contain a revocation. A page with only gone members is harmless to miss: the peer just waits
- * longer for those members.
+ * Whether an overflow page that this peer lacks may contain a revocation. Missing a page that only declares members gone is harmless: this
+ * peer just waits longer for those members.
  */
 export function mayBeMissingRevocations(state: TrustState): boolean {
   return missingAdmissionPages(state).length > 0 && hasPagedRevocations(admissionWithoutPages(state))
@@ -73,8 +79,9 @@ export function includesRemoval(
 }
 
 /**
- * Adds removals to admission rules. If a peer is excluded twice, the longer exclusion wins. That can happen, because a command that cannot
- * read a page may declare an already revoked peer gone.
+ * Adds removals (revocations and members declared gone) to admission rules. If a peer is excluded twice, the exclusion that lasts longer
+ * wins. A peer can be excluded twice if its revocation is on a page that a command could not read, and that command then declared the peer
+ * gone.
  */
 function withRemovals(model: AdmissionMetadata, removals: readonly AdmissionRemoval[]): AdmissionMetadata {
   const rules = { ...model, revoked: new Set(model.revoked), excluded: new Map(model.excluded) }
@@ -85,8 +92,8 @@ function withRemovals(model: AdmissionMetadata, removals: readonly AdmissionRemo
 }
 
 /**
- * Follows an admission document's links through the available pages, and merges their removals into its rules. Also reports which linked
- * pages are missing.
+ * Follows an admission document's links to its overflow pages, and merges the revocations and exclusions of the available pages into the
+ * admission rules. Also reports which linked pages are missing.
  */
 export function mergeAdmissionPages(model: AdmissionMetadata, available: readonly AdmissionPage[]): PagedAdmission {
   const byHash = new Map(available.map(each => [each.hash, each]))
@@ -98,17 +105,18 @@ export function mergeAdmissionPages(model: AdmissionMetadata, available: readonl
   const missing = [...hashes].filter(hash => !byHash.has(hash))
   const unlisted = missing.length === 0 ? [] : [...byHash.values()].filter(each => !hashes.has(each.hash))
   const earlier = unlisted.slice(0, 2 * admissionPagesMax)
-  // If the link says that no page has a revocation, the document lists all revocations itself. In that case, drop the revocations from earlier pages.
+  // If the document's link to its pages says that no page contains a revocation, the document itself lists all revocations. In that case,
+  // drop the revocations from the pages of earlier documents.
   const kept = earlier.flatMap(each => each.removals).filter(each => hasPagedRevocations(model) || !isRevocation(each))
   return { listed, missing, earlier, rules: withRemovals(model, [...listed.flatMap(each => each.removals), ...kept]) }
 }
 
-/** Copies the known pages into the next trust state, whose admission document may have changed. */
+/** Copies the known overflow pages from the old trust state into the new one. The new state may have a different admission document. */
 export function carryOverAdmissionPages(before: TrustState, after: TrustState): TrustState {
   const [old, model] = [admissionWithoutPages(before), admissionWithoutPages(after)]
   if (old === model) return Object.freeze(after)
-  // A removal that the new document omits may have moved to a page that has not arrived yet. Put such removals into a local page, so that
-  // they stay in force until then.
+  // If the new document omits a revocation or exclusion, that entry may have moved to an overflow page that has not arrived yet. Put such
+  // entries into a locally created page, so that they stay in force until the real pages arrive.
   const hasNewPages = model.links !== undefined && !isDeepStrictEqual(old.links, model.links)
   const moved = hasNewPages ? listRemovals(old).filter(each => !includesRemoval(model, each)) : []
   return withPages(after, splitIntoAdmissionPages(moved))
@@ -144,8 +152,8 @@ export function toPageDocumentInfo(
 }
 
 /**
- * Restores the pages of earlier admission documents from the peer's store. They can no longer be verified. Using them is still safe,
- * because a page can only exclude peers and never admits one.
+ * Restores the overflow pages of earlier admission documents from the peer's store. These pages can no longer be verified. Using them is
+ * still safe, because a page can only exclude peers and never admits one.
  */
 export function restoreAdmissionPages(state: TrustState, documents: readonly Uint8Array[]): TrustState {
   if (missingAdmissionPages(state).length === 0) return state

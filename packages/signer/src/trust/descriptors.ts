@@ -22,7 +22,7 @@ export function verifyDescriptor(state: TrustState, bytes: Uint8Array, shape: Js
   const parsed = parseDescriptorOrOutline(bytes)
   if (parsed.verdict !== 'accept') return classifyUnreadableDescriptor(state, bytes, shape) ?? parsed
   const { network, version, previous, runtime, outlineOf } = parsed.value
-  // A descriptor that this release can read only in part is accepted only if it requires a newer release of Instar.
+  // If this release can read only part of a descriptor, the descriptor must declare that it requires a newer release of Instar. Otherwise refuse it.
   if (outlineOf !== undefined && satisfiesRuntime(runtime, instarVersion))
     return (
       classifyUnreadableDescriptor(state, bytes, shape) ??
@@ -42,7 +42,7 @@ export function verifyDescriptor(state: TrustState, bytes: Uint8Array, shape: Js
 
 /**
  * Returns the verdict for a descriptor that this release cannot parse, or undefined if the bytes do not look like a descriptor. A newer
- * release may have written it, and it may arrive before the targets document that lists it (§16).
+ * release of Instar may have written the descriptor, and the descriptor may arrive before the targets document that lists it (§16).
  */
 function classifyUnreadableDescriptor(
   state: TrustState,
@@ -73,8 +73,8 @@ function withDescriptor(state: TrustState, held: StoredDescriptor): TrustState {
 }
 
 /**
- * Restores an upgrade descriptor from the peer's store, even if no trusted targets document lists it. Such a descriptor has no effect, but
- * is worth keeping: after the authors' keys are rotated, the next targets document may list it again.
+ * Restores an upgrade descriptor from the peer's store, even if no trusted targets document lists it. An unlisted descriptor has no effect,
+ * but is worth keeping: after the authors' keys are rotated, the next targets document may list it again.
  */
 export function restoreDescriptor(state: TrustState, bytes: Uint8Array): TrustState {
   const parsed = parseDescriptorOrOutline(bytes)

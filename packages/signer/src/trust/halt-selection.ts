@@ -9,7 +9,10 @@ export interface HaltSelection {
   /** The newest halt document, or undefined if a key rotation invalidated it. An older document never takes its place (R19). */
   readonly halt: HaltDocument | undefined
   readonly haltEvidence: readonly HaltDocument[]
-  /** Halt documents that a key rotation invalidated. The peer keeps the newest, plus any that contain a halt still in force (P1). */
+  /**
+   * Halt documents that a key rotation invalidated. The peer keeps the newest of these documents, and every other one that contains a halt
+   * that is still in force (P1).
+   */
   readonly lapsedHalts: readonly HaltDocument[]
 }
 
@@ -45,8 +48,8 @@ interface EffectiveOrder {
 }
 
 /**
- * Finds the halt or resume order in force for each version. The newest document that mentions the version wins. In a tie, `halt` beats
- * `resume`, because a mistaken halt can be undone and a mistaken resume cannot.
+ * Finds the halt or resume order in force for each version. The newest document that mentions the version wins. If two such documents have
+ * the same number, `halt` beats `resume`, because a mistaken halt can be undone and a mistaken resume cannot.
  *
  * A version is identified by its number and the hash of its history, because authors may have signed two versions with the same number.
  */
@@ -83,8 +86,8 @@ function strictnessOf({ order, unload }: HaltOrder): number {
  * Returns the halt or resume order in force for each version, sorted by version (§4). These orders apply even if the trust documents have
  * expired.
  *
- * An order applies only if it names the version's chain id (the hash of its history). The exception is a version with an unknown chain id
- * or with two conflicting descriptors. For such a version, the strictest order applies.
+ * Normally, an order applies only if it names the version's chain id (the hash of the version's history). That check is impossible if the
+ * chain id is unknown, or if the history contains two conflicting descriptors. In those cases, the strictest order for the version applies.
  */
 export function effectiveHaltOrders({ halt, haltEvidence, lapsed, named }: TrustState): ReadonlyMap<number, HaltOrder> {
   const documents = [...(halt === undefined ? [] : [halt]), ...haltEvidence, ...lapsed.halts]

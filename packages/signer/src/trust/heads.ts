@@ -37,13 +37,13 @@ const headsSchema = z.object({
   /** One hash over all documents that the peer keeps as evidence of mistakes and attacks. Absent if there are none. */
   evidence: sha256HexSchema.optional(),
   /**
-   * The hashes of the first few admission pages that the peer lacks. Absent if the admission document has no pages, or if the peer runs a
-   * release before 0.5.0.
+   * The hashes of the first few overflow pages of the admission document that the peer lacks. Absent if the admission document has no
+   * pages, or if the peer runs a release before 0.5.0.
    */
   missingPages: z.array(sha256HexSchema).max(requestedPagesMax).optional()
 })
 
-/** A summary of the trust documents that a peer holds: a few hundred bytes of JSON, sent in hello and gossip messages. */
+/** A summary of the trust documents that a peer holds: a few hundred bytes of JSON that the peer sends in its hello and gossip messages. */
 export type TrustHeads = Readonly<z.infer<typeof headsSchema>>
 /** The number and the hash of a role's newest document. */
 type Head = Readonly<z.infer<typeof headSchema>>
@@ -70,7 +70,7 @@ export function summariseTrustHeads(state: TrustState): TrustHeads {
 
 /**
  * Computes one hash over all conflicting documents that are kept as evidence. A single hash keeps the trust summary below 1 KiB. If two
- * peers' hashes differ, the peers exchange all of these few documents.
+ * peers' hashes differ, the peers exchange all of their evidence documents, of which there are only a few.
  */
 function hashEvidence(state: TrustState): Pick<TrustHeads, 'evidence'> {
   const hashes = evidenceToShare(state).map(each => each.bodyHash)
@@ -97,9 +97,9 @@ export function parseTrustHeads(value: unknown): Verdict<TrustHeads> {
 }
 
 /**
- * Returns the documents that another peer lacks, according to the summary that it sent. They are in the order in which `trust` accepts
- * them: root chain, targets, halt, admission, evidence, snapshot, timestamp, pages, descriptors. The list can be long, so the caller sends
- * it in several responses.
+ * Returns the documents that another peer lacks, according to the summary that it sent. The documents are in the order in which
+ * `verifyTrustDocument` accepts them: root chain, targets, halt, admission, evidence, snapshot, timestamp, pages, descriptors. The list can
+ * be long, so the caller sends it in several responses.
  */
 export function listDocumentsPeerLacks(state: TrustState, heads: TrustHeads, nowMs: number): readonly Uint8Array[] {
   if (heads.network !== state.network) return []
@@ -117,8 +117,8 @@ export function listDocumentsPeerLacks(state: TrustState, heads: TrustHeads, now
   }
   if (hashEvidence(state).evidence !== heads.evidence) ahead.push(...evidenceToShare(state))
   const { snapshot, timestamp, timestampAhead } = state
-  // If the other peer's timestamp expires too far in the future, send this peer's snapshot and timestamp to replace it. Send them even if
-  // their numbers are lower.
+  // If the other peer's timestamp expires too far in the future, send this peer's snapshot and timestamp as replacements. Send them even if
+  // their numbers are lower than those of the other peer's documents.
   const isMistaken = plausibleExpiryMs(heads.freshUntilMs, nowMs) !== heads.freshUntilMs
   if (snapshot !== undefined && isAhead(snapshot, rotates || isMistaken ? undefined : heads.snapshot))
     ahead.push(snapshot)
@@ -129,7 +129,7 @@ export function listDocumentsPeerLacks(state: TrustState, heads: TrustHeads, now
     if (rotates || fresher || isAhead(each, heads.timestamp)) ahead.push(each)
   }
   const descriptors = listTrustedUpgrades(state).slice(heads.descriptors)
-  // Send admission pages only to a peer that requests them. A peer with Instar 0.4.0 does not know pages, and bans anyone who sends one.
+  // Send admission pages only to a peer that requests them. A peer with Instar 0.4.0 cannot read admission pages, and bans any peer that sends one.
   const pages = state.paged?.listed.filter(each => heads.missingPages?.includes(each.hash)) ?? []
   return [...[...ahead, ...pages].map(each => each.bytes), ...descriptors.map(each => each.descriptorBytes)]
 }
@@ -170,8 +170,8 @@ export function isTrustBehindPeer(state: TrustState, heads: TrustHeads, nowMs: n
 }
 
 /**
- * Whether the other peer seems to have an admission page that this peer lacks. If the other peer lacks the first page, assume that it has
- * none, because only that page lists the others.
+ * Whether the other peer seems to have an overflow page of the admission document that this peer lacks. If the other peer lacks the first
+ * page, assume that it has no pages at all, because only the first page lists the other pages.
  */
 function peerHasMissingPage(state: TrustState, { admission, missingPages: theirs }: TrustHeads): boolean {
   if (theirs === undefined || admission?.hash !== activeRoleDocument(state, 'admission')?.bodyHash) return false

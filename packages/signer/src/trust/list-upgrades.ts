@@ -41,8 +41,8 @@ export function listUpgradesInTargets(
 }
 
 /**
- * Returns the upgrades from targets documents that a key rotation invalidated. Conflicting descriptors are resolved as the newest root has
- * decided. These upgrades are not trusted until a new targets document lists them again.
+ * Returns the upgrades listed in the targets documents that a key rotation invalidated. If a version has conflicting descriptors, the
+ * decision in the newest root document picks one. These upgrades are not trusted until a new targets document lists them again.
  */
 export function listLapsedUpgrades({ network, lapsed, roots }: TrustState): ListedUpgrades {
   const decisions = roots.at(-1)?.model.decisions ?? new Map<number, ForkDecision>()

@@ -10,8 +10,8 @@ import type { TrustState } from './state.js'
 /** The documents that a peer trusts, as files of an ordinary TUF repository with consistent snapshots. */
 export interface TufRepositoryFiles {
   /**
-   * Files by path, such as `metadata/3.targets.json` or `targets/upgrades/<sha-256>.2`. The content of a path never changes, whichever peer
-   * exports it.
+   * Files by path, such as `metadata/3.targets.json` or `targets/upgrades/<sha-256>.2`. A given path always has the same content, no matter
+   * which peer exports it.
    */
   readonly constant: ReadonlyMap<string, Uint8Array>
   /** `metadata/timestamp.json`, the only file that is ever replaced. Write it last, because it refers to the other files. */
@@ -62,8 +62,8 @@ function findExportBlocker(state: TrustState, nowMs: number): string | undefined
   if (fork !== undefined) {
     return `version ${fork.version} is forked, and the root has to decide first (instar network resolve ${fork.version})`
   }
-  // Export only if the targets document lists the winner of every conflict between descriptors. The root document also names the winners,
-  // but standard TUF clients do not read that field.
+  // If a version had conflicting descriptors, export only if the targets document lists the descriptor that the root key holders chose. The
+  // root document also records that choice, but standard TUF clients do not read that field.
   for (const [version, { hash }] of targets.model.upgrades) {
     if (state.named.run[version - 1]?.hash !== hash) {
       return `the newest targets document lists a descriptor for version ${version} that is not the valid one, and has to be signed again (instar network renew --role targets)`
@@ -74,7 +74,8 @@ function findExportBlocker(state: TrustState, nowMs: number): string | undefined
 }
 
 /**
- * Returns halt orders and admission rules as separate files for other TUF clients. Instar reads the same values from the trust documents.
+ * Returns halt orders and admission rules as separate target files, which standard TUF clients expect. Instar does not need these files,
+ * because the trust documents embed the same values.
  */
 function toTargetFiles(signed: JsonObject | undefined): readonly (readonly [string, Uint8Array])[] {
   if (signed === undefined) return []
@@ -84,6 +85,6 @@ function toTargetFiles(signed: JsonObject | undefined): readonly (readonly [stri
 function setTarget(files: Map<string, Uint8Array>, path: string, bytes: Uint8Array): void {
   // Prevent path traversal: `..`, empty segments and backslashes could escape the folder of the mirror.
   if (path.split('/').some(part => /^\.{0,2}$|[\\\u0000-\u001f]/.test(part))) return
-  // In a consistent snapshot, the name of a target's file starts with its hash.
+  // TUF's "consistent snapshot" layout requires the name of a target file to start with the file's hash.
   files.set(`targets/${path}`.replace(/[^/]+$/, `${nativeSha256Hex(bytes)}.$&`), bytes)
 }

@@ -78,7 +78,10 @@ export function resolveTrustState(state: TrustState, candidates: CandidateDocume
   })
 }
 
-/** Returns the halt and admission keys from the newest targets document, even if a rotation of the authors' keys invalidated that document. */
+/**
+ * Returns the keys of the halt and admission roles from the newest targets document, even if a rotation of the authors' keys invalidated
+ * that document.
+ */
 function delegationsOf(
   targets: VerifiedDocument<TargetsMetadata> | undefined,
   lapsed: readonly VerifiedDocument<TargetsMetadata>[]
@@ -108,7 +111,7 @@ export function reverifyDocuments<Model>(
   const verified: VerifiedDocument<Model>[] = []
   const lapsed: VerifiedDocument<Model>[] = []
   for (const held of documents) {
-    // A document keeps only the signatures that are still valid. It lapses if they do not meet the threshold.
+    // Keep only those signatures of a document that are still valid. If they no longer meet the threshold, the document is invalid ("lapsed").
     const valid = delegator && verifySignatureThreshold(held, role, delegator)
     if (valid?.verdict !== 'accept') lapsed.push(held)
     else
@@ -136,7 +139,7 @@ function sameList<T>(a: readonly T[], b: readonly T[]): boolean {
   return a.length === b.length && a.every((each, i) => each === b[i])
 }
 
-/** Returns all verified documents except roots. The list includes evidence. */
+/** Returns all verified documents except the roots. The list includes the conflicting documents that are kept as evidence. */
 export function listNonRootDocuments(state: TrustState): readonly VerifiedDocument<unknown>[] {
   const { targets, halts, admissions, snapshots, timestamps } = collectCandidateDocuments(state)
   return [...targets, ...halts, ...admissions, ...snapshots, ...timestamps]
@@ -154,7 +157,7 @@ export function listEvidenceDocuments({
 type AdmissionDocument = VerifiedDocument<AdmissionMetadata>
 
 interface AdmissionSelection extends Pick<TrustState, 'admission' | 'admissionEvidence'> {
-  /** Holds the newest admission document while it is invalid after a key rotation. Empty at all other times. */
+  /** Contains the newest admission document if a key rotation has invalidated it. Otherwise the list is empty. */
   readonly lapsedAdmissions: readonly AdmissionDocument[]
 }
 

@@ -25,8 +25,8 @@ import {
 import type { LapsedDocuments, TrustState } from './state.js'
 
 /**
- * Verifies and applies a document of any role except root. The content is fully parsed only after the signatures are verified (R19). {@link
- * settle} then chooses between the new document and the existing documents.
+ * Verifies and applies a document of any role except root. The content is fully parsed only after the signatures are verified (R19).
+ * {@link resolveTrustState} then chooses between the new document and the existing documents.
  */
 export function verifyRoleDocument(state: TrustState, document: TufDocument, nowMs: number): Verdict<TrustState> {
   const delegator = findDelegatingDocument(state, document.role)
@@ -62,9 +62,9 @@ function containsDocument(state: TrustState, { role, bodyHash }: TufDocument): b
 }
 
 /**
- * Replaces a stored snapshot or timestamp that expires too far in the future with a valid one. A peer may have accepted the bad document
- * while its clock was wrong, or with an older Instar release. If that document stayed, its high number or late expiry would block all valid
- * successors.
+ * If the stored snapshot or timestamp expires too far in the future, replaces it with the new, valid document. The peer may have accepted
+ * the bad document while the peer's clock was wrong, or while it ran an older Instar release. If the bad document stayed, its high number
+ * or late expiry would block all valid successors.
  */
 function replaceOverlongDocument(
   state: TrustState,

@@ -26,8 +26,8 @@ export function verifyRootDocument(state: TrustState, document: TufDocument): Ve
   }
   const own = readDocumentContent(document, readRootKeys)
   if (own.verdict !== 'accept') {
-    // Peers assume that `BadMetadata` means a document from a newer release. Check the signatures before returning it, so that a forged
-    // root cannot cause this verdict.
+    // Peers take the verdict `BadMetadata` to mean that a newer release of Instar wrote the document. So check the signatures before
+    // returning this verdict. Otherwise a forged root could cause it.
     const signed = before && rejectIfIgnored(verifySignatureThreshold(document, 'root', before.model))
     return signed === undefined || signed.verdict === 'accept' ? own : signed
   }
@@ -37,7 +37,8 @@ export function verifyRootDocument(state: TrustState, document: TufDocument): Ve
   if (byNew.verdict !== 'accept') return byNew
   const model = readDocumentContent(document, readRoot)
   if (model.verdict !== 'accept') return model
-  // Keep the signatures of both the old and the new root keys. A peer that receives this copy checks the thresholds of both roots.
+  // Keep the signatures of both the old and the new root keys. A peer that receives this copy of the document checks it against the
+  // thresholds of both the old and the new root.
   const verified = [...new Map([...byOld.value, ...byNew.value].map(each => [each.keyId, each])).values()]
   return accept(applyNewRoot(state, toVerifiedDocument(document, verified, model.value)))
 }
@@ -50,8 +51,8 @@ function classifyOldRoot(state: TrustState, document: TufDocument): Verdict<neve
 }
 
 /**
- * Turns the verdict `ignore` into `reject` for a root with too few signatures. No newer document can authorize more keys for this root, so
- * it can never become valid.
+ * Turns the verdict `ignore` into `reject` for a root with too few signatures. Such a root can never become valid, because no newer
+ * document can authorize more keys to sign it.
  */
 function rejectIfIgnored<T>(verdict: Verdict<T>): Verdict<T> {
   return verdict.verdict === 'ignore' ? reject('ThresholdNotMet', verdict.detail) : verdict

@@ -13,8 +13,8 @@ type SnapshottedDocuments = Pick<TrustState, SnapshottedRole>
 /**
  * Picks the active snapshot and timestamps (§5).
  *
- * A snapshot is outdated if it lists a document that this peer has already replaced with a newer one. An outdated snapshot is kept only so
- * that its number is not reused. Any up-to-date snapshot replaces it.
+ * A snapshot is outdated if it lists a document that this peer has already replaced with a newer one. The peer keeps an outdated snapshot
+ * only to avoid reusing the snapshot's number, and replaces it with any up-to-date snapshot.
  */
 export function selectSnapshotAndTimestamps(
   documents: SnapshottedDocuments,
@@ -68,7 +68,7 @@ export function matchesSnapshot({ model }: Snapshot, documents: SnapshottedDocum
   })
 }
 
-/** The roles whose documents a snapshot lists, in verification order. Their documents can be replaced only by newer documents. */
+/** The roles whose documents a snapshot lists, in verification order. A document of these roles can be replaced only by a newer document. */
 export const snapshottedRoles = ['targets', ...delegatedRoles] as const
 type SnapshottedRole = (typeof snapshottedRoles)[number]
 

@@ -24,14 +24,18 @@ export interface TrustState {
   /** The newest halt document that is validly signed by the current halt keys. */
   readonly halt: VerifiedDocument<HaltMetadata> | undefined
   /**
-   * The halt documents kept besides `halt`. Each either contains an order still in force, or conflicts with `halt` by having its number.
+   * The other halt documents that the peer keeps. Each one contains an order that is still in force, or conflicts with `halt` because it
+   * has the same document number.
    */
   readonly haltEvidence: readonly VerifiedDocument<HaltMetadata>[]
   /** The newest admission document that is validly signed by the current admission keys. */
   readonly admission: VerifiedDocument<AdmissionMetadata> | undefined
   /** A conflicting admission document with the same number as `admission`, if any, kept as evidence. */
   readonly admissionEvidence: readonly VerifiedDocument<AdmissionMetadata>[]
-  /** The pages of the newest admission document, even if a key rotation has invalidated that document. Undefined if it has no pages. */
+  /**
+   * The overflow pages of the newest admission document, even if a key rotation has invalidated that document. Undefined if the document
+   * has no pages.
+   */
   readonly paged: PagedAdmission | undefined
   readonly snapshot: VerifiedDocument<SnapshotMetadata> | undefined
   /** The timestamp document that refers to `snapshot`. */
@@ -65,17 +69,20 @@ export interface LapsedDocuments {
   readonly admissions: readonly VerifiedDocument<AdmissionMetadata>[]
 }
 
-/** An admission document, merged with the pages that hold its overflowing revocations and gone members (§5). */
+/**
+ * An admission document, merged with its overflow pages (§5). The pages hold the revocations and the members declared gone that do not fit
+ * into the document.
+ */
 export interface PagedAdmission {
-  /** The document's pages that have arrived, in the order in which a peer accepts them. */
+  /** The admission document's overflow pages that this peer has received, in the order in which a peer accepts them. */
   readonly listed: readonly AdmissionPage[]
   readonly missing: readonly string[]
   /**
-   * The pages of earlier admission documents. Their removals stay in force while a page of the newest document is missing. They are never
-   * sent to other peers.
+   * The overflow pages of earlier admission documents. Their revocations and exclusions stay in force while a page of the newest document
+   * is missing. These earlier pages are never sent to other peers.
    */
   readonly earlier: readonly AdmissionPage[]
-  /** The admission rules of the document, merged with the removals from `listed` and `earlier`. */
+  /** The admission rules of the document, merged with the revocations and exclusions from the pages in `listed` and `earlier`. */
   readonly rules: AdmissionMetadata
 }
 
@@ -89,12 +96,12 @@ export interface StoredDescriptor {
 
 export interface ListedUpgrades {
   /**
-   * All versions from 1 up to the first gap. The length of this list is the network's version (§6). If a version has two conflicting
-   * descriptors, the list has the one that this peer saw first.
+   * All versions from 1 up to the first gap. The length of this list is the network's latest version number (§6). If a version has two
+   * conflicting descriptors, the list has the one that this peer saw first.
    */
   readonly run: readonly ListedUpgrade[]
   readonly forks: readonly Fork[]
-  /** The newest root's decisions between conflicting descriptors. They are already applied to `run` and `forks`. */
+  /** The newest root document's decisions between conflicting descriptors. The fields `run` and `forks` already reflect these decisions. */
   readonly decisions: ReadonlyMap<number, ForkDecision>
 }
 
@@ -147,7 +154,8 @@ export interface DocumentInfo {
   /**
    * Why the peer keeps the document:
    * - `trusted`: it is in force.
-   * - `evidence`: it contradicts a trusted document. It is shared with other peers, but replaces nothing (R20).
+   * - `evidence`: it contradicts a trusted document. The peer shares it with other peers, but it does not replace the trusted document
+   *   (R20).
    * - `lapsed`: a key rotation invalidated it, but its halts and admission rules still apply.
    */
   readonly as: 'trusted' | 'evidence' | 'lapsed'

@@ -46,8 +46,8 @@ export function listDocumentsToStore(state: TrustState): readonly TrustedDocumen
 }
 
 /**
- * Sorts the targets documents for storage. Documents that list the descriptors in use come first. A peer uses the first of two conflicting
- * descriptors that it sees, so this order makes it choose the same descriptor after a restart.
+ * Sorts the targets documents for storage, so that the documents that list the descriptors in use come first. If two descriptors conflict,
+ * a peer uses the one that it sees first. So with this order, the peer chooses the same descriptor after a restart.
  */
 function sortTargetsForStorage({
   targets,
@@ -77,11 +77,13 @@ export function restoreTrust(network: string, documents: Iterable<Uint8Array>): 
   let state = createEmptyTrustState(network)
   const refused: Uint8Array[] = []
   for (const document of documents) {
-    // A current time of `Infinity` turns off the check against the clock. The document already passed that check when it arrived.
+    // Pass `Infinity` as the current time, which disables the check that the document does not expire too far in the future. The document
+    // already passed that check when it arrived.
     const result = verifyTrustDocument(state, document, Infinity)
     state = result.state
     if (result.verdict.verdict === 'accept') continue
-    // A key rotation may have invalidated the stored document. Keep it as `lapsed`, because its successor will be based on its content.
+    // A key rotation may have invalidated the stored document. If so, keep the document in the `lapsed` list, because the role's next
+    // document will be based on its content.
     const lapsed = result.verdict.code === 'NeedsNewerTrust' ? restoreLapsed(state, document) : undefined
     if (lapsed === undefined) refused.push(document)
     else state = lapsed
@@ -90,8 +92,8 @@ export function restoreTrust(network: string, documents: Iterable<Uint8Array>): 
 }
 
 /**
- * Restores a lapsed document (one that a key rotation invalidated), or returns undefined for any other document. A lapsed targets document
- * must still meet the signature threshold of some known root.
+ * Restores a lapsed document (one that a key rotation invalidated). Returns undefined for any other document. A lapsed targets document is
+ * restored only if its signatures meet the threshold of at least one known root document.
  */
 function restoreLapsed(state: TrustState, bytes: Uint8Array): TrustState | undefined {
   const shape = parseTrustDocumentJson(bytes)

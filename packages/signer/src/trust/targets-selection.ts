@@ -6,7 +6,10 @@ import type { TrustState } from './state.js'
 type TargetsDocument = VerifiedDocument<TargetsMetadata>
 
 export interface TargetsSelection extends Pick<TrustState, 'targets' | 'targetsEvidence'> {
-  /** The newest targets document and its conflicting documents, while they are invalid after a key rotation and await a replacement. */
+  /**
+   * The newest targets document and the documents that conflict with it, if a key rotation has invalidated the newest one. They are kept
+   * until the new keys sign a replacement.
+   */
   readonly lapsedTargets: readonly TargetsDocument[]
 }
 
@@ -21,7 +24,7 @@ const evidenceMax = 8
  * no targets document is active.
  *
  * A losing document is kept as evidence if it has the winner's number, or lists an upgrade that the winner lacks (R20). Only a few such
- * documents are kept. Documents that list a descriptor chosen by the root key holders are kept first.
+ * documents are kept. Documents that list a descriptor chosen by the root key holders have priority.
  */
 export function selectTargetsDocuments(
   verified: readonly TargetsDocument[],
@@ -61,8 +64,8 @@ function selectWinnerAndEvidence(
 
 /**
  * Finds upgrades that `winner` omits or lists differently, compared with the other targets documents. For each such version, returns one
- * descriptor hash and the newest document that lists this hash. Descriptors chosen by the root key holders come first. The rest are sorted
- * by version.
+ * descriptor hash and the newest document that lists this hash. In the result, descriptors that the root key holders have chosen come
+ * first, and the rest are sorted by version.
  */
 function findContradictions(
   winner: TargetsDocument,

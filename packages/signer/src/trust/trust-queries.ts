@@ -14,7 +14,8 @@ export interface TrustedUpgrade {
   readonly descriptorHash: string
   readonly descriptorBytes: Uint8Array
   /**
-   * Whether two descriptors were signed for this version. If so, peers that already run it may continue, but no other peer starts it (R20).
+   * Whether two descriptors were signed for this version. If so, peers that already run the version may continue, but no other peer starts
+   * the version (R20).
    */
   readonly forked: boolean
 }
@@ -75,14 +76,18 @@ function isOnlineRole(role: MetadataRole): boolean {
 }
 
 /**
- * Returns when the first of the peer's trust documents expires, in wall-clock milliseconds since 1970 (§5). Returns 0 if no timestamp
- * covers the documents, or if revocations are missing. After that time no new upgrade starts, but trusted versions stay trusted.
+ * Returns the earliest expiry time of the peer's trust documents, in wall-clock milliseconds since 1970 (§5). After that time no new
+ * upgrade starts, but trusted versions stay trusted. Returns 0 if no signed timestamp covers the documents, or if the peer lacks an
+ * admission page that may contain revocations.
  */
 export function trustFreshUntilMs(state: TrustState): number {
   return mayBeMissingRevocations(state) ? 0 : earliestDocumentExpiryMs(state)
 }
 
-/** Like {@link trustFreshUntilMs}, but ignores missing admission pages. Two peers compare this time to find out which of them has the newer timestamp. */
+/**
+ * Like {@link trustFreshUntilMs}, but ignores missing admission pages. Two peers compare their results to find out which peer has the newer
+ * signed timestamp.
+ */
 export function earliestDocumentExpiryMs(state: TrustState): number {
   const { roots, targets, snapshot, timestamp, halt, admission } = state
   const root = roots.at(-1)
@@ -100,7 +105,7 @@ export function formatVersionTitleSuffix({ descriptors }: TrustState, hash: stri
   return parsed.verdict === 'accept' ? ` "${parsed.value.title}"` : ''
 }
 
-/** Returns the ids of the keys that are allowed to sign for a role, according to the newest root or targets. Empty if there are none. */
+/** Returns the ids of the keys that are allowed to sign for a role, according to the newest root or targets document. Empty if there are none. */
 export function authorizedKeyIds(state: TrustState, role: MetadataRole): readonly string[] {
   return findDelegatingDocument(state, role)?.model.roles[role]?.keyIds ?? []
 }
@@ -125,8 +130,8 @@ export interface ForkEvidence extends Fork {
 }
 
 /**
- * One of the two conflicting descriptors of a forked version. `revision` is the number of the newest targets document that lists the
- * descriptor. `signedBy` holds the ids of that document's signing keys.
+ * One of the two conflicting descriptors that were signed for one version (a fork). `revision` is the number of the newest targets document
+ * that lists the descriptor. `signedBy` holds the ids of that document's signing keys.
  */
 interface ForkSide {
   readonly hash: string
@@ -156,7 +161,8 @@ export function forkDecisionsOf({ named }: TrustState): ReadonlyMap<number, Fork
 
 /**
  * Returns the current admission rules (§5). Revocations stay in force even if a key rotation has invalidated the document that lists them.
- * The tokens and support members of such a document are not valid, because an attacker who stole the old keys may have added them.
+ * But the client tokens and the support members that an invalidated document lists are dropped, because an attacker who stole the old keys
+ * may have added them.
  */
 export function effectiveAdmissionRules(state: TrustState): AdmissionMetadata {
   const { tokens, support } = emptyAdmission
@@ -165,7 +171,10 @@ export function effectiveAdmissionRules(state: TrustState): AdmissionMetadata {
     : latestAdmissionRules(state)
 }
 
-/** Returns the content of the newest admission document and its pages, even if a key rotation invalidated it. */
+/**
+ * Returns the content of the newest admission document, merged with its overflow pages. The document is used even if a key rotation has
+ * invalidated it.
+ */
 export function latestAdmissionRules(state: TrustState): AdmissionMetadata {
   return state.paged?.rules ?? admissionWithoutPages(state)
 }

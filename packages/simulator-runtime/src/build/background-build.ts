@@ -49,11 +49,11 @@ export class BackgroundStateBuild {
   readonly #run: EntryConverter
   readonly #built: TransformTargetAccess
   readonly #dirty = new Set<ByteKey>()
-  /** How far the first round has converted the entries. */
+  /** The position up to which the first pass over the state has converted the entries. */
   readonly #cursor: ConversionCursor
-  /** How far the first round has read the entries. An entry that changes after it was read is marked dirty. */
+  /** The position up to which the first pass over the state has read the entries. An entry that changes after it was read is marked dirty. */
   readonly #fetched: ConversionCursor
-  /** Set while the first round reads a chunk. It lists the changed keys whose new values that read may miss. */
+  /** Set only while the first pass over the state is reading a chunk. It lists the changed keys whose new values may be missing from that chunk. */
   #missed: ByteKey[] | undefined
   readonly #pace: BackgroundThrottle
   /** The maximum pause after a time slice, as a multiple of the slice's duration. */
@@ -99,8 +99,8 @@ export class BackgroundStateBuild {
       const done = new AbortController()
       if (isFirst) void keepDatabaseFilesOpen(store.db, done.signal)
       await this.#runRounds().finally(() => done.abort())
-      // Sync the entries now. Otherwise a power cut could lose them, but keep the later record that marks the state as complete. Commands
-      // do not wait for this sync.
+      // Sync the entries to disk now. Otherwise they could be lost in a power cut, while the later record that marks the state as complete
+      // survives. Commands do not wait for this sync.
       await store.runBackgroundWrite(() => syncLevelLogs(store.db))
     })
   }
@@ -188,17 +188,22 @@ export class BackgroundStateBuild {
     if (isLast) this.#cursor.advanceToNextSource()
   }
 
-  /** Reads the next chunk of a source state. After its last chunk, any entry added to that state is treated as a changed entry. */
+  /**
+   * Reads the next chunk of a source state. Once the last chunk has been read, any entry that is added to that state is treated as a
+   * changed entry.
+   */
   async #readNextChunk(source: ByteKey): Promise<{ part: readonly Entry[]; isLast: boolean }> {
     const { store } = this.#init
     const { last } = this.#fetched
     const range = { ...toPrefixKeyRange(source), lower: last ?? source, lowerInside: last === undefined }
-    // The read misses the writes that are not in the database yet, and those that commands make before it returns.
+    // Collect the keys whose new values the read below may miss: those of writes that have not reached the database yet, and those that
+    // commands write during the read.
     const missed = (this.#missed = store.layers().flatMap(layer => [...layer.entries.keys()]))
     const { part, isLast } = await this.#pace.measureDiskAccess(() =>
       useAndClose(iterateStoredEntries(store.db, range), async entries => ({
         part: await entries.next(entriesPerChunk),
-        // Check for the end with the same iterator. While commands append entries, a new iterator would always find more.
+        // Use the same iterator to check for the end, because it reads a snapshot. A new iterator would always find more entries while
+        // commands keep appending them.
         isLast: (await entries.next(1)).length === 0
       }))
     )
@@ -258,8 +263,8 @@ export class BackgroundStateBuild {
       await this.#run.map(key, value, this.#cursor.hasPassed)
     } catch (error) {
       this.#assertNoReadFailure()
-      // Two source entries wrote the same key. If the first of them has changed since its conversion, reconverting it may free the key. In
-      // that case, retry in the next round.
+      // A conflict means that two source entries wrote the same key. If the first entry has changed since its conversion, it may no longer
+      // write that key once it is converted again. In that case, retry the second entry in the next round.
       if (!isLast && error instanceof MappingConflict && this.#dirty.has(error.owner)) this.#dirty.add(key)
       else if (error instanceof MappingConflict) throw error
       else throw new Error(`the mapping of ${formatStateKey(key)} failed: ${messageOf(error)}`, { cause: error })

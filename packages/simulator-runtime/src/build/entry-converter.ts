@@ -16,7 +16,7 @@ export interface EntryConverterInit {
 
 /** Thrown if two old entries map to the same key of the new state. The stored value would otherwise depend on the conversion order. */
 export class MappingConflict extends Error {
-  /** @param owner the key of the entry that wrote first */
+  /** @param owner the key of the old entry whose conversion wrote the conflicting key first */
   constructor(
     readonly owner: ByteKey,
     readonly key: ByteKey
@@ -81,8 +81,8 @@ export class EntryConverter {
   }
 
   /**
-   * Yields the dropped entries under the prefix `source`: those whose conversion wrote nothing, and which no other entry's conversion read.
-   * Flush the build first.
+   * Yields the keys of the dropped entries under the prefix `source`. An entry is dropped if its conversion wrote nothing, and no other
+   * entry's conversion read it. Flush the build's buffered writes before calling this.
    */
   async *listDropped(db: BinaryLevelDatabase, source: ByteKey): AsyncGenerator<ByteKey> {
     const { stateMapping } = this.#init
@@ -93,8 +93,8 @@ export class EntryConverter {
         const key = noteKey.slice(notes.length)
         const readers = this.readersOf(key)
         if (listsWrites(note) || readers.size > (readers.has(key) ? 1 : 0)) continue
-        // The conversion of the related entry (`findRelatedKey`) may have read this entry without tracking. So this entry is not dropped if
-        // that conversion wrote anything.
+        // Reads between related entries (see `findRelatedKey`) are not tracked, so the related entry's conversion may have read this entry.
+        // If that conversion wrote anything, do not count this entry as dropped.
         const related = stateMapping.sources.length > 1 ? stateMapping.findRelatedKey(key) : undefined
         if (related === undefined || !listsWrites(db.getSync(byteKeyToBuffer(notes + related)))) yield key
       }

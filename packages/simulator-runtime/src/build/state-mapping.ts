@@ -17,18 +17,15 @@ export interface StateMapping {
   readonly sources: readonly ByteKey[]
   /** Key prefix of the notes that record which old entry wrote which new keys. The notes are needed only during the build. */
   readonly notes: ByteKey
-  /** The initial contents of the new state. A key reverts to its initial value when no old entry maps to it any more. */
+  /** The initial contents of the new state. If the conversion of the old entries no longer writes a key, that key reverts to its initial value. */
   readonly initial: WriteLayer
-  /**
-   * Returns the key of the new state that corresponds to a key of the old state. When an entry is converted, this is usually the only key
-   * that is written.
-   */
+  /** Returns the key of the new state that corresponds to a key of the old state. The conversion of an entry usually writes only the returned key. */
   toTargetKey(source: ByteKey): ByteKey | undefined
   /** Returns the key of the old state that corresponds to a key of the new state. */
   toSourceKey(home: ByteKey): ByteKey | undefined
   /**
-   * Returns a related key that the conversion of `source` usually reads. The build need not track reads of that key, because a change to
-   * the key always reconverts `source`.
+   * Returns a related key that the conversion of the entry `source` usually reads. The build need not track reads of the related key,
+   * because whenever that key changes, the build converts `source` again anyway.
    */
   findRelatedKey(source: ByteKey): ByteKey | undefined
   apply(
@@ -100,8 +97,8 @@ function replacePrefix(key: ByteKey, from: ByteKey, to: ByteKey): ByteKey | unde
 }
 
 /**
- * Returns the mapping that converts the stored entries one by one for an upgrade. The sources are the states of the old object and its
- * simulation object. The targets are the states of the new object and its simulation object.
+ * Returns the mapping that converts the stored entries one by one for an upgrade. The sources are the states of the old object and of the
+ * future simulation object. The targets are the states of the new object and of the past simulation object.
  */
 export async function createUpgradeStateMapping(
   db: BinaryLevelDatabase,

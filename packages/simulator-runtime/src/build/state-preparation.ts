@@ -33,7 +33,10 @@ const reconvertIntervalMs = 20
 export class UpgradeStatePreparation {
   readonly #init: UpgradeStatePreparationInit
   readonly #newSpaces: { readonly object: string; readonly past: string }
-  /** The names of the host's states when the build began. If the host uses other states by the end, the result is unusable. */
+  /**
+   * The names of the states that the host used when the build began. If the host uses different states when the build ends, the built state
+   * is unusable.
+   */
   readonly #spaces: StateMeta['spaces']
   readonly #stopping = new AbortController()
   readonly #build: Promise<BackgroundStateBuild>

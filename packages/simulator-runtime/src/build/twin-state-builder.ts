@@ -25,7 +25,10 @@ export interface TwinStateBuilderInit extends Omit<UpgradeStatePreparationInit, 
 export class TwinStateBuilder {
   readonly #init: TwinStateBuilderInit
   readonly #stopping = new AbortController()
-  /** The names of the states being built. Cleanup must not delete them, although the `meta` record does not list them yet. */
+  /**
+   * The names of the states that are being built. The `meta` record does not list these states yet, but the cleanup of unlisted states must
+   * not delete them.
+   */
   #spaces: readonly string[] = []
   #done: Promise<void> = Promise.resolve()
   #isUnderWay = false
@@ -34,7 +37,7 @@ export class TwinStateBuilder {
     this.#init = init
   }
 
-  /** The contract versions of twins that are not served yet. */
+  /** The contract versions of the twins whose state is not complete yet, so that the host cannot serve them. */
   get building(): readonly number[] {
     return [...this.#init.simulations.chain.building]
   }
@@ -127,7 +130,7 @@ export class TwinStateBuilder {
     }
   }
 
-  /** Returns the key prefix of the state from which a twin is built. */
+  /** Returns the key prefix of the state from which a twin's own complete state is built. */
   #findDelegatePrefix(revision: number): string | undefined {
     const { code, chain } = this.#init.simulations
     const at = code.future.findIndex(each => each.revision === revision)

@@ -48,7 +48,7 @@ export class CallRunner {
     }
   }
 
-  /** Aborts the flows that timers have started, so that they do not delay a switch. */
+  /** Aborts the flows that timers have started, so that they do not delay the switch to another version. */
   abortTimerFlows(): void {
     this.#byKind.flow.abortTimerFlows()
   }
@@ -112,9 +112,9 @@ export class CallRunner {
 }
 
 /**
- * Refuses a call from a foreign web page if any version reads HTTP headers, to prevent cross-site request forgery. All versions are
- * checked, because a call reaches them through delegates and shadow methods. The host makes this check, not the peer, because a call queued
- * during a switch can reach newer code than the peer saw.
+ * Refuses a call from a web page of another origin if any version reads HTTP headers. This prevents cross-site request forgery. All
+ * versions are checked, because one call can be forwarded or mirrored to any of them. The host makes this check instead of the peer,
+ * because a call that waits during an upgrade can reach newer code than the peer has seen.
  */
 function assertUsesNoHeaders({ simulations: { code } }: ServingComponents): void {
   if ([code.object, ...code.past, ...code.future].some(each => each.usesHeaders === true))

@@ -19,7 +19,7 @@ export interface CommandChanges {
   readonly layer: WriteLayer
   readonly sends: StagedOutboxCalls | undefined
   readonly timers: StagedTimers | undefined
-  /** The failed simulation objects that this write takes out of service. */
+  /** The failed simulation objects. The same atomic write records that the host no longer uses them. */
   readonly failures: readonly SimulationFailure[]
 }
 
@@ -110,7 +110,8 @@ export class CommandAttempt {
         failures: staying
       }
     if (!hasFailed) return { step: 'commit', changes: { outcome, layer: this.#access.layer, sends, timers, failures } }
-    // A failed command has no change to mirror, so take out of service only the simulation objects whose failure interrupted the command.
+    // A failed command changes nothing, so a failure to mirror it does not matter. Stop using only those simulation objects whose failure
+    // interrupted the command.
     const interrupting = failures.filter(each => each.needsRerun)
     return { step: 'commit', changes: createFailedCommandChanges(outcome, interrupting) }
   }
@@ -137,8 +138,8 @@ export class CommandAttempt {
   #toError(thrown: unknown, facade: Facade): CallError {
     const error = authorErrorToCallError(thrown, facade, this.#init.method.name)
     if (!this.#scope.touchedFiles || this.#scope.isOutboxFull(error)) return error
-    // Changes to files cannot be undone, so the error must not say that the call has not run. `Failed` stays unchanged, because the object
-    // has thrown it deliberately.
+    // The command may have changed a program's files, which cannot be undone. So the error must not claim that the call has not run. Only a
+    // `Failed` error is returned unchanged, because the object has thrown it deliberately.
     return error.code === 'Failed' ? error : markExecutionUnknown(error)
   }
 

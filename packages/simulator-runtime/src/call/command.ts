@@ -32,7 +32,7 @@ interface CommandExecutionInit extends RequestExecutionInit {
   readonly onSettled: () => void
 }
 
-/** How long the next command waits for a command that has overrun its deadline, and may still be changing a program's files. */
+/** A command that has overrun its deadline may still be changing a program's files. The next command waits for this grace period before it starts. */
 const filesGraceMs = 5000
 
 /** The execution of one command, from entering the queue to returning its result. */
@@ -53,7 +53,7 @@ export class CommandExecution implements CommandQueueJob {
     init.origin.onQueued?.(this.answer)
   }
 
-  /** Step 1: starts the command unless its origin has cancelled it. Resolves when the next command can start. */
+  /** Step 1: starts the command, unless its origin (the caller or the timer) has cancelled it. Resolves when the next command can start. */
   async start(): Promise<void> {
     const refusal = this.#init.origin.findCancellationError?.()
     if (refusal !== undefined) this.abort(refusal)
@@ -69,8 +69,8 @@ export class CommandExecution implements CommandQueueJob {
   }
 
   /**
-   * Step 2: stores a record that a program's command has begun. After a crash or a power loss, the record prevents a second run, which
-   * would change the files twice (§8).
+   * Step 2, only for a program: stores a record that the command has begun. After a crash or a power loss, the record prevents a second
+   * run, which would change the program's files twice (§8).
    */
   async #recordBegin(): Promise<void> {
     const { origin, serving } = this.#init
@@ -113,7 +113,8 @@ export class CommandExecution implements CommandQueueJob {
     if (!(outcome instanceof CallError)) simulations.noteCommand(facade.revision, layer)
     const staged = sends?.take(layer) ?? []
     const unsent = origin.recordOutcome?.(layer, outcome, staged) ?? staged
-    // Write the timers after the origin's record, because a timer's command may set the same timer again, and the record would undo that.
+    // Write the timers after `origin.recordOutcome`, which marks a timer as finished. A timer's command may have set the same timer again,
+    // and the opposite order would undo that new setting.
     for (const [name, timer] of timers?.take(layer) ?? []) serving.timers.put(layer, name, timer)
     const queued = unsent.length === 0 ? [] : outbox.add(unsent, layer)
     store.commit(

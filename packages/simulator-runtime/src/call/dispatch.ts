@@ -55,21 +55,21 @@ function resolveFacade(chain: FacadeChain, request: HostCallRequest): Facade {
 }
 
 /**
- * Finds the code that serves a version now, because the code may have been replaced since the request arrived. Returns an interceptor only
- * if the request was originally addressed to an interceptor.
+ * Finds the code that serves a version now, because the code may have been replaced since the request arrived. An interceptor (a simulation
+ * object in front of the object) is bypassed, unless the request was originally addressed to an interceptor.
  */
 export function findCurrentFacade(chain: FacadeChain, facade: Facade): Facade | undefined {
   const found = chain.facades.get(facade.revision)
   return found !== undefined && facade.interceptorRevision === undefined ? withoutInterceptor(found) : found
 }
 
-/** Returns the code that serves a version, bypassing any interceptor in front of the object. */
+/** Returns the code that serves a version, bypassing any interceptor (a simulation object that handles calls in front of the object). */
 export function withoutInterceptor(facade: Facade): Facade {
   return facade.interceptorRevision === undefined ? facade : (facade.delegate ?? facade)
 }
 
 /**
- * Returns the error for a call at a version that this host does not serve. Such calls are normal for a short time after the host stops
+ * Returns the error for a call to a version that this host does not serve. Such calls are normal for a short time after the host stops
  * serving a version.
  */
 export function createVersionNotServedError(
@@ -83,13 +83,14 @@ export function createVersionNotServedError(
   const found = chain.withdrawn.get(revision)
   if (found === undefined) {
     const message = `version ${version} is not served by this host`
-    // The peer may have queued this call during a rollback. The newer version can be introduced again, so return a retryable error.
+    // The call may be for a newer version that was rolled back while the peer had the call queued. The peer may serve that version again
+    // later, so return a retryable error.
     const isNewer = revision > Math.max(...chain.facades.keys())
     return isNewer
       ? new CallError('NotYet', { message, retryAfterMs: 250 })
       : new CallError('UnknownVersion', { message })
   }
-  // Do not send the real cause to the caller, because it quotes an error from another caller's call.
+  // Do not send the real cause to this caller, because the cause quotes an error from another caller's call.
   const reason = 'its simulation object failed'
   const message = `version ${version} is not served any more: ${reason}`
   return found.role === 'past'

@@ -53,7 +53,10 @@ export class ExternalCalls {
   /** Runs the listeners of `ctx.signal` in the request's async context, so that the host can attribute their work to the request. */
   #inRequest: (<T>(work: () => T) => T) | undefined
   #abortReason: string | undefined
-  /** Aborts a query's calls to other peers. It is separate from `ctx.signal`, which aborts earlier to warn that the host is about to stop. */
+  /**
+   * Aborts a query's calls to other peers. `ctx.signal` cannot do this job, because that signal aborts earlier, as a warning that the host
+   * is about to stop.
+   */
   #calls: AbortController | undefined
   #waiting = 0
   #stopReason: string | undefined
@@ -88,8 +91,8 @@ export class ExternalCalls {
   }
 
   /**
-   * Aborts `ctx.signal` to warn that the host is about to stop (§9). A flow is warned immediately, a query only once it waits for another
-   * peer.
+   * Aborts `ctx.signal` to warn that the host is about to stop (§9). A flow is warned immediately. A query is warned only when it waits for
+   * another peer.
    */
   notifyStop(why: string): void {
     this.#stopReason = why
@@ -139,7 +142,10 @@ export class ExternalCalls {
     return this.#trackCall(this.#step(steps, () => facade, method, args))
   }
 
-  /** Lets a flow or a query leave its call unawaited. A command must not make such a call at all, so there the rejection is not suppressed. */
+  /**
+   * Lets a flow or a query leave a call unawaited, by suppressing the call's unhandled rejection. For a command, the rejection is not
+   * suppressed, because a command must not make such a call at all.
+   */
   #trackCall(call: Promise<unknown>): Promise<unknown> {
     const { kind, steps } = this.#init
     if (steps !== undefined) return allowUnawaited(steps.calls.add(call))

@@ -104,7 +104,7 @@ export class FlowRunner {
     }
   }
 
-  /** Runs the flow of a due timer. The timer stays due unless the flow returns, so the flow runs at least once. @throws CallError */
+  /** Runs the flow of a due timer. The timer stays due until the flow has returned successfully, so the flow runs at least once. @throws CallError */
   async runTimer(
     serving: ServingComponents,
     facade: Facade,
@@ -121,12 +121,12 @@ export class FlowRunner {
   }
 
   /**
-   * Aborts the flows that timers have started, so that they do not delay a switch. They can run for minutes, and the peer restarts them
-   * afterwards.
+   * Aborts the flows that timers have started. These flows can run for minutes, and would delay the switch to another version. The peer
+   * restarts them after the switch.
    */
   abortTimerFlows(): void {
-    // Report the outcome as `unknown`, so that the peer does not resend the same call to the next host. The timer's retry then goes to the
-    // version that is running by then.
+    // Report the outcome as `unknown`, so that the peer does not resend this call to the next host process. Instead, the timer is retried
+    // later, and calls whichever version is running then.
     for (const each of this.#inFlight)
       if (each.isTimer) each.abort(() => createUpgradingError('the peer switches', 'unknown'))
   }
@@ -153,7 +153,8 @@ export class FlowRunner {
   ): Omit<FlowSteps, 'begin'> {
     const { commands, queries, onError } = this.#runners
     const { version, caller, hops = 0, trail = '', traceparent } = flow
-    // Do not pass the caller's headers to the steps of a program. A program gets them only with a call that a translator forwards.
+    // If the object is a program, do not pass the caller's headers to the flow's steps. A program receives those headers only when a
+    // translator (its simulation object) forwards a call.
     const http = serving.simulations.code.object.isProgram ? undefined : flow.http
     const headers = new StagedHeaders()
     return {

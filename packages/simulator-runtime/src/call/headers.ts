@@ -1,5 +1,5 @@
-// The rules for `ctx.header`, `ctx.setHeader` and `ctx.redirect`. The response headers are part of the encoded result. So they are stored
-// with it and returned again on a retry, and a failed call has none.
+// The rules for `ctx.header`, `ctx.setHeader` and `ctx.redirect`. The response headers are part of the encoded result. So the headers are
+// stored with the result, and are returned again on a retry. A failed call has no result, and therefore none of these headers.
 
 import type { FacadeCode } from '../code/facade.js'
 import { createOutOfContractError } from '../code/call-errors.js'
@@ -12,8 +12,8 @@ const namePattern = /^[\w!#$%&'*+.^`|~-]{1,100}$/
 const valuePattern = /^[\t\x20-\x7e]*$/
 const redirectStatuses = [301, 302, 303, 307, 308]
 /**
- * The headers that a class must not set. The peer sets those that describe the connection and the body, and only the operator may allow
- * other origins (CORS).
+ * The headers that a class must not set. The headers that describe the connection and the body are set by the peer. The CORS headers are
+ * reserved, because only the operator may allow other origins.
  */
 const reservedNames = [
   /^(connection|keep-alive|proxy-.*|te|trailer|transfer-encoding|upgrade|http2-settings|expect)$/,
@@ -46,7 +46,7 @@ interface StagedHeader {
   readonly value: string
   /** The status of a redirect. */
   readonly status?: number | undefined
-  /** The key prefix of the version whose code has set the header. */
+  /** The version whose code has set the header, identified by the key prefix of that version's state. */
   readonly owner: string
   isUndone?: true
 }
@@ -73,7 +73,7 @@ export class StagedHeaders {
     this.#staged.push({ name: 'location', value, status, owner })
   }
 
-  /** Adds the headers of a flow's step that has succeeded. */
+  /** Adds the response headers that a successful step of a flow has set. */
   adopt({ status, headers }: HttpResponseHead): void {
     for (const [name, value] of headers) this.#staged.push({ name, value, status, owner: '' })
   }
@@ -83,7 +83,10 @@ export class StagedHeaders {
     return this.#staged.length
   }
 
-  /** Discards the headers that were set after the savepoint `mark`, except those of the versions whose key prefixes are in `kept`. */
+  /**
+   * Discards the headers that were set after the savepoint `mark`. Headers set by the versions in `kept` remain. `kept` identifies each
+   * version by the key prefix of its state.
+   */
   rollBack(mark: number, kept: readonly string[]): void {
     for (const each of this.#staged.slice(mark)) if (!kept.includes(each.owner)) each.isUndone = true
   }

@@ -118,8 +118,8 @@ export function createQueuedCall(
   // Do not wait for an asynchronous validator, because the receiver checks the arguments too.
   if (valid instanceof Promise) valid.catch(() => undefined)
   const bytes = encodeArguments({ facade, name, args })
-  // Reset the hop count, because the caller controls it. A count just below the limit would let the command succeed, but make the receiver
-  // refuse the command's outgoing call.
+  // Reset the hop count, because the command's caller controls it. Otherwise that caller could send a count just below the limit. The
+  // command would succeed, but the receiver would refuse the command's outgoing call.
   const chain = buildHopFields({ ...request, hops: 0, trail: '' }, facade.className)
   const { contractId } = resolveCalledContract(facade, contract, 'ctx.after')
   const called = { className: contract.name, version: facade.version, contractId }

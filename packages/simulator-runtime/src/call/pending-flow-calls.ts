@@ -38,8 +38,8 @@ export class PendingFlowCalls {
 }
 
 /**
- * The calls that are still pending after their flow has ended. Above a memory limit, the oldest are cancelled. They are most likely waiting
- * for a peer that is down, and must not make this host refuse new flows.
+ * The calls that are still pending after their flow has ended. Above a memory limit, the oldest calls are cancelled. Those calls are most
+ * likely waiting for a peer that is down, and their memory use must not make this host refuse new flows.
  */
 export class LateFlowCalls {
   readonly #bytesMax: number
@@ -92,8 +92,8 @@ export function allowUnawaited<T>(call: Promise<T>): Promise<T> {
 }
 
 /**
- * Whether an unhandled rejection is only the error of a call that its request has not awaited. Such an error reaches the process through
- * the author's own promises, for example those of `members.map(async …)`. It must not crash the host.
+ * Whether an unhandled rejection comes only from calls that the author's code has left unawaited. Such a rejection must not crash the host.
+ * It arises when the author wraps a call in a promise of their own, for example with `members.map(async …)`.
  */
 export function isUnawaitedCallError(reason: unknown): boolean {
   const errors: readonly unknown[] = reason instanceof AggregateError ? reason.errors : [reason]

@@ -18,8 +18,8 @@ const responseBytesMax = 4 * 1024 * 1024
  */
 const idleMs = 1000
 /**
- * The program gets a deadline this much later than the host's. Otherwise the program would time out first, and a deadline chosen by the
- * caller would count as the program's error.
+ * The deadline that is sent to the program is this much later than the host's own deadline. Otherwise the program would time out first, and
+ * a short deadline that the caller chose would count as the program's error.
  */
 const deadlineMarginMs = 250
 
@@ -100,7 +100,7 @@ export class ProgramClient {
       signal
     )
     const { status, headers, trailers, message } = await called.catch((error: unknown) => {
-      // If the connection has never opened, the call's error has the reason as its cause.
+      // If the connection never opened, the real error is in `error.cause`.
       throw createNoResponseError(path, (error as Error).cause ?? error, false, { http, signal })
     })
     if (status !== 'OK')
@@ -129,8 +129,8 @@ function createNoResponseError(
   // listener would then retry a GET for many seconds.
   const isDropped = http !== undefined && !signal.aborted && errorCodeOf(error) !== 'ECONNREFUSED'
   if (!isDropped) return createUpgradingError(what, isRead ? 'no' : 'unknown')
-  // Use status 502, so that the trial's health check counts this failure as an error. Requests forwarded unchanged are counted the same
-  // way.
+  // Use status 502, so that the trial's health check counts this failure as an error. A request that the peer forwards to the program
+  // unchanged is counted in the same way.
   return new CallError('Upgrading', {
     ...createUpgradingError(what, 'unknown').detail,
     http: { status: 502, headers: [] }
@@ -164,7 +164,7 @@ function tryParseJson(text: string): { readonly value: unknown } | undefined {
   try {
     return { value: text === '' ? undefined : (JSON.parse(text) as unknown) }
   } catch {
-    // The caller decides whether plain text is acceptable.
+    // The text is not JSON. The caller of this function decides whether plain text is acceptable.
     return undefined
   }
 }

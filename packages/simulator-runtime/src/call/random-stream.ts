@@ -6,8 +6,8 @@ const seedBytes = 32
 const drawBytesMax = 65_536
 const blockBytes = 64
 /**
- * The input for hashing one block: the seed and a counter. It is allocated outside Node's shared buffer pool, through which other buffers
- * could expose the seed.
+ * The input for hashing one block: the seed and a counter. It is allocated outside Node's shared buffer pool. Otherwise other buffers from
+ * that pool could expose the seed.
  */
 const hashInput = Buffer.alloc(seedBytes + 4)
 

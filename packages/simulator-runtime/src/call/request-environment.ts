@@ -82,7 +82,7 @@ export interface RequestExecutionInit {
   readonly scope: Omit<CallScopeInit, 'kind' | 'access'>
 }
 
-/** Creates a session for the caller. Returns the session's name when its record is stored (§12). @throws CallError */
+/** Creates a session for the caller. Returns the session's name once the session's record has been stored (§12). @throws CallError */
 export async function createSession(
   { store, sessions }: ServingComponents,
   { caller, args }: HostCallRequest

@@ -56,9 +56,9 @@ type RequestAccess =
   | ReadOnlyStateAccess
   | ForbiddenFlowStateAccess
 
-/** The shortest time limit that a simulation object can get. If the caller's deadline is even shorter, the call ends without an effect. */
+/** The lower bound of a simulation object's time limit. If the caller's deadline is even shorter, the call times out first and has no effect. */
 const simulationMsMin = 100
-/** A past simulation object times out this long before the call's deadline, so that the caller still gets the response. */
+/** The time limit of a past simulation object ends this long before the call's deadline, so that there is still time to respond to the caller. */
 const responseMarginMs = 100
 
 /**
@@ -73,11 +73,14 @@ export class CallScope implements RequestScope {
   /** The instances of the author's classes, one for each version that takes part in the request. */
   readonly #instances: object[] = []
   /**
-   * The running command of each version. If a simulation object calls several commands of its delegate at once, they run one after the
-   * other.
+   * The command that is currently running in each version. It serves as a lock: if a simulation object calls several commands of its
+   * delegate concurrently, they run sequentially.
    */
   readonly #busy: Array<Promise<unknown> | undefined> = []
-  /** Errors that the object has thrown. An interceptor is not blamed for rethrowing one of these errors. */
+  /**
+   * Errors that the object has thrown. If an interceptor (a simulation object in front of the object) only rethrows one of these errors,
+   * the interceptor does not count as failed.
+   */
   #thrown: WeakSet<object> | undefined
   #randomStream: RandomStream | undefined
   #externalCalls: ExternalCalls | undefined
@@ -175,8 +178,8 @@ export class CallScope implements RequestScope {
   }
 
   /**
-   * Returns the response headers for the author's code to set. Returns undefined for a shadow method and its queries, because the original
-   * command has already set the headers.
+   * Returns the response headers, which the author's code can set. Returns undefined for a shadow method (which mirrors a command of
+   * another version) and for its queries, because the original command has already set the headers.
    */
   headersFor(facade: Facade, member: string): StagedHeaders | undefined {
     this.#assertMayUseHeaders(facade, member)
@@ -192,7 +195,8 @@ export class CallScope implements RequestScope {
 
   #assertMayUseHeaders(facade: Facade, member: string): void {
     this.#assertNotEnded()
-    // A twin's shadow method that updates the object's state is part of the upgrade's code, so check the upgrade's `headers` option.
+    // In a twin upgrade, the shadow method that mirrors a command into the object's state is part of the upgrade's code. So for such a
+    // method, check the upgrade's `headers` option instead of the object's.
     assertDeclaresHeaders(this.#role.shadow?.listener.blamed ?? facade, member)
   }
 
@@ -235,7 +239,10 @@ export class CallScope implements RequestScope {
     this.#externalCalls?.end(why)
   }
 
-  /** Creates a child scope in which a shadow method or its read-only queries run. The caller must end the scope. */
+  /**
+   * Creates a child scope for a shadow method (which mirrors another version's command), or for that method's read-only queries. The caller
+   * must end the scope.
+   */
   createChildScope(
     kind: 'shadow' | 'view',
     access: ShadowMethodStateAccess | ReadOnlyStateAccess,
@@ -244,7 +251,7 @@ export class CallScope implements RequestScope {
     return new CallScope(this.#init, { ...this.#role, kind, access, shadow })
   }
 
-  /** Records that a simulation object has failed. If this request takes effect, the host stops serving that object's version. */
+  /** Records that a simulation object has failed. If this request takes effect, the host stops serving the version of that simulation object. */
   addFailure(failure: SimulationFailure): void {
     const { caller, request } = this.#init
     this.failures.push({ ...failure, by: { caller, revision: request.revision, method: request.method } })
@@ -255,11 +262,13 @@ export class CallScope implements RequestScope {
   }
 
   /**
-   * Applies a simulation object's time limit to a promise. The limit is half of the caller's remaining time, so that the caller still gets
-   * a response (P2). The limit has a lower bound, so that a very short deadline cannot make simulation objects fail.
+   * Applies a simulation object's time limit to a promise.
    *
-   * A past simulation object gets the remaining time, because the command cannot succeed without it. Under a short deadline the call ends
-   * first, and the simulation object does not count as failed.
+   * For a future simulation object, the limit is at most half of the caller's remaining time, so that the caller still receives a response
+   * (P2). The limit has a lower bound, so that a caller cannot make the simulation object fail by choosing a very short deadline.
+   *
+   * A past simulation object may use all the remaining time, because the command cannot succeed without it. This limit also has a lower
+   * bound. So if the deadline is very short, the call times out first, and the simulation object does not count as failed.
    */
   withTimeLimit<T>(promise: Promise<T>, { role }: FacadeCode): Promise<T> {
     const { deadlines, simulationMsMax, remainingMs } = this.#init
@@ -313,7 +322,8 @@ export class CallScope implements RequestScope {
   }
 
   #run(given: Facade, method: FacadeMethod, args: readonly unknown[]): unknown {
-    // Flows bypass the interceptor. If an interceptor fails, the call is rerun, which is unsafe for a half-finished flow (P2).
+    // Flows bypass the interceptor (a simulation object that handles calls in front of the object). If an interceptor fails, the call is
+    // rerun, which is unsafe for a half-finished flow (P2).
     const facade = method.kind === 'flow' ? withoutInterceptor(given) : given
     if (facade !== given) return facade.methods.get(method.name)?.run.apply(this.instance(facade), args as unknown[])
     if (facade.interceptorRevision !== undefined) return this.#runInterceptor(facade, method, args)
@@ -322,7 +332,8 @@ export class CallScope implements RequestScope {
   }
 
   /**
-   * Lets an interceptor handle a call for the object. If the interceptor fails, this attempt of the request ends (§7).
+   * Lets an interceptor (a simulation object in front of the object) handle a call to the object. If the interceptor fails, this attempt of
+   * the request ends (§7).
    */
   async #runInterceptor(facade: Facade, method: FacadeMethod, args: readonly unknown[]): Promise<unknown> {
     try {
@@ -348,8 +359,8 @@ export class CallScope implements RequestScope {
   }
 
   /**
-   * Runs a call from a simulation object to the next version toward the object. Shadow methods also use this to read the state of another
-   * version.
+   * Runs a call from a simulation object to its delegate, which serves the neighbouring version that is closer to the running object.
+   * Shadow methods (which mirror commands) also use this method to read the state of another version.
    */
   callDelegate(
     maker: Facade | undefined,
@@ -400,8 +411,8 @@ export class CallScope implements RequestScope {
   }
 
   /**
-   * Runs a command that a simulation object calls on the next version toward the object. If the command fails, all its writes are rolled
-   * back, even if the simulation object catches the error (R12).
+   * Runs a command that a simulation object calls on its delegate (the neighbouring version that is closer to the running object). If the
+   * command fails, all its writes are rolled back, even if the simulation object catches the error (R12).
    */
   async #runNestedCommand(
     maker: Facade | undefined,
@@ -423,7 +434,7 @@ export class CallScope implements RequestScope {
       headersMark = this.#headers?.mark() ?? 0
       return await this.execute(delegate, method, args, maker)
     } catch (error) {
-      // Undo the failed command's writes, but keep those that the calling simulation object made in the meantime.
+      // Undo the failed command's writes. Keep the writes that the calling simulation object has made in the meantime.
       const kept = maker?.ownAndOuterPrefixes ?? []
       if (mark !== undefined) access.rollBack(mark, [...kept, ...kept.map(toStagedCallPrefix)])
       if (headersMark !== undefined) this.#headers?.rollBack(headersMark, kept)

@@ -10,8 +10,8 @@ import { validateWithSchema } from '../code/validate.js'
 import type { RandomStream } from './random-stream.js'
 
 /**
- * A command for shadow methods to mirror, with its arguments and result. It is either a command that really ran, or a call that the
- * previous shadow method returned to describe its change.
+ * A command that shadow methods mirror in other versions, including its arguments and result. It is either a command that really ran, or an
+ * equivalent call that the previous version's shadow method returned to describe its own change.
  */
 export interface ExecutedCall {
   readonly facade: Facade
@@ -23,18 +23,18 @@ export interface ExecutedCall {
   readonly draws: SharedRandomState
 }
 
-/** Lets the shadow methods of a command get the same random values as the command itself. */
+/** Lets the shadow methods, which mirror a command in other versions, draw the same random values as the command itself. */
 interface SharedRandomState {
   /** The position in the request's random stream just before the command. */
   readonly offset: number
   /**
-   * The random stream of each version, by `Facade.id`. It is shared by that version's shadow calls, so that several calls for one command
-   * get different values.
+   * One random stream for each version, indexed by `Facade.id`. A version may run several shadow methods to mirror one command. They share
+   * the version's stream, so that they draw different values.
    */
   readonly streams: RandomStream[]
 }
 
-/** One run of a shadow method. */
+/** One run of a shadow method, which mirrors a command in the state of another version. */
 export interface ShadowMethodRun {
   readonly listener: ShadowListener
   readonly draws: SharedRandomState
@@ -52,7 +52,7 @@ export interface ShadowScope extends DelegateCalls {
     shadow?: ShadowMethodRun
   ): ShadowScope
   /**
-   * Returns this request's instance of the author's class for a version.
+   * Returns the instance of the author's class that serves a version in this request.
    *
    * @param code the class to create an instance of. Default: the class of the given version.
    */
@@ -62,13 +62,15 @@ export interface ShadowScope extends DelegateCalls {
 }
 
 /**
- * Runs the shadows, which are methods that mirror a command in the states of other versions (§7).
+ * Runs the shadow methods, which mirror a command in the states of other versions (§7).
  *
- * The versions next to the command's version run their shadows first. A version is skipped if it made the call itself. Each shadow returns
- * equivalent calls at its own version. Those calls are the input for the next version's shadows, and so on.
+ * The command spreads outward from its own version. The two neighbouring versions run their shadow methods first. Each shadow method
+ * describes its change by returning equivalent calls of its own version. The next version's shadow methods mirror those calls, and so on.
+ * The version that made the call (`maker`) is skipped.
  *
- * If a future simulation object fails, the command still succeeds. The host only stops serving that object and those that depend on it
- * (P2). The command has no effect if a past simulation object fails (R8), or if a twin cannot mirror it toward the object (§8).
+ * If a future simulation object fails, the command still succeeds. The host only stops serving that simulation object and those that depend
+ * on it (P2). In two cases, the command has no effect: if a past simulation object fails (R8), or if a twin cannot mirror the command
+ * toward the running object (§8).
  */
 export async function runShadowMethods(
   scope: ShadowScope,
@@ -140,7 +142,10 @@ async function runShadowMethod(
   return undefined
 }
 
-/** The argument of a shadow method: the command to mirror, and the state before and after that command. */
+/**
+ * The argument of a shadow method, which mirrors a command of another version. It contains that command, and the state before and after the
+ * command.
+ */
 class ShadowedCommand {
   readonly args: readonly unknown[]
   readonly result: unknown
@@ -188,8 +193,8 @@ class ShadowedCommand {
 }
 
 /**
- * Validates the calls that a shadow method returns, even if no other version uses them yet. A mistake in them would otherwise stay hidden
- * until a third version exists.
+ * Validates the equivalent calls that a shadow method returns to describe its change. They are validated even if no further version mirrors
+ * them yet. Otherwise a mistake in those calls would stay hidden until a third version exists.
  */
 function validateShadowResult(facade: Facade, given: unknown): ShadowResult | Promise<ShadowResult> {
   if (given === 'opaque') return given
@@ -212,7 +217,7 @@ function validateEquivalentCall(facade: Facade, written: UncheckedCall): Equival
   if (method?.kind !== 'command') throw new TypeError(`${name} is not a command of its version`)
   const invalid = (part: string) => (problem: string) => new TypeError(`${part} of the equivalent ${name}: ${problem}`)
   const args = validateWithSchema<readonly unknown[]>(method.input, written?.args, invalid('the arguments'))
-  // The other check may fail before this one is awaited. The handler here prevents an unhandled rejection in that case.
+  // The validation of the result may throw before this promise is awaited. The handler here prevents an unhandled rejection in that case.
   if (args instanceof Promise) args.catch(() => undefined)
   const checked = validateWithSchema(method.output, written?.result, invalid('the result'))
   const result = written?.result
@@ -226,7 +231,10 @@ function validateEquivalentCall(facade: Facade, written: UncheckedCall): Equival
   return call
 }
 
-/** Deep-copies a value for a shadow method or an interceptor, so that their code cannot change the original (P2). */
+/**
+ * Deep-copies a value before it is passed to a simulation object that mirrors or intercepts a call, so that the simulation object cannot
+ * change the original (P2).
+ */
 export function copyForIsolation<T>(value: T): T {
   return copy(value) as T
 }

@@ -26,8 +26,8 @@ export class RequestOver extends Error {
 
 /**
  * Converts an error from the author's code into a CallError. An error that the contract does not allow becomes `OutOfContract`. The
- * version's health check counts `OutOfContract` as a failure, but does not count refusals (§15). Error classes are recognised by their
- * fields rather than by `instanceof`, because each bundle has its own copy of these classes.
+ * version's health check counts `OutOfContract` as a failure, but does not count deliberate refusals such as `Failed` (§15). Error classes
+ * are recognised by their fields rather than by `instanceof`, because each bundle has its own copy of these classes.
  */
 export function authorErrorToCallError(thrown: unknown, facade: FacadeCode, method: string): CallError {
   if (isCallError(thrown)) {
@@ -62,7 +62,7 @@ export function createOutOfContractError(facade: FacadeCode, method: string, wha
 }
 
 /**
- * Returns the contract id and revision to use for an outgoing call that names this contract.
+ * Returns the contract id and the revision (the version that introduced the contract) to use for an outgoing call to this contract.
  * @throws CallError OutOfContract if the code has not declared the contract
  */
 export function resolveCalledContract(facade: FacadeCode, contract: Contract, method: string): CalledContract {
@@ -113,9 +113,9 @@ export function countsAsHealthFailure(error: CallError): boolean {
 export function classifyOutgoingCallError(thrown: unknown): 'ok' | CallErrorCode | undefined {
   if (!isCallError(thrown)) return undefined
   const { code, detail } = thrown
-  // A program reports an unexpected exception with the status 500.
+  // Count status 500 as a failure, because a program reports an unexpected exception with that status.
   if (code === 'Failed') return detail.http?.status === 500 ? 'OutOfContract' : 'ok'
-  // Count `MethodBanned` too. Otherwise a ban would hide that the sender's calls crash the receiver.
+  // Count `MethodBanned` too. A receiver bans a method for a sender whose call has crashed its host, so ignoring this error would hide those crashes.
   return countsAsHealthFailure(thrown) || ['InvalidInput', 'UnknownMethod', 'MethodBanned'].includes(code)
     ? code
     : undefined

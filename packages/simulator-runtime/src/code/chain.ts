@@ -18,8 +18,9 @@ interface Withdrawn {
 }
 
 /**
- * Connects each simulation object to its delegate, which serves the next version toward the object. An interceptor is placed in front of
- * the object. It receives all calls to the object, including calls from other simulation objects (§7).
+ * Connects each simulation object to its delegate, which serves the neighbouring version that is closer to the running object. A simulation
+ * object can be an interceptor, which is placed in front of the running object. The interceptor receives all calls to that object,
+ * including calls from other simulation objects (§7).
  */
 export function buildFacadeChain(code: LoadedCode, meta: StateMeta): FacadeChain {
   const past = selectServable(code.past, meta.withdrawn?.past)

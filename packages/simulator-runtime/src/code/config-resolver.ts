@@ -17,7 +17,10 @@ type ConfiguredCode = Pick<FacadeCode, 'className' | 'version' | 'config'>
 type ConfiguredVersions = Record<'past' | 'future', readonly ConfiguredCode[]> &
   Record<'object' | 'old', ConfiguredCode | undefined>
 
-/** Returns the configuration values that the program in a host plan needs. Includes those of the old version while a rollback to it is possible. */
+/**
+ * Returns the validator for the configuration values that the program in a host plan needs. While a rollback is possible, also returns the
+ * validator of the old version.
+ */
 export function collectProgramConfigs({ className, object, rollback }: HostPlan): ConfiguredVersions {
   const of = ({ version, program }: ObjectPlan): ConfiguredCode | undefined =>
     program && {
@@ -64,7 +67,10 @@ export class ConfigResolver {
       .find(problem => problem !== undefined)
   }
 
-  /** Lists the configuration keys that no validator reads. A Standard Schema does not expose its keys, so a proxy records the reads. */
+  /**
+   * Lists the configuration keys that no validator reads. A Standard Schema validator does not expose its keys, so a Proxy records which
+   * keys the validator reads.
+   */
   listUnusedKeys({ object, past, future, old }: ConfiguredVersions): readonly string[] {
     const unread = new Set(Object.keys(this.#values))
     const get = (values: ConfigValues, name: string): string | undefined => {
@@ -123,10 +129,10 @@ function runValidator(validator: StandardSchemaV1, values: ConfigValues): Standa
   try {
     const result = validator['~standard'].validate(values)
     if (!(result instanceof Promise)) return result
-    // If code in a zod validator throws, the validator returns a rejected promise.
+    // Prevent an unhandled rejection. If code in a zod validator throws, the validator returns a rejected promise.
     result.catch(() => undefined)
   } catch {
-    // Drop the error, because it can quote a secret.
+    // Discard the validator's error, because its message can quote a secret.
   }
   return { issues: [{ message: 'the validator has failed' }] }
 }

@@ -16,7 +16,7 @@ import { deriveExtension } from '../definition/derive/derive.js'
 import type { FacadeCode, FacadeMethod, ShadowMethod, ShadowCode } from './facade.js'
 import { validateWithSchema } from './validate.js'
 
-// These functions read the parts of a bundle's default export. Each throws a TypeError if the part is missing.
+// These functions extract the parts of a bundle's default export. Each function throws a TypeError if its part is missing.
 
 /** The default export of a bundle's module. */
 export type BundleDefinition = ClassDefinition | UpgradeDefinition
@@ -108,8 +108,8 @@ function resolveOnMembersChanged({
 }
 
 /**
- * Returns the class that a module defines. For a program, the required configuration comes from the host plan, because a release of a
- * program's folder can reuse the old module.
+ * Returns the class that a module defines. For a program, the list of required configuration values comes from the host plan instead of the
+ * module. The module can be outdated, because a release that only replaces the program's folder can reuse it.
  */
 export function resolvePlannedClass(definition: BundleDefinition, { program }: ObjectPlan): ClassDefinition {
   return program === undefined
@@ -121,8 +121,8 @@ export function resolvePlannedClass(definition: BundleDefinition, { program }: O
 }
 
 /**
- * Adds routes to a program that has no contract. They come from the next upgrade's `from` contract, so that the upgrade's translator can
- * call them.
+ * Adds HTTP routes to a program that was released without a contract. The routes come from the `from` contract of the next upgrade, so that
+ * the simulation object of that upgrade can call them.
  */
 export function addRoutesFromNextUpgrade(next: BundleDefinition, object: FacadeCode): FacadeCode {
   const { from } = requireUpgradeDefinition(next)
@@ -191,8 +191,8 @@ export function buildSimulationCode(
 }
 
 /**
- * Derives the simulation object for an extension (a class whose contract only adds to the previous one). It runs no code of the author, so
- * it needs neither `calls` nor a configuration.
+ * Derives the simulation object for an extension (a class whose contract only adds to the previous one). The derived simulation object runs
+ * none of the author's code, so it needs neither `calls` nor a configuration.
  */
 function deriveSimulation(
   serves: Contract,
@@ -213,7 +213,7 @@ function deriveSimulation(
   return buildFacadeCode(serves, deriveExtension(old, next)[role], place)
 }
 
-/** Pairs each contract in the code's `calls` option with the matching entry of the descriptor, by position. */
+/** Pairs each contract in the code's `calls` option with the entry at the same position in the descriptor (the signed description of the upgrade). */
 function matchDeclaredCalls(
   declared: readonly DeclaredCall[] = [],
   planned: readonly CalledContract[] = []
@@ -226,7 +226,8 @@ function matchDeclaredCalls(
 }
 
 /**
- * Collects a class's shadow methods (`$m`), which mirror the commands of the neighbouring version (§7). Each of those commands needs one.
+ * Collects a class's shadow methods, which mirror the commands of the neighbouring version (§7). Each of those commands needs one: for
+ * example, `$post` mirrors the command `post`.
  */
 function collectShadowMethods(code: SimulationDefinition, delegate: Contract): ShadowCode {
   const prototype = code.implementation.prototype as Record<string, unknown>
@@ -240,7 +241,7 @@ function collectShadowMethods(code: SimulationDefinition, delegate: Contract): S
   return { implementation: code.implementation as unknown as ShadowCode['implementation'], shadows }
 }
 
-/** Checks that a simulation object's delegate has all methods that the simulation object was written against. */
+/** Checks that a simulation object's delegate (the code to which it forwards calls) has all the methods that the simulation object expects. */
 function assertDelegateServesContract(delegate: FacadeCode, contract: Contract): void {
   for (const [name, method] of Object.entries(contract.methods)) {
     const served = delegate.methods.get(name)
@@ -266,7 +267,7 @@ function buildFacadeCode(
   const prototype = code.implementation.prototype as Record<string, unknown>
   const methods = new Map<string, FacadeMethod>()
   for (const [name, method] of Object.entries(contract.methods)) {
-    // Names with `$` are reserved for shadow methods and for built-in methods of the runtime.
+    // Names that begin with `$` are reserved for shadow methods (which mirror another version's commands) and for built-in methods of the runtime.
     if (name.startsWith('$'))
       throw new TypeError(
         `the contract ${contract.name} has the method ${name}, but method names must not begin with $`

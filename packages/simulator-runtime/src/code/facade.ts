@@ -10,7 +10,7 @@ import type { ByteKey } from '../state/write-layer.js'
 /** The loaded code for one version (the object or a simulation object), before it is linked to its neighbouring versions. */
 export interface FacadeCode {
   readonly revision: number
-  /** The version of this code. For a simulation object, it is the revision. */
+  /** The version of this code. For a simulation object, it equals `revision`, which is the version that introduced the contract. */
   readonly version: number
   readonly contract: Contract
   /** The id of the contract that this code serves. */
@@ -18,26 +18,38 @@ export interface FacadeCode {
   /** The contracts that this code may name in a call or a timer (R2). */
   readonly calls: ReadonlyMap<Contract, CalledContract>
   /**
-   * Set if the contract came with an extension, which only adds to the previous contract. The code may then also call the earlier contracts
-   * that it extends.
+   * Set if the contract was introduced by an extension (an upgrade that only adds to the previous contract). The code may then also call
+   * the earlier contracts that its contract extends.
    */
   readonly isExtension?: true | undefined
   readonly role: 'object' | 'past' | 'future'
-  /** The kind of simulation object, which determines the calls that it sees (R11). Always `direct` for the object itself. */
+  /**
+   * The kind of simulation object, which determines which calls it receives (R11). For the running object itself, it is always `direct`: it
+   * receives only calls to its own version.
+   */
   readonly model: SimulationModel
   readonly className: string
   readonly implementation: new (ctx: object) => object
   readonly methods: ReadonlyMap<string, FacadeMethod>
-  /** Functions that mirror each command of the delegate (the next version toward the object) in this simulation object's state. */
+  /**
+   * The shadow methods, which mirror each command of the delegate in this simulation object's state. The delegate is the neighbouring
+   * version that is closer to the running object.
+   */
   readonly delegateShadows: ShadowCode | undefined
   /**
-   * Functions that mirror each command of this version in the state of the next version toward the object (§8). Only twin upgrades have
-   * them.
+   * The shadow methods that mirror each command of this version in the state of its delegate (§8). The delegate is the neighbouring version
+   * that is closer to the running object. Only twin upgrades have these methods.
    */
   readonly reverseShadows: ShadowCode | undefined
-  /** The code that intercepts calls to the object. Only interceptors have this field. */
+  /**
+   * The author's `instead` class, which handles calls in front of the running object. Only a simulation object of the model `interceptor`
+   * has this field.
+   */
   readonly instead: FacadeCode | undefined
-  /** Set only on the code that intercepts calls (`instead`): the contract version that this interceptor simulates. */
+  /**
+   * The contract version that an interceptor simulates. It is set only on the interceptor's `instead` code, which handles calls in front of
+   * the running object.
+   */
   readonly interceptorRevision: number | undefined
   readonly initialize: Initialize | undefined
   readonly readEntry: ReadEntry | undefined
@@ -47,7 +59,10 @@ export interface FacadeCode {
   readonly usesHeaders?: boolean | undefined
   /** The validator whose result this code gets as `ctx.config`. */
   readonly config: ClassDefinition['config']
-  /** The method that runs after the members of these classes have changed. Only the object can have it. */
+  /**
+   * The method to run when the set of members that run one of `classNames` changes. Only the running object can have such a method, and
+   * simulation objects cannot.
+   */
   readonly onMembersChanged?: { readonly method: string; readonly classNames: readonly string[] } | undefined
 }
 
@@ -95,29 +110,32 @@ export interface Facade extends FacadeCode {
    * objects of twin upgrades, because they make no such calls.
    */
   readonly delegateFor: ((request: DelegateCalls) => object) | undefined
-  /** Creates a read-only view of this version, for the shadow methods (`$m`) of another version. */
+  /**
+   * Creates a read-only view of this version. Another version's shadow methods (such as `$post`, which mirrors the command `post`) query
+   * this version through the view.
+   */
   readonly viewFor: (request: DelegateCalls) => object
   readonly prefix: ByteKey
-  /** The key prefixes of this version's state, and of the state of each simulation object that forwards calls through this version. */
+  /** The key prefix of this version's state, plus the key prefixes of all simulation objects that forward their calls through this version. */
   readonly ownAndOuterPrefixes: readonly ByteKey[]
   /** The neighbouring versions that must update their own state after each command of this version (§7). */
   readonly shadowedBy: readonly ShadowListener[]
 }
 
-/** The code of one version that updates its own state after each command of a neighbouring version. */
+/** The shadow methods of one version. They update that version's own state after each command of a neighbouring version. */
 export interface ShadowListener extends ShadowCode {
   readonly facade: Facade
   /**
-   * The simulation object to take out of service if the shadow method fails. Usually this is `facade`. The exception is a shadow method
-   * that updates the old object's state in a twin upgrade. That method is part of the new version's code, so the new version's simulation
-   * object is blamed.
+   * The simulation object that the host stops using if the shadow method fails. Usually this is `facade`, whose state the method updates.
+   * In a twin upgrade, however, a shadow method that belongs to the new version's code updates the old object's state. If that method
+   * fails, the new version's simulation object is blamed.
    */
   readonly blamed: Facade
 }
 
 /**
- * Connects the code of a version with its delegate, which is the next version toward the object. The delegate's methods are real methods of
- * a class, because a Proxy would make calls slower.
+ * Creates a façade: the code that serves one version, connected to its delegate. The delegate serves the neighbouring version that is
+ * closer to the running object. The stub for calling the delegate is a class with real methods, because a Proxy would make calls slower.
  */
 export function createFacade(code: FacadeCode, id: number, space: string, delegate: Facade | undefined): Facade {
   const prefix = toKeySpacePrefix(space)
@@ -125,7 +143,7 @@ export function createFacade(code: FacadeCode, id: number, space: string, delega
     ...code,
     id,
     delegate,
-    // A twin has a complete state of its own, so it never needs to call another version.
+    // A twin (the other version's class, running side by side) has a complete state of its own, so it never needs to call another version.
     delegateFor:
       delegate === undefined || code.model === 'twin'
         ? undefined

@@ -14,9 +14,11 @@ import type { FacadeCode } from './facade.js'
 const derivationCache = new WeakMap<Contract, WeakMap<Contract, Derivation | undefined>>()
 
 /**
- * Returns the converters between an earlier contract (`named`) and the contract of an extension. An extension's class can inherit code that
- * calls the earlier contract. Such calls are sent with the class's own contract, so that the earlier one can be retired. Returns undefined
- * if `named` is declared in `calls`, or is not such an earlier contract.
+ * Returns the converters between an earlier contract (`named`) and the contract of an extension, which only adds to that earlier contract.
+ *
+ * An extension's class can inherit code that calls the earlier contract. Such calls are converted and sent under the class's own contract,
+ * so that peers can retire the earlier contract. Returns undefined if `named` is declared in `calls`, or is not an earlier contract of the
+ * extension.
  */
 export function findInheritedCallConverters(
   { contract, calls, isExtension }: FacadeCode,

@@ -38,11 +38,14 @@ export interface LoadedCode {
    * For twin upgrades, the functions that build the new version's state from the previous version's. The key is the new contract version.
    */
   readonly mappings: ReadonlyMap<number, Mapping>
-  /** The functions that convert a state back to the version before, keyed by the version that they start from. */
+  /** The functions that convert a state back to the previous version. The key is the newer version, from which the conversion starts. */
   readonly reverse: ReadonlyMap<number, ReverseCode>
   /** The `readEntry` function of the old class. Present if a rollback would let the old class run on the current state (§8). */
   readonly readByOld: ReadEntry | undefined
-  /** The old class, if the peer can roll back to it without data loss. Its configuration must stay valid until the trial ends. */
+  /**
+   * The old class, if the peer can roll back to that class without data loss. The operator's configuration must stay valid for the old
+   * class until the trial ends.
+   */
   readonly old: Pick<FacadeCode, 'className' | 'version' | 'config'> | undefined
 }
 
@@ -58,7 +61,7 @@ export interface UpgradeStepCode {
   readonly initialize?: Initialize | undefined
   readonly initializePast?: Initialize | undefined
   readonly verify?: Verify | undefined
-  /** The transforms that run before this one, in order. Each reads the result of the one before. */
+  /** The transforms that run before this step's own transform, in order. Each reads the result of the previous transform. */
   readonly earlier?: readonly UpgradeStepCode[]
 }
 
@@ -114,7 +117,7 @@ export async function loadHostPlanCode(plan: HostPlan, load: (ref: CodeRef) => P
   if (plan.object.program !== undefined) assertNoShadows([...past, ...future], plan)
   const steps = new Map<number, UpgradeStepCode>()
   for (const step of plan.steps)
-    // Skip the steps of a program, because the peer runs a program's migrations, not the host.
+    // Skip the upgrade steps of a program. The peer runs a program's migrations itself, outside the host.
     if (step.isSkipped !== true && step.program === undefined)
       steps.set(
         step.to,
@@ -142,8 +145,8 @@ export async function loadUpgradeStepCode(
       await read(each, `The migration of version ${each.version}`, definition => buildMigrationCode(definition, step))
     )
   const last = earlier.pop()
-  // Drop `verify` if earlier transforms run first. It must compare with the state that its own transform has read, which is then only an
-  // intermediate state.
+  // Skip `verify` if earlier transforms run first. `verify` compares the new state with the input of its own transform, and that input is
+  // then only an intermediate state.
   if (last !== undefined) return earlier.length === 0 ? last : { ...last, earlier, verify: undefined }
 
   return read(step, `The upgrade to version ${step.to}`, definition => buildStepCode(definition, step))
@@ -164,10 +167,7 @@ function createDefinitionLoader(load: (ref: CodeRef) => Promise<unknown>) {
   }
 }
 
-/**
- * Checks that every simulation object can mirror the commands of its neighbours (§7). A failure here means that the peer built an invalid
- * plan.
- */
+/** Checks that every simulation object can mirror the commands of its neighbours (§7). If this check fails, the peer has built an invalid plan. */
 function assertValidChainOrder(side: readonly FacadeCode[], across: readonly FacadeCode[], plan: HostPlan): void {
   const models = side.map(each => each.model)
   const other = across.map(each => each.model)
@@ -180,7 +180,10 @@ function assertValidChainOrder(side: readonly FacadeCode[], across: readonly Fac
   }
 }
 
-/** Refuses shadow methods (`$m`) for a program (§8). Its files and a simulation object's state cannot change in one atomic step. */
+/**
+ * Throws if a program's simulation object has shadow methods, such as `$post`, which mirror the program's commands (§8). The program's
+ * files and the simulation object's state cannot be changed together atomically.
+ */
 function assertNoShadows(simulations: readonly FacadeCode[], plan: HostPlan): void {
   const shadowing = simulations.find(each => each.model === 'shadowed' || each.model === 'twin')
   if (shadowing === undefined) return
@@ -208,7 +211,8 @@ function buildStepCode(definition: BundleDefinition, step: UpgradeStep): Upgrade
   }
   switch (step.transform) {
     case 'none': {
-      // A patch can reuse the module of an earlier upgrade. Its `verify` belongs to that upgrade's transform, which does not run now.
+      // A patch can reuse the module of an earlier upgrade. Skip that module's `verify` then, because it checks the earlier upgrade's
+      // transform, which does not run now.
       const isReused = (transform ?? entries ?? map) !== undefined
       return isReused ? { ...code, verify: undefined } : code
     }
@@ -225,8 +229,8 @@ function buildStepCode(definition: BundleDefinition, step: UpgradeStep): Upgrade
 }
 
 /**
- * Builds the code of an included migration. The descriptor does not record whether such a transform is whole or entry by entry, so the code
- * decides.
+ * Builds the code of a migration that a release includes from another channel. The upgrade's descriptor does not record whether that
+ * migration converts the whole state at once or entry by entry. So this function checks which kind the code defines.
  */
 function buildMigrationCode(definition: BundleDefinition, step: UpgradeStep): UpgradeStepCode {
   return buildStepCode(definition, {

@@ -31,8 +31,9 @@ export interface RemainingVersions {
 }
 
 /**
- * Decides which versions this host serves. If a future simulation object fails during a request, the host stops serving its version
- * (§7). The request's batch also removes that object's state from the `meta` record, so that a restarted host cannot use the stale state.
+ * Decides which versions this host serves. If a future simulation object fails during a request, the host stops serving its version (§7).
+ * The simulation object's state is then stale. The request's write batch removes that state from the `meta` record (the list of states in
+ * use), so that a restarted host cannot use it.
  */
 export class ServedVersionRegistry {
   readonly #init: ServedVersionRegistryInit
@@ -82,8 +83,8 @@ export class ServedVersionRegistry {
   }
 
   /**
-   * Records in a command's batch that the future versions up to `revision` now hold data that exists nowhere else. Before a version's first
-   * command, its state can be rebuilt from the object's state.
+   * Records, in a command's write batch, that the states of the future simulation objects up to version `revision` now contain data that
+   * exists nowhere else. Until such a version has run its first command, its state can be rebuilt from the object's state.
    */
   noteCommand(revision: number, layer: WriteLayer): void {
     if (revision <= this.#meta.revision) return
@@ -103,21 +104,24 @@ export class ServedVersionRegistry {
   }
 
   /**
-   * Whether a failed simulation object stays in service, in which case the command must have no effect (R8). A past simulation object
-   * stays, because its state cannot be rebuilt. For a program, it stays only during the trial, because only a rollback can undo a program's
-   * command.
+   * Whether the host keeps using a simulation object that has failed. If so, the command in which it failed must have no effect (R8).
+   *
+   * The host keeps a past simulation object, because its state cannot be rebuilt. If the object is a program, the host keeps the past
+   * simulation object only during the trial, because only a rollback can undo a program's command.
    */
   staysInService({ facade }: SimulationFailure): boolean {
     return facade.role === 'past' && (this.#served.onTrial || !this.code.object.isProgram)
   }
 
   /**
-   * Returns the error for a command whose simulation object has failed but stays in service. Clients, outboxes and timers retry on this
-   * error, and no health rule counts it. The message omits the cause, which can quote secrets.
+   * Returns the error for a command in which a simulation object has failed, if the host keeps using that simulation object. Clients,
+   * outboxes and timers retry on this error, and health checks do not count it as a failure. The message omits the cause, which can quote
+   * secrets.
    */
   createRetryableError({ facade }: SimulationFailure): CallError {
     const message = `${formatFacadeName(facade)} failed, so the command has no effect: try again, or ask the peer's operator to run instar status`
-    // During the trial, a rollback may soon let a retry succeed. After the commit, set a `reason`, which stops the HTTP gateway from retrying.
+    // Setting a `reason` stops the HTTP gateway from retrying. Set it only after the upgrade is committed. During the trial, retries are
+    // useful, because a rollback may soon let one succeed.
     const reason = this.#served.onTrial ? undefined : 'a simulation object failed'
     return new CallError('Upgrading', { message, retryAfterMs: 1000, ...omitUndefined({ reason }) })
   }
@@ -141,7 +145,7 @@ export class ServedVersionRegistry {
     return { meta, chain: buildFacadeChain(this.#served.code, meta) }
   }
 
-  /** Stops serving the versions that have failed, and adds the new `meta` to the batch. */
+  /** Stops serving the versions that have failed, and adds the updated `meta` record to the write batch `layer`. */
   adopt(remaining: RemainingVersions, layer: WriteLayer): void {
     const before = this.#chain
     this.#meta = remaining.meta
@@ -154,12 +158,16 @@ export class ServedVersionRegistry {
     putMetaRecord(layer, { className: this.#served.className, meta: remaining.meta })
   }
 
-  /** Reports failed simulation objects to the peer. Call this after their removal is stored, or at once if they stay in service. */
+  /**
+   * Reports failed simulation objects to the peer. If the host stops using them, call this after that decision is stored. If they stay in
+   * service, call this immediately.
+   */
   reportFailures(failures: readonly SimulationFailure[]): void {
     for (const failure of failures) {
       const { facade, cause } = failure
       if (facade.role === 'object') continue
-      // Do not blame one call if the host has stopped serving an old version, because that affects all calls of the version.
+      // Leave out the call that triggered the failure (`by`) if the host has stopped serving an old version. The failure then affects all
+      // calls of that version, and not only this call.
       const by = facade.role === 'past' && !this.staysInService(failure) ? undefined : failure.by
       const kind = failure.lacksEquivalent ? ('opaque' as const) : undefined
       this.#init.onFailed({
@@ -177,8 +185,8 @@ export interface SimulationFailure {
   readonly facade: FacadeCode
   readonly cause: string
   /**
-   * True if this simulation object is not at fault. It could not mirror a command, because the neighbouring version's shadow method
-   * returned `opaque` instead of describing the change.
+   * True if the simulation object has failed through no fault of its own. It could not mirror a command, because the neighbouring version's
+   * shadow method returned `opaque` instead of equivalent calls that describe the change.
    */
   readonly lacksEquivalent: boolean
   /** True if the failure has interrupted the request, which must then run again without this simulation object. */
@@ -195,7 +203,7 @@ export class AttemptFailed extends Error {
   }
 }
 
-/** Publishes an error that a simulation object has thrown, and returns a record of the failure. */
+/** Publishes an error that a simulation object has thrown on the diagnostics channel `exceptionChannel`. Returns a record of the failure. */
 export function createSimulationFailure(
   facade: FacadeCode,
   what: string,
@@ -212,15 +220,18 @@ export function createSimulationFailure(
   }
 }
 
-/** Returns the failure of a simulation object that cannot mirror a command, because its neighbour `by` has no equivalent call for it. */
+/**
+ * Returns the failure record for a simulation object that cannot mirror a command. The cause is that the neighbouring version `by` could
+ * not describe the command as an equivalent call of its own contract.
+ */
 export function createNoEquivalentFailure(facade: Facade, by: Facade, method: string): SimulationFailure {
   const cause = `${formatFacadeName(facade)} cannot follow ${method}: ${formatFacadeName(by)} has no equivalent call for it`
   return { facade, cause, lacksEquivalent: true, needsRerun: false }
 }
 
 /**
- * Returns the contract version that the host must stop serving. For an interceptor, this is the version that it simulates, not the object's
- * version.
+ * Returns the contract version that the host must stop serving when this code fails. An interceptor handles calls in front of the running
+ * object. If it fails, the result is the version that the interceptor simulates, and not the object's version.
  */
 export function resolveRevisionToWithdraw(facade: FacadeCode): number {
   return facade.interceptorRevision ?? facade.revision

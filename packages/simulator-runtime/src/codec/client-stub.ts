@@ -56,7 +56,7 @@ export function watchWithCodec(
   }
   const events = generate()
   const finish = events.return.bind(events)
-  // Abort the subscription first. A generator's own `return` waits for a pending `next`, and the next result may never come.
+  // Abort the subscription first. The generator's own `return` method waits for any pending `next` call, and that call may never get a result.
   events.return = value => {
     left.abort()
     return finish(value)

@@ -47,7 +47,7 @@ export function decodeRecordFields(bytes: Uint8Array): readonly unknown[] {
     const fields = decodeValue(bytes)
     return Array.isArray(fields) ? fields : []
   } catch {
-    // Each caller treats missing fields as damage.
+    // No error is needed, because every caller treats a record with missing fields as damaged.
     return []
   }
 }

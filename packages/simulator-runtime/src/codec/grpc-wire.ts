@@ -8,13 +8,16 @@ import { callPayloadBytesMax } from './codec.js'
 export const grpcPrefixBytes = 5
 /** The path of gRPC's standard health check. */
 export const grpcHealthPath = '/grpc.health.v1.Health/Check'
-/** The name prefix that marks a gRPC trailer among the response headers of a translated call. */
+/**
+ * The prefix that marks a response header as a gRPC trailer. When a simulation object translates a gRPC call, trailers are passed on among
+ * the headers.
+ */
 export const grpcTrailerPrefix = 'instar-trailer-'
 
 const statuses = Object.keys(httpStatusByGrpcStatus) as GrpcStatus[]
 const unitsMs: Readonly<Record<string, number>> = { H: 3_600_000, M: 60_000, S: 1000, m: 1, u: 1e-3, n: 1e-6 }
 
-/** Returns the status that the trailers of a call report. A missing or unknown one is `UNKNOWN`. */
+/** Returns the status that the trailers of a call report. Returns `UNKNOWN` if the status is missing or not recognised. */
 export function grpcStatusOf({ 'grpc-status': number }: IncomingHttpHeaders): GrpcStatus {
   return (typeof number === 'string' && /^\d+$/.test(number) ? statuses[Number(number)] : undefined) ?? 'UNKNOWN'
 }

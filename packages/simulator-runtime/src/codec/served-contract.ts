@@ -1,12 +1,12 @@
 import type { MethodKind } from '../contract/contract.js'
 
 /**
- * The name of the built-in method that returns the contract this peer serves for a version. Every object has it at every version. Contracts
- * cannot use this name.
+ * The name of the built-in method that returns the contract this peer serves for a version. Every object has this method at every version.
+ * Contracts cannot use this name.
  */
 export const contractMethodName = '$contract'
 
-/** The contract of one version as one peer serves it. A caller can request it before it makes a call (R8). */
+/** Describes the contract of one version, as a particular peer serves it. A caller can request this description before it makes a call (R8). */
 export interface ServedContract {
   readonly className: string
   /** The version that the caller asked for. */

@@ -45,7 +45,10 @@ export function encodeCallArguments(
   }
 }
 
-/** Opens a session (§12) and returns its name. @throws CallError like {@link callWithCodec} */
+/**
+ * Opens a session, within which the peer deduplicates retries (§12), and returns the session's name.
+ * @throws CallError in the same cases as {@link callWithCodec}
+ */
 export async function openSession(
   send: (method: string, args: Uint8Array) => Promise<Uint8Array>,
   values: readonly unknown[] = []
@@ -54,8 +57,9 @@ export async function openSession(
 }
 
 /**
- * The name of the built-in method with which an outbox checks whether the receiver serves a version with committed code (§9). The method
- * takes no arguments and returns a boolean. The peer handles it itself, and only for calls from other objects.
+ * The name of the built-in method with which an outbox checks whether the receiver has committed the code that serves a version, so that
+ * the code is no longer on trial (§9). The method takes no arguments and returns a boolean. The receiving peer handles the method itself,
+ * and only for calls from other objects.
  */
 export const committedMethodName = '$committed'
 
@@ -65,10 +69,11 @@ export function isBuiltInMethod(method: string): boolean {
 }
 
 /**
- * The name of the built-in method that opens a session (§12). The method takes no arguments and returns the session's name. Every object
- * has it at every version. Contracts cannot use this name.
+ * The name of the built-in method that opens a session (§12). Only an outbox passes an argument. The method returns the session's name.
+ * Every object has this method at every version. Contracts cannot use this name.
  *
- * The peer passes one argument to its host: whether it trusts the caller.
+ * When the peer forwards the call to its host process, it replaces the arguments with two flags: whether the caller is admitted, and
+ * whether the caller is an outbox.
  */
 export const openSessionMethodName = '$open'
 

@@ -1,6 +1,6 @@
 import { messageOf } from '@instar/core'
 
-/** Describes a missing permission, as Node does in errors and on its diagnostics channels. */
+/** A missing permission, in the form in which Node reports it in errors and on its diagnostics channels. */
 export interface MissingPermission {
   readonly permission?: string | undefined
   readonly resource?: string | undefined

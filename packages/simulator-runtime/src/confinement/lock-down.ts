@@ -24,7 +24,7 @@ export function lockDown(): readonly string[] {
   }
   const refuse = (owner: object, name: string, attempt: string): void => {
     if (!(name in owner)) return
-    // Do not use an arrow function, because the code may call it with `new`.
+    // Do not use an arrow function, because the author's code may call the replaced function with `new`.
     replacePropertyPermanently(owner, name, function refused() {
       onAttempt(attempt)
       throw Object.assign(new Error(`${name} is refused here`), { code: 'ERR_ACCESS_DENIED' })

@@ -9,8 +9,8 @@ export function listModuleLookupPaths(folder: string): readonly string[] {
 }
 
 /**
- * Returns the folders of a package and of all its dependencies, each with its real path. Other packages in the same `node_modules` are left
- * out, because they can contain symbolic links to any path.
+ * Returns the folders of a package and of all its dependencies. For each folder, the list also contains its real path. Other packages in
+ * the same `node_modules` are left out, because they can contain symbolic links to any path.
  */
 export function listPackageFolders(root: string): readonly string[] {
   const known = packagesByRoot.get(root)
@@ -33,7 +33,10 @@ const packagesByRoot = new Map<string, readonly string[]>()
 interface Dependencies {
   readonly dependencies?: Readonly<Record<string, string>>
   readonly optionalDependencies?: Readonly<Record<string, string>>
-  /** The dependencies of an Instar package that is bundled inside another package. */
+  /**
+   * The dependencies of an Instar package that is bundled inside another package. Packing has moved them to the `dependencies` of the outer
+   * package.
+   */
   readonly hoistedDependencies?: Readonly<Record<string, string>>
 }
 

@@ -12,7 +12,7 @@ export interface SourceTrace {
   readonly stack: readonly string[]
 }
 
-/** The stack trace limit. Node's default of 10 frames often ends inside a library, before the author's first frame. */
+/** The stack trace limit. Node's default of 10 frames often cuts the trace off inside a library, before the author's first frame. */
 const framesMax = 30
 const causesMax = 5
 
@@ -75,7 +75,7 @@ function loadInlineSourceMap(url: string): SourceMap | undefined {
     const encoded = code.slice(code.lastIndexOf(',') + 1)
     return new SourceMap(JSON.parse(Buffer.from(encoded, 'base64').toString()) as SourceMapPayload)
   } catch {
-    // The bundle's last line holds no valid source map, so its frames keep their positions in the bundle.
+    // The bundle's last line contains no valid source map. Stack frames then show positions in the bundle instead of the source files.
     return undefined
   }
 }

@@ -29,7 +29,7 @@ export interface Method<
   readonly anyPeer?: true
   /** Present if the method was defined as an HTTP route, for example with `get` or `post`. */
   readonly http?: HttpRoute
-  /** Present if the method comes from a `.proto` file. `http` then has its path. */
+  /** Present if the method comes from a `.proto` file. The field `http` then contains the method's gRPC path. */
   readonly grpc?: GrpcDefinition
 }
 
@@ -107,7 +107,8 @@ export function flow(input: ArgumentsSchema, output: ResultSchema, options?: Any
 /**
  * Defines the contract of one version of a class.
  *
- * @param name the name of the class in descriptors. It begins with a letter, and contains letters, digits, dots, dashes and underscores.
+ * @param name the name under which signed upgrades refer to the class. It begins with a letter, and contains letters, digits, dots, dashes
+ *   and underscores.
  */
 export function defineContract<const Name extends string, Methods extends Readonly<Record<string, Method>>>(
   name: Name,

@@ -6,7 +6,10 @@ export interface ProtoField {
   readonly type: string
   /** The field's modifier, such as `repeated`, `required` or `a map with string keys`. Absent for a plain field. */
   readonly form?: string
-  /** How a nested message is framed. Bundles built by Instar 0.3.0 lack this field and `default`. */
+  /**
+   * The wire encoding of a nested message: `LENGTH_PREFIXED` or `DELIMITED`. Bundles built by Instar 0.3.0 lack the fields `encoding` and
+   * `default`.
+   */
   readonly encoding?: string
   /** The value that a program reads if the field is not set. For an enum, it is a number. */
   readonly default?: string

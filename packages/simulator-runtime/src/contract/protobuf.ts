@@ -25,7 +25,10 @@ export function grpcMethods<Methods>(descriptors: string, paths: Readonly<Record
 /** The closed enums, for which programs drop any unknown number. In proto2, all enums are closed. */
 const closedEnums = new WeakSet<object>()
 
-/** Makes protobuf.js keep unknown numbers of closed enums, so that a translator sees them. The library has no public setting for that. */
+/**
+ * Makes protobuf.js keep the numbers that a closed enum does not define, instead of dropping them. A translator (a simulation object for a
+ * program) can then see those numbers. The library has no public setting for this.
+ */
 function makeEnumsOpen({ nestedArray }: protobuf.Namespace): void {
   for (const each of nestedArray) {
     if (each instanceof protobuf.Namespace) makeEnumsOpen(each)
@@ -45,7 +48,7 @@ function toMethod(root: protobuf.Root, path: string): Method {
   const toArguments = (args: unknown): unknown[] => {
     if (!Array.isArray(args) || args.length > 1) throw new TypeError('a gRPC method takes one request')
     const given: unknown = args[0] ?? {}
-    // A request from a gRPC caller is still encoded. Any other request gets its default values by being encoded and decoded.
+    // A request from a gRPC caller arrives encoded, so only decode it. Encode any other request first, because decoding fills in the default values.
     return [request.decode(given instanceof Uint8Array ? given : request.encode(given))]
   }
   return {
@@ -72,16 +75,16 @@ function toSide(type: protobuf.Type, isStream = false): GrpcSide {
 }
 
 /**
- * Whether a program can tell an unset field from its default value, not counting fields that are messages. In proto2 and in protobuf
- * editions, that is the default.
+ * Whether the field has explicit presence, which means that a program can tell an unset field from one with the default value. In proto2
+ * and in protobuf editions, fields have explicit presence by default. A field does not count merely because its type is a message.
  */
 function isOptional({ partOf, hasPresence, required, resolvedType }: protobuf.Field): boolean {
   return partOf !== null || (hasPresence && !required && !(resolvedType instanceof protobuf.Type))
 }
 
 /**
- * Removes the default values of unset optional fields. Otherwise a translator would forward them, and the program would assume that the
- * caller had set them.
+ * Removes the default values of unset optional fields. Otherwise a translator (the program's simulation object) would forward those values,
+ * and the program would assume that the caller had set them.
  */
 function removeUnsetFields(type: protobuf.Type, message: object, plain: object): void {
   for (const field of type.fieldsArray) {
@@ -119,7 +122,8 @@ function validateMessage(type: protobuf.Type, message: unknown): Record<string, 
   if (!isRecord(message)) throw new TypeError(`${nameOf(type)} must be an object`)
   const unknown = Object.keys(message).find(name => !Object.hasOwn(type.fields, name))
   const valueOf = ({ name }: protobuf.Field): unknown => (Object.hasOwn(message, name) ? message[name] : undefined)
-  // Allow unknown fields, such as those of another version, if no non-optional field is missing. Otherwise the unknown field is probably misspelt.
+  // Refuse an unknown field if a non-optional field is also missing, because the unknown field is then probably a misspelling. Otherwise
+  // allow it, because it may belong to another version.
   if (unknown !== undefined && type.fieldsArray.some(each => !isOptional(each) && valueOf(each) === undefined))
     throw new TypeError(`${nameOf(type)} has no field ${unknown}`)
   for (const field of type.fieldsArray) {

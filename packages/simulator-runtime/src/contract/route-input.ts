@@ -10,7 +10,10 @@ export interface RouteValidators {
 type ValidationResult = StandardSchemaV1.Result<unknown>
 type Arguments = readonly unknown[]
 
-/** Builds the validator of a route's only argument. The OpenAPI document reads its `parts`. @throws TypeError if the path is invalid */
+/**
+ * Builds the validator of a route's only argument. The validator exposes `parts`, from which the OpenAPI document is generated.
+ * @throws TypeError if the path is invalid
+ */
 export function createRouteInputValidator(path: string, parts: RouteValidators): StandardSchemaV1<Arguments> {
   const names = listPathParameters(path)
   const describe = (options: StandardJSONSchemaV1.Options): object => buildJsonSchema(names, parts, options)

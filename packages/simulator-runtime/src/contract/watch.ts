@@ -16,7 +16,10 @@ export interface WatchEvent<T> {
 export interface WatchOptions {
   /** Ends the iteration without an error. Leaving the loop ends the subscription too. */
   readonly signal?: AbortSignal | undefined
-  /** The `id` of an earlier event to resume from. The first new event has `isReset` set if the peer's state has been reverted since then. */
+  /**
+   * The `id` of an earlier event to resume from. If the peer's state has been reverted since that event, `isReset` is true in the first new
+   * event.
+   */
   readonly lastEventId?: string | undefined
 }
 

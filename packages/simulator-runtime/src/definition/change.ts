@@ -2,7 +2,7 @@ import type { StandardSchemaV1 } from '@standard-schema/spec'
 import type { Contract, DelegateOf, ObjectOf } from '../contract/contract.js'
 import type { SimulationContext } from './context.js'
 
-/** The values that a validator accepts. Converters work on these, so a field with a default can be absent. */
+/** The input type of a validator. Converters work on input values, before defaults are filled in, so a field with a default can be absent. */
 type Value<Type extends StandardSchemaV1> = StandardSchemaV1.InferInput<Type>
 
 /** How one type differs between two versions. Create it with {@link change}. */
@@ -38,13 +38,14 @@ export interface ValueChange<Old, New> {
 }
 
 /**
- * Converts the fields of an object. `up` and `down` get the whole object, and return only the fields that they compute. Instar converts all
- * other fields that both types have, including any that the function returns unchanged.
+ * Converts the fields of an object. `up` and `down` receive the whole object, and return only the fields that they compute. Instar
+ * automatically converts all other fields that both types have. A field that `up` or `down` returns unchanged counts as not computed, so
+ * Instar converts it too.
  */
 export interface FieldChange<Old, New, Renamed, Added extends keyof New, Removed extends keyof Old> {
   /** The new name of each renamed field, by its old name. */
   readonly renamed?: Renamed & Readonly<Record<Exclude<keyof Renamed, keyof Old>, never>>
-  /** The value that each new field has for old callers and old entries. */
+  /** The value to use for each new field when Instar converts an old caller's value or an old stored entry. */
   readonly added?: { readonly [Key in Added]: New[Key] }
   /** The value that old callers see for each field that the new type drops. */
   readonly removed?: { readonly [Key in Removed]: Old[Key] }
@@ -56,7 +57,10 @@ export interface FieldChange<Old, New, Renamed, Added extends keyof New, Removed
   readonly loses?: string
 }
 
-/** The return type of a converter. It must include each field that only `To` has. A nested object may keep its type from `From`. */
+/**
+ * The return type of an `up` or `down` function. It must include each field that only `To` has, unless the field is declared as renamed,
+ * added or removed (`Explained`). A nested object may keep its type from `From`.
+ */
 type Computed<From, To, Explained> = {
   readonly [Key in keyof To as Exclude<Key, keyof Declared<From> | Explained>]: To[Key]
 } & {
@@ -103,16 +107,20 @@ export function change<
 }
 
 /**
- * The types of the stored JSON values, by name. A name is a sublevel, a key, or a key prefix up to a `/`. Nested sublevels are joined by
- * `/`, and `*` stands for any text without `/`. The longest matching name applies.
+ * The types of the stored JSON values. Each name in this record selects entries of the state. It is the name of a sublevel (a named section
+ * of the state), a key, or a key prefix up to a `/`. Nested sublevels are joined by `/`, and `*` stands for any text without `/`. If
+ * several names match an entry, the longest applies.
  *
- * Each value is the old type, or a pair of the old and the new type.
+ * Each value in this record is the old type, or a pair of the old and the new type.
  */
 export type StoredTypes = Readonly<
   Record<string, StandardSchemaV1 | readonly [old: StandardSchemaV1, next: StandardSchemaV1]>
 >
 
-/** Methods of a derived simulation object that are written by hand. A string refuses every call, with that reason. */
+/**
+ * The hand-written methods of a derived simulation object. If a method is given as a string, every call to it is refused, and the string is
+ * the reason.
+ */
 export type MethodsByHand<Serves extends Contract, Delegate extends Contract> = {
   readonly [M in keyof Serves['methods']]?:
     | string

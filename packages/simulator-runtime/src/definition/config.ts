@@ -6,8 +6,8 @@ export type ConfigValues = Readonly<Record<string, string>>
 /** The options with which a class declares its configuration. */
 export interface ConfigOptions<Config = unknown> {
   /**
-   * Validates the operator's {@link ConfigValues} and returns `ctx.config`. The validator must be synchronous. It must accept unknown keys,
-   * because they may be meant for other versions.
+   * Validates the operator's {@link ConfigValues} and returns the value of `ctx.config`. The validator must be synchronous. It must accept
+   * unknown keys, because they may be meant for other versions.
    */
   readonly config?: StandardSchemaV1<unknown, Config>
   /**

@@ -32,19 +32,20 @@ export interface ObjectContext<Config = unknown> {
   /** The id of this peer. `ctx.peer` and `ctx.after` accept it like any other id. */
   readonly id: string
   /**
-   * True while a shadow method repeats a command of another version. The code should then skip external effects, such as a webhook. In a
-   * twin's shadow, {@link after}, {@link setTimer} and {@link clearTimer} do nothing, because the original command has already made these
-   * calls.
+   * True while a shadow method mirrors a command of another version. The code should then skip external effects, such as a webhook. When a
+   * twin mirrors a command, {@link after}, {@link setTimer} and {@link clearTimer} do nothing, because the original command has already
+   * made these calls.
    */
   readonly isShadow: boolean
   /**
    * Returns a header of the HTTP request, with `name` matched case-insensitively. All versions and all steps of a flow read the same
-   * values. Callers that do not use HTTP have no header but `traceparent`. The class must declare `headers: true`.
+   * values. For a call that does not use HTTP, only `traceparent` is available. The class must declare `headers: true`.
    */
   header(name: string): string | undefined
   /**
-   * Sets a header of the HTTP response, if the call succeeds. Each `Set-Cookie` adds a cookie, and any other name replaces its earlier value.
-   * It does nothing in a shadow or a watched query. The class must declare `headers: true`.
+   * Sets a header of the HTTP response. The header is sent only if the call succeeds. Each `Set-Cookie` adds a cookie, and any other header
+   * replaces its earlier value. This method does nothing in a shadow method (which mirrors another version's command) or in a watched
+   * query. The class must declare `headers: true`.
    */
   setHeader(name: string, value: string): void
   /**
@@ -55,8 +56,8 @@ export interface ObjectContext<Config = unknown> {
    */
   redirect(url: string, status?: 301 | 302 | 303 | 307 | 308): void
   /**
-   * Returns the members that run the contract's class, at any version, sorted by id. The list includes this peer if it is one of them, and
-   * members that are down. It stays the same during a request: in all versions, and in all steps of a flow.
+   * Returns the members that run the contract's class, at any version, sorted by id. The list includes members that are down. It also
+   * includes this peer, if this peer runs the class. The list stays the same during a request: in all versions, and in all steps of a flow.
    *
    * @param options `group` selects the members of one group
    */
@@ -67,8 +68,9 @@ export interface ObjectContext<Config = unknown> {
    */
   now(): number
   /**
-   * Returns a random number from 0 up to, but not including, 1. It comes from the request's cryptographic stream, which has a secret seed of
-   * 256 bits. All versions share that stream, and a shadow gets the same values as its command.
+   * Returns a random number from 0 up to, but not including, 1. It comes from the request's cryptographic stream, which has a secret seed
+   * of 256 bits. All versions share that stream, and a shadow method (which mirrors a command in another version) draws the same values as
+   * the original command.
    */
   random(): number
   /** Returns up to 65,536 bytes from the stream of {@link random}. They are safe for tokens, salts and keys. */
@@ -76,11 +78,12 @@ export interface ObjectContext<Config = unknown> {
   /** Returns a UUID of version 4 from the stream of {@link random}. */
   randomUUID(): string
   /**
-   * Returns a stub for the object of another peer. Its calls reach a version that serves `contract` (R2). A class must list every contract
-   * except its own in `calls`. That also applies to {@link after} and {@link setTimer}.
+   * Returns a stub for the object of another peer. Its calls reach a version that serves `contract` (R2). The class must list `contract` in
+   * its `calls` option, unless it is the class's own contract. The same rule applies to {@link after} and {@link setTimer}.
    *
    * - A query can only call queries.
-   * - A flow can call all methods. A call that the flow has started continues after the flow has ended, until the deadline or a switch.
+   * - A flow can call all methods. A call that the flow has started continues after the flow has ended, until the deadline or until the
+   *   peer switches to other code.
    * - A command cannot call other peers, because commands that wait for each other could deadlock (§9). Such a call fails with
    *   `OutgoingCallInCommand`. Use {@link after}, or make the method a flow.
    */
@@ -90,7 +93,7 @@ export interface ObjectContext<Config = unknown> {
    * call once, in the order in which this object made them (§9, §12). The command cannot see the results. Refused calls are logged and
    * counted.
    *
-   * @throws CallError `Busy` if too many calls are waiting to be sent. Do not catch this error, so that the caller retries.
+   * @throws CallError `Busy` if too many calls are waiting to be sent. Let this error propagate, so that the command's caller retries.
    */
   after<C extends Contract>(peer: string, contract: C): SendsOf<C>
   /**
@@ -108,7 +111,7 @@ export interface ObjectContext<Config = unknown> {
   /** Removes the timer with this name, if there is one. Only a command can do this. */
   clearTimer(name: string): void
   /**
-   * Returns the commands and queries of this object, for use in a flow. Each call is atomic and works like a call from another program.
+   * Returns the commands and queries of this object, for use in a flow. Each call is atomic and works like a call from an outside client.
    *
    * @param contract the contract that this class or simulation object implements
    */
@@ -117,15 +120,15 @@ export interface ObjectContext<Config = unknown> {
 
 /**
  * The context of a simulation object, which serves a version that the peer does not run. A simulation object has its own state and can call
- * its delegate. The delegate serves the neighbouring version that is closer to the running object, or is that object itself. `config` is
- * the configuration of the upgrade's new class.
+ * its delegate. The delegate is either the running object, or the simulation object that is one version closer to the running object.
+ * `config` is the configuration of the upgrade's new class.
  */
 export interface SimulationContext<Delegate extends Contract, Config = unknown> extends ObjectContext<Config> {
   readonly delegate: DelegateOf<Delegate>
 }
 
 /**
- * The type of Node's `Buffer`, or `Uint8Array` where Node's types are missing. Web pages import this package with their contract, and
- * compile without those types.
+ * The type of Node's `Buffer`, or `Uint8Array` if Node's type declarations are missing. The fallback is for web pages, which import this
+ * package through their contract and are compiled without those declarations.
  */
 type NodeBuffer = typeof globalThis extends { Buffer: { isBuffer(value: unknown): value is infer B } } ? B : Uint8Array

@@ -17,17 +17,21 @@ export type ReadEntry = (entry: MappedEntry) => void | Promise<void>
 
 /** The options that relate a class to other contracts and to earlier upgrades. */
 export interface ClassRelations {
-  /** The other contracts that the class calls. Peers keep serving them while a member runs this class. */
+  /** The other contracts that the class calls. Peers keep serving those contracts as long as any member of the network runs this class. */
   readonly calls?: readonly DeclaredCall[]
-  /** Corrected copies of earlier upgrades (`defineUpgrade`). Their past simulation objects replace those that peers still serve. */
+  /**
+   * Corrected copies of earlier upgrades (results of `defineUpgrade`). If peers still use the past simulation object of such an upgrade,
+   * they replace it with the corrected one.
+   */
   readonly simulations?: ReadonlyArray<{ readonly instar: 'upgrade' }>
 }
 
 /** The option that notifies a class when the members of the network change. */
 export interface MemberOptions<C extends Contract = Contract> {
   /**
-   * The name of a command or flow without arguments. It runs at the first start, and whenever the ids, labels or groups change among the
-   * members of this class or of a class in `calls`. It runs like a timer with `anyVersion`.
+   * The name of a command or flow without arguments. The method runs when the object first starts, and whenever the watched members change
+   * in their ids, labels or groups. The watched members are those that run this class or a class in `calls`. The method runs like a timer
+   * with `anyVersion`, so it is called at whichever version is running.
    */
   readonly onMembersChanged?: {
     [M in keyof TimersOf<C>]: TimersOf<C>[M] extends () => void ? M : never
@@ -41,7 +45,10 @@ export interface ClassOptions<Config = unknown> extends ConfigOptions<Config>, C
   readonly assets?: string
   readonly initialize?: Initialize
   readonly readEntry?: ReadEntry
-  /** Allows `ctx.header`, `ctx.setHeader` and `ctx.redirect`. The peer then refuses commands and flows from foreign web pages. */
+  /**
+   * Allows `ctx.header`, `ctx.setHeader` and `ctx.redirect`. The peer then refuses commands and flows from web pages of other origins, to
+   * prevent cross-site request forgery.
+   */
   readonly headers?: boolean
 }
 
@@ -53,7 +60,10 @@ export interface ClassDefinition<C extends Contract = Contract> extends ConfigOp
   readonly instar: 'class'
   readonly format: 1
   readonly contract: C
-  /** The type `object` is precise enough, because {@link defineClass} has already checked the class against the contract. */
+  /**
+   * The author's class. Its instances need no more precise type than `object`, because {@link defineClass} has already checked the class
+   * against the contract.
+   */
   readonly implementation: new (ctx: ObjectContext) => object
   readonly initialize?: Initialize
   readonly readEntry?: ReadEntry
@@ -66,8 +76,8 @@ export interface ClassDefinition<C extends Contract = Contract> extends ConfigOp
   /** Present if the class was defined with `defineProgram`. */
   readonly program?: ProgramDefinition
   /**
-   * The folder of the web page's files. Only the build reads this field. `folder` is relative to the source file that the stack trace of
-   * `callSite` shows.
+   * The folder of the web page's files. Only the build reads this field. `folder` is relative to the source file that called `defineClass`.
+   * The build finds that file in the stack trace of `callSite`.
    */
   readonly assets?: { readonly folder: string; readonly callSite: Error }
 }

@@ -51,8 +51,9 @@ export function defineProgram<C extends Contract>(
 }
 
 /**
- * Defines the `transform` or `reverse.transform` of an upgrade as a command of the new program. The command changes `{data}`, and exits
- * with 0. It must change nothing else, because the peer also runs it in rehearsals (dry runs of the upgrade).
+ * Defines the `transform` or `reverse.transform` of an upgrade as a command of the new program. The command converts the data folder
+ * `{data}`, and exits with code 0. The command must change nothing else, because the peer also runs it in rehearsals (dry runs of the
+ * upgrade).
  */
 export function migrate(command: readonly string[]): Migration {
   const refuse = (): never => {
@@ -87,7 +88,10 @@ function assertConsistentOptions(name: string, options: ProgramOptions): void {
     throw new TypeError(`A copy of the replicated program ${name} could join the real cluster: remove \`rehearse\`.`)
 }
 
-/** Returns a class whose methods send their routes to the running program. @throws TypeError if a method is not a route */
+/**
+ * Returns a class whose methods forward each call to the running program, as a request to the method's route.
+ * @throws TypeError if a method is not a route
+ */
 export function createProgramProxyClass(contract: Contract): ClassDefinition['implementation'] {
   class Program {
     constructor(readonly ctx: object) {}

@@ -51,17 +51,23 @@ interface CommonUpgradeInit<From extends Contract, To extends Contract> {
   /** The contract of the old class. In a twin upgrade, pass the old class itself if that class has an initial state, a configuration, `calls` or `headers`. */
   readonly from: From | ClassDefinition<From>
   readonly to: ClassDefinition<To>
-  /** Further contracts that the simulation objects call. They may always call `from`, `to`, and the `calls` of the new class or a twin's old class. */
+  /**
+   * Further contracts that the simulation objects call. These contracts need not be listed: `from`, `to`, those in the new class's `calls`,
+   * and, in a twin upgrade, those in the old class's `calls`.
+   */
   readonly calls?: readonly DeclaredCall[]
   /** Checks the new state as a whole. The `readEntry` function of the new class checks only individual entries. */
   readonly verify?: Verify
   /** How the peer decides whether the trial is successful (§15). */
   readonly health?: HealthInit<To>
-  /** The names of the data that the upgrade removes on purpose, as with `--drops`. Any other data loss stops the release before its switch (R28). */
+  /**
+   * The names of the data that the upgrade removes on purpose, as with `--drops`. Any other data loss stops the release before the peer
+   * switches to it (R28).
+   */
   readonly drops?: readonly string[]
 }
 
-/** An upgrade whose two direct simulation objects, transform and reverse transform are derived from its changed types. */
+/** An upgrade that lists only its changed types. From them, Instar derives the two simulation objects, the transform and the reverse transform. */
 export interface DerivedUpgradeInit<From extends Contract, To extends Contract> extends CommonUpgradeInit<From, To> {
   /** One `change(…)` for each type that differs. New methods, new optional fields and arguments that accept more values need no change. */
   readonly changes: readonly Change[]
@@ -72,11 +78,11 @@ export interface DerivedUpgradeInit<From extends Contract, To extends Contract> 
   readonly stored?: StoredTypes
   /** The new name of each renamed method, by its old name. */
   readonly renamed?: { readonly [M in keyof From['methods']]?: keyof To['methods'] }
-  /** Methods of the new contract that are written by hand, for a peer that still runs the old class. */
+  /** Hand-written methods of the new contract. They serve new callers on a peer that still runs the old class. */
   readonly future?: MethodsByHand<To, From>
-  /** Methods of the old contract that are written by hand, for a peer that runs the new class. */
+  /** Hand-written methods of the old contract. They serve old callers on a peer that runs the new class. */
   readonly past?: MethodsByHand<From, To>
-  /** Replaces `stored` if the layout of the state changes, or if `to` is a program. */
+  /** A hand-written transform. Use it instead of `stored` if the layout of the state changes, or if `to` is a program. */
   readonly transform?: Transform | EntriesTransform
   /** The reverse of `transform`. */
   readonly reverse?: ReverseInit
@@ -151,7 +157,7 @@ export interface UpgradeDefinition<From extends Contract = Contract, To extends 
   readonly past?: SimulationDefinition
   /** All contracts that the simulation objects call, besides the two of the upgrade. */
   readonly calls?: readonly DeclaredCall[]
-  /** Present if the simulation objects may use headers, because one of the two classes does. */
+  /** Present if the simulation objects may use HTTP headers. They may if the old or the new class uses headers. */
   readonly headers?: true
   /** Converts the whole state at once. At most one of `transform`, `entries` and `map` is present. */
   readonly transform?: Transform
@@ -225,7 +231,7 @@ function deriveCode<From extends Contract, To extends Contract>(from: From, init
 
 type KindOption = 'changes' | 'stored' | 'renamed' | 'twin' | 'transform' | 'reverse'
 
-/** Refuses options that would have no effect, and a derived upgrade that does not declare how its stored data is converted. */
+/** Throws if an option would have no effect, or if a derived upgrade does not declare how its stored data is converted. */
 function assertCompatibleOptions(init: { readonly to: ClassDefinition } & Partial<Record<KindOption, unknown>>): void {
   const { to, changes, stored, renamed, twin, transform, reverse } = init
   if (changes === undefined) {

@@ -12,7 +12,10 @@ export interface EntriesTransform {
   readonly entries: EntryTransform
   /** Called for each entry of the future simulation object's state. Use it to carry over data that only the new version stores. */
   readonly futureEntries?: EntryTransform
-  /** Starts the new state empty, without the new class's initial state. An initial entry that the old class has deleted then does not reappear. */
+  /**
+   * If true, the new state starts empty, and not with the initial entries of the new class. Use it so that an initial entry does not
+   * reappear after the old class has deleted it.
+   */
   readonly startsEmpty?: boolean
 }
 

@@ -7,8 +7,8 @@ type QueryNames<C extends Contract> = {
   string
 
 /**
- * How the peer decides whether the trial of the new class is successful (§15). These settings are copied into the descriptor. `instar
- * upgrade build --health` can override individual settings.
+ * How the peer decides whether the trial of the new class is successful (§15). These settings are copied into the upgrade's signed
+ * descriptor. `instar upgrade build --health` can override individual settings.
  */
 export interface HealthInit<To extends Contract> {
   /** If false, the rehearsal replays no recent requests and no stored entries. Default: true. */

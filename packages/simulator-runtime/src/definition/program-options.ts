@@ -2,9 +2,9 @@ import type { Program } from '@instar/core'
 import type { DeclaredCall } from '../contract/contract.js'
 
 /**
- * Describes a program that keeps its state in a directory. Commands run without a shell, in the folder with the program's
- * files. In a command, the peer replaces `{data}` by the directory, the name of an endpoint by its port, `{node}` by its own Node.js, and `{NAME}` by a
- * value that `config` lists.
+ * Describes a program that keeps its state in a directory. Commands run without a shell, in the folder with the program's files. The peer
+ * replaces these placeholders in a command: `{data}` by the state's directory, an endpoint's name in braces by that endpoint's port,
+ * `{node}` by the peer's own Node.js, and `{NAME}` by the value of a name that `config` lists.
  */
 export interface ProgramOptions {
   /** The folder or `.tar.gz` with the program's files, relative to the module being built. Can also be one per platform (`linux-x64`, …). */
@@ -13,8 +13,8 @@ export interface ProgramOptions {
   readonly run: readonly string[]
   /**
    * The health check used at startup, during the trial and by the watchdog. It is a path that responds to GET with a 2xx status, `'grpc'`
-   * for gRPC's health service, or a command that exits with 0. The default `'port'` only runs the checks of the endpoints. An open port
-   * alone cannot detect a frozen program.
+   * for gRPC's health service, or a command that exits with 0. The default, `'port'`, only checks the program's endpoints. A check that
+   * merely finds a port open cannot detect a frozen program.
    */
   readonly ready?: string | readonly string[]
   /** The names of the values that the operator must set with `instar service config --set`. The program also gets them as environment variables. */
@@ -24,7 +24,10 @@ export interface ProgramOptions {
    * with the name `port`, or one gRPC endpoint if the contract comes from a `.proto` file.
    */
   readonly endpoints?: Program['endpoints']
-  /** The contracts of other programs that this one calls through `{members}`. Peers keep serving them while a member runs this program. */
+  /**
+   * The contracts of other programs that this program calls, at the addresses in the file `{members}`. Peers keep serving these contracts
+   * as long as any member runs this program.
+   */
   readonly calls?: readonly DeclaredCall[]
   /**
    * Runs the program in its own network namespace, where only its endpoints are reachable from outside. Peers need a sandbox and the tool
@@ -33,8 +36,8 @@ export interface ProgramOptions {
   readonly privateNetwork?: boolean
   /**
    * Whether a rehearsal (a dry run of the upgrade) starts the program on a copy of the data, while the real program keeps running. Pass a
-   * command to start the copy with that command instead of `run`. The copy runs in isolation, without a network. `false` also
-   * skips the migration. Default: true.
+   * command to start the copy with that command instead of `run`. The copy runs in isolation, without a network. If this is `false`, the
+   * rehearsal neither starts the program nor runs the migration. Default: true.
    */
   readonly rehearse?: boolean | readonly string[]
   /**
@@ -43,15 +46,15 @@ export interface ProgramOptions {
    */
   readonly replicated?: boolean
   /**
-   * A second check of a replicated program, as a path or a command. It must pass only when this member has the current data of its
-   * cluster. Until then, the member counts as down, and the next member does not upgrade.
+   * A second check of a replicated program, as a path or a command. It must fail until this member has caught up with the data of its
+   * cluster. While it fails, the member counts as down, and the next member does not upgrade.
    */
   readonly caughtUp?: string | readonly string[]
   /** How long `ready` and `caughtUp` must keep passing before the member counts as up. Default: 10 seconds for a replicated program. */
   readonly caughtUpMs?: number
   /**
    * A check that fails while the program has work in progress, such as a backup or a background migration. It is an HTTP path or a command.
-   * The next release waits until the check passes, but a rollback or a repair does not.
+   * The next release waits until the check passes, but a rollback or a repair (a release that supersedes bad versions) does not wait.
    */
   readonly settled?: string | readonly string[]
   /**
@@ -83,7 +86,10 @@ export interface ProgramOptions {
   readonly processes?: Readonly<Record<string, ProcessOptions>>
   /** The name of the main process, which `run` starts. Default: `main`. */
   readonly name?: string
-  /** The processes that must be ready, or have run once, before this one starts. They also run during a migration. */
+  /**
+   * The processes that must be ready before this process starts. A one-shot process in this list must have run to completion. The listed
+   * processes also run during a migration.
+   */
   readonly after?: readonly string[]
 }
 

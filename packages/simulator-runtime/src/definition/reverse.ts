@@ -41,11 +41,11 @@ export interface ReverseStates {
 export interface ReverseEntries {
   /** Called for each entry of the new object's state. */
   readonly entries: ReverseEntry
-  /** Called for each entry of the past simulation object's state. This restores data that the new object does not have. */
+  /** Called for each entry of the past simulation object's state. Use it to restore data that the new object does not have. */
   readonly pastEntries?: ReverseEntry
   /**
-   * Set this if `entries` itself writes every entry that loses data to `aside`, where the peer keeps it for the operator. By default, the
-   * peer keeps the whole new state.
+   * Set this if the `entries` function itself saves each entry that would lose data, by writing it to `aside`. The peer then keeps only
+   * those entries for the operator. By default, the peer keeps the whole new state.
    */
   readonly setsAside?: boolean
 }
@@ -59,7 +59,7 @@ export interface ReverseEntryStates {
   /** The state of the simulation object that has served the old version during the trial. Empty if there was none. */
   readonly pastState: MappingReads
   readonly oldState: MappingWrites
-  /** Takes the entries that lose data in the rollback, which the peer keeps for its operator. Used only with `setsAside`. */
+  /** Write each entry that would lose data in the rollback here. The peer keeps these entries for its operator. Used only if `setsAside` is true. */
   readonly aside: MappingWrites
 }
 

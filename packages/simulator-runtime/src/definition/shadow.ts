@@ -7,8 +7,8 @@ export type CommandNames<C extends Contract> = keyof CommandsOf<C>['methods'] & 
 type ResultOf<C extends Contract, M extends keyof C['methods']> = StandardSchemaV1.InferInput<C['methods'][M]['output']>
 
 /**
- * The argument of a shadow method (`$m`). It describes a command that the other version has run (§7). Use `before` and `after` to query the
- * other version as it was before and after the command.
+ * The argument of a shadow method: a method `$m` that mirrors the other version's command `m`. The argument describes the command that has
+ * just run (§7). Use `before` and `after` to query the other version as it was before and after the command.
  */
 export interface Shadowed<Delegate extends Contract, M extends CommandNames<Delegate>> {
   /** The validated arguments of the command. */
@@ -19,8 +19,8 @@ export interface Shadowed<Delegate extends Contract, M extends CommandNames<Dele
 }
 
 /**
- * A call that a shadow method (`$m`) returns to describe the change it made, in terms of its own version. The call is never executed. It
- * only serves as the input for the next version's shadow methods. Create it with {@link callsOf}.
+ * A call that a shadow method (`$m`) returns to describe its change as a command of its own version. The call is never executed. It only
+ * serves as the input for the next version's shadow methods. Create it with {@link callsOf}.
  */
 export interface EquivalentCall<C extends Contract = Contract> {
   readonly contract: C
@@ -30,14 +30,14 @@ export interface EquivalentCall<C extends Contract = Contract> {
 }
 
 /**
- * A shadow method returns `opaque` if it cannot express a change as calls to its own version. Versions further from the running object then
- * miss the change. If such a version has its own state, the peer stops serving it.
+ * A shadow method (`$m`) returns `opaque` if it cannot express a change as calls to its own version. The change then cannot be passed on to
+ * the versions that are further from the running version. If such a version has its own state, the peer stops serving that version.
  */
 export const opaque = 'opaque' as const
 
 /**
- * The result of a shadow method: calls to its own version that have the same effect as the mirrored command. One call is typical. An empty
- * list means that nothing changed.
+ * The result of a shadow method, which mirrors a command of another version. It lists the calls that would have the same effect in the
+ * shadow method's own version. One call is typical. An empty list means that nothing changed.
  */
 export type ShadowAnswer<Serves extends Contract> = ReadonlyArray<EquivalentCall<Serves>> | typeof opaque
 

@@ -21,7 +21,7 @@ interface SimulationOptions<Serves extends Contract, Refused> {
   readonly readEntry?: ReadEntry
 }
 
-/** A simulation object that sees only the calls of its own version. This is the default. */
+/** A simulation object that handles only the calls of its own version, and is not notified of calls to other versions. This is the default model. */
 export interface DirectInit<Delegate extends Contract, Serves extends Contract, Refused> extends SimulationOptions<
   Serves,
   Refused
@@ -31,9 +31,9 @@ export interface DirectInit<Delegate extends Contract, Serves extends Contract, 
 }
 
 /**
- * A simulation object that mirrors its delegate's commands in its own state (R11, §7). The delegate serves the next version toward the
- * running object. For every command `m` of the delegate, the simulation class needs a method `$m`, called a shadow. The shadow runs after
- * the command, in the same atomic step.
+ * A simulation object that mirrors its delegate's commands in its own state (R11, §7). The delegate is the object to which it passes its
+ * calls, and is one version closer to the running version. For every command `m` of the delegate, the simulation class needs a method `$m`,
+ * called a shadow. The shadow runs after the command, in the same atomic step.
  */
 export interface ShadowedInit<
   Delegate extends Contract,
@@ -49,9 +49,9 @@ export interface ShadowedInit<
 }
 
 /**
- * A simulation object that also intercepts all calls to its delegate, which serves the version one step closer to the running one (R11). An
- * interceptor has one class for each of the two versions, and both classes share one state. It cannot refuse any of the delegate's methods,
- * so `disallow` applies only to the simulated version.
+ * A simulation object that also intercepts all calls to its delegate (R11). The delegate is the object that serves the version one step
+ * closer to the running version. An interceptor has two classes, one for the simulated version and one for the delegate's version, and both
+ * share one state. It cannot refuse any of the delegate's methods, so `disallow` applies only to the simulated version.
  */
 export interface InterceptorInit<Delegate extends Contract, Serves extends Contract, Refused> extends SimulationOptions<
   Serves,
@@ -59,7 +59,7 @@ export interface InterceptorInit<Delegate extends Contract, Serves extends Contr
 > {
   readonly model: 'interceptor'
   readonly implementation: SimulationClass<Delegate, Omit<ObjectOf<Serves>, keyof Refused>>
-  /** The class that intercepts calls to the delegate's version. */
+  /** The class that handles the calls addressed to the delegate's version, in place of the delegate. */
   readonly instead: SimulationClass<Delegate, ObjectOf<Delegate>>
 }
 
@@ -75,10 +75,13 @@ export interface SimulationDefinition {
   readonly config?: NonNullable<ConfigOptions['config']>
   readonly model: 'direct' | 'shadowed' | 'interceptor' | 'twin'
   readonly implementation: new (ctx: never) => object
-  /** Only for an interceptor: the class that gets the calls for the delegate. */
+  /** The class that handles the calls addressed to the delegate's version, in place of the delegate. Present only for the model `interceptor`. */
   readonly instead?: new (ctx: never) => object
   readonly disallow: Readonly<Record<string, string>>
-  /** Only for a derived simulation object: the validators that replace those of the contract's arguments. */
+  /**
+   * The argument validators to use instead of the contract's own, by method. Present only if Instar has derived this simulation object from
+   * the upgrade's changes.
+   */
   readonly inputs?: ReadonlyMap<string, StandardSchemaV1['~standard']>
   readonly initialize?: Initialize
   readonly readEntry?: ReadEntry

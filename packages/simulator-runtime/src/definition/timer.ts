@@ -1,4 +1,4 @@
-/** The value of `ctx.caller` in a method that a timer runs, and in the steps of such a flow. No peer or client can have this id. */
+/** The value of `ctx.caller` in a command or flow that a timer runs, including all steps of that flow. No peer or client can have this id. */
 export const timerCaller = 'timer'
 
 /** When a timer runs its command. Set at least one of `afterMs`, `atMs` and `everyMs`. Do not combine `afterMs` with `atMs`. */
@@ -10,8 +10,8 @@ export interface TimerOptions {
   /** Repeats the command at this interval (at least 100 ms). After several missed runs, the command runs only once to catch up. */
   readonly everyMs?: number
   /**
-   * If true, the timer calls the version that the peer runs when the timer fires. By default, it calls the contract that it names. With this
-   * option, every version must have the command, with the same arguments.
+   * If true, the timer calls whichever version the peer runs when the timer fires. Every version must then have the command, with the same
+   * arguments. By default, the timer calls the contract that was passed to `ctx.setTimer`.
    */
   readonly anyVersion?: boolean
 }

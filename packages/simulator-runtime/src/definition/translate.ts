@@ -11,7 +11,10 @@ export type Translators<Serves extends Contract, Delegate extends Contract> = {
   ) => ReturnType<ObjectOf<Serves>[M]>
 }
 
-/** The names of the routes that have the same type in both contracts. For gRPC methods, the build compares the messages. */
+/**
+ * The names of the routes that have the same type in both contracts. A gRPC method is included whatever its type, because its messages are
+ * compared later, when the upgrade is built.
+ */
 export type SharedRoutes<A extends Contract, B extends Contract> = {
   [M in keyof A['methods'] & keyof B['methods']]: A['methods'][M] extends B['methods'][M] | { readonly grpc: object }
     ? M
@@ -20,8 +23,8 @@ export type SharedRoutes<A extends Contract, B extends Contract> = {
 
 /**
  * Builds the `future` or `past` simulation class of an upgrade from one function for each route. A route needs no function if both
- * contracts share its definition, for example through `...v1.methods`. A gRPC method needs none if its messages have only gained fields.
- * Every other route needs a function, or an entry in `disallow`.
+ * contracts share its definition, for example through `...v1.methods`. A gRPC method needs no function if its messages have only gained
+ * fields. Every other route needs a function, or an entry in `disallow`.
  *
  * @param serves the contract that callers use
  * @param delegate the contract that the functions call
@@ -63,8 +66,8 @@ export function translate<Serves extends Contract, Delegate extends Contract, Gi
 }
 
 /**
- * Returns a method that forwards a gRPC call by re-encoding its messages, with the same effect as piping the bytes. It runs only if a
- * version nearer to the program translates the call.
+ * Returns a method that forwards a gRPC call by re-encoding its messages, which has the same effect as piping the bytes. The method runs
+ * only if the call must be translated later on its way to the program, by another version's simulation object.
  */
 function createPassThroughMethod({ grpc: own }: Method, name: string, { grpc: other }: Method) {
   const convert = (message: unknown, from?: GrpcSide, to?: GrpcSide): unknown =>

@@ -35,7 +35,7 @@ export interface ApplyHostPlanInit extends MetaRecordContext, Pick<HostRuntimeIn
   readonly onChanged?: (change: StateVersionChange) => Promise<void>
   /**
    * Called after each transform of an upgrade, while its input and output states still exist, so that a rehearsal can count their entries.
-   * It is not called for a twin's mapping.
+   * It is not called for the `map` function of a twin upgrade.
    */
   readonly onTransformed?: ((transformed: CompletedTransform) => Promise<void>) | undefined
 }

@@ -95,7 +95,8 @@ function* planUpgrades(
           className,
           meta: { ...start, walked: { className: plan.className, meta: now } }
         })
-      // Retain the old state, so that the operator can restore it. If the rollback mode is `copy`, this happens later, at the commit.
+      // Retain the old state, so that the operator can restore it. If the rollback mode is `copy`, the old state is still the rollback's
+      // target, and is added to the retained states only at the commit.
       const meta = plan.rollback?.by === 'copy' ? now : retainOldObjectState(now, start, nowMs)
       return writeMetaRecord(init, { className: plan.className, meta })
     }
@@ -103,7 +104,10 @@ function* planUpgrades(
   }
 }
 
-/** Whether an interrupted upgrade can resume from its checkpoint. The checkpoint must still match the plan's steps and its rollback mode. */
+/**
+ * Whether an interrupted multi-version upgrade can resume from its checkpoint, the result of its last finished step. The checkpoint must
+ * still match the steps and the rollback mode of the host plan.
+ */
 function canResumeUpgrade(
   { steps, rollback }: HostPlan,
   from: number,
@@ -126,11 +130,11 @@ function planUpgradeStep(
   if (twin !== undefined) return { to: twin }
   const generation = meta.generation + 1
   const name = createKeySpaceNamer(generation, init.random)
-  // The previous host has built this state in advance, and no call has changed anything since.
+  // `prepared` is a new state that the previous host has built in advance. It can be used as it is, because no call has changed the old state since.
   const isPrepared = transform === 'entries' && prepared?.chainId === step.chainId
   const made = isPrepared ? prepared : { object: name('object', toRevision), past: name('past', fromRevision) }
-  // A program gets a new state even without a migration, because it may change its files and then fail. A program that replicates its data
-  // in its own cluster never gets a new state.
+  // A program needs a separate state for the new version even without a migration, because the new version may change the files and then
+  // fail. The exception is a program that replicates its data in its own cluster: all its versions share one state.
   const isNew = program === undefined ? transform !== 'none' : program.replicated !== true
   const isSameContract = fromRevision === toRevision
   const { [String(toRevision)]: used, ...future } = meta.spaces.future
@@ -152,8 +156,8 @@ function planUpgradeStep(
 }
 
 /**
- * If the rollback mode is `copy`, adds the state from before the upgrade to the record. A multi-version upgrade keeps the state from before
- * its first step.
+ * If the rollback mode is `copy`, records the state from before the upgrade in the `meta` record, as the rollback's target. In a
+ * multi-version upgrade, this is the state from before the first step.
  */
 async function addRollbackCopy(
   init: MetaRecordContext,
@@ -195,8 +199,8 @@ function* planReverseTransforms(
 }
 
 /**
- * Returns the change for a rollback without a transform. The old version either reuses the current state, or gets the copy from before the
- * upgrade.
+ * Plans a rollback that runs no transform. The old version either reuses the current state, or returns to the copy of the state from before
+ * the upgrade.
  */
 function planRollbackToExistingState(init: MetaRecordContext, from: StateMeta): StateVersionChange {
   const { className, object, rollBack, undoneExtensions } = init.plan
@@ -234,8 +238,8 @@ function createMissingUpgradeError(current: number, { object }: HostPlan): Insta
 }
 
 /**
- * Returns the writes that reset an object's timers, and the calls that it has queued for itself, to their values before the upgrade. They
- * then match the restored copy of its state.
+ * Returns the writes that reset an object's timers and its queued calls to itself to their values from before the upgrade. After a
+ * rollback, these timers and calls must match the restored copy of the state.
  */
 async function buildPendingWorkUndo(db: BinaryLevelDatabase, meta: StateMeta): Promise<WriteLayer> {
   const prefix = toKeySpacePrefix(toUndoKeySpace(meta))
@@ -246,8 +250,8 @@ async function buildPendingWorkUndo(db: BinaryLevelDatabase, meta: StateMeta): P
 }
 
 /**
- * Copies every state that the new version would modify in place, so that a rollback can restore the unchanged data (§8). These include the
- * states of simulation objects, and states that the upgrade does not convert.
+ * Copies every state that the new version would modify in place, so that a rollback can restore the unchanged data (§8). This applies to
+ * the states of simulation objects, and to any state that the upgrade does not convert.
  */
 async function copyStatesForRollback(
   init: MetaRecordContext,

@@ -4,7 +4,8 @@ import { markUniqueWrites, unmarkUniqueWrites } from '../state/set-aside.js'
 
 /**
  * Returns the new `meta` record if a running host can switch to the plan, or `undefined` if a new process is needed. A running host can
- * switch only if it needs no new code and no new state: for a twin upgrade, its rollback, or the end of a trial (§8, §10).
+ * switch only if the plan needs no new code and no new state. This is the case for a twin upgrade, for its rollback, and for the end of a
+ * trial (§8, §10).
  *
  * @param building versions whose state is still being built. The switch does not stop these builds.
  */
@@ -30,8 +31,8 @@ function moveMetaToPlannedVersion(
   meta: StateMeta
 ): StateMeta | undefined {
   if (object.version === meta.current) return meta
-  // Most rollbacks need a new process, which unloads the faulty code. A twin upgrade is the exception and is rolled back in this process,
-  // because a new process would still run the new version's code.
+  // Most rollbacks need a new process, which unloads the faulty code. A twin upgrade is rolled back in this process instead. A new process
+  // would gain nothing, because both classes of a twin keep running after the rollback.
   if (undoneExtensions !== undefined) return undefined
   if (rollBack !== undefined)
     return rollBack === 'exact' && object.revision !== meta.revision
@@ -52,9 +53,9 @@ function hasSameRevisions(spaces: Readonly<Record<string, string>>, plans: HostP
 }
 
 /**
- * Returns the `meta` record after a twin upgrade. Writing this record is the whole upgrade (§8). The new version's simulation object
- * becomes the object, and the old object continues to serve the old version. Both keep their states, so no call's result changes (R10) and
- * no data is lost (R22).
+ * Returns the `meta` record after a twin upgrade. Writing this record is the whole upgrade (§8). The simulation object of the new version
+ * becomes the running object, and the previous object continues to serve the old version. Both keep their states, so no call's result
+ * changes (R10) and no data is lost (R22).
  */
 export function applyTwinUpgradeToMeta(meta: StateMeta, step: UpgradeStep): StateMeta | undefined {
   const { [String(step.toRevision)]: built, ...future } = meta.spaces.future
@@ -72,8 +73,8 @@ export function applyTwinUpgradeToMeta(meta: StateMeta, step: UpgradeStep): Stat
 
 /**
  * Returns the `meta` record after a lossless rollback (R22). If the upgrade kept the contract, the old class reuses the current state.
- * After a twin upgrade, the old version's past simulation object becomes the object again. Simulation objects between the two versions
- * become future simulation objects.
+ * After a twin upgrade, the old version's past simulation object becomes the object again. The past simulation objects of any versions
+ * between the old and the new one become future simulation objects.
  */
 export function applyExactRollbackToMeta(meta: StateMeta, object: ObjectPlan): StateMeta | undefined {
   const { version: current, chainId, revision } = object
@@ -100,8 +101,8 @@ export function applyExactRollbackToMeta(meta: StateMeta, object: ObjectPlan): S
 }
 
 /**
- * Returns the `meta` record after a lossless rollback of extensions, which only add to a contract. The old class reuses the current state,
- * as after the rollback of a patch.
+ * Returns the `meta` record after a lossless rollback of extensions (upgrades that only add to a contract). The old class reuses the
+ * current state, as after the rollback of a patch.
  */
 export function rollBackExtensionsInMeta(meta: StateMeta, object: ObjectPlan): StateMeta | undefined {
   const { revision } = object

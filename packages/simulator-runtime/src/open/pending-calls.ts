@@ -1,5 +1,6 @@
-// Timers and queued calls name the contract of the version that created them. After the rollback of an extension or a derived upgrade,
-// peers may never serve that contract again. Most of these calls use no new method or field, so they can be converted to the old contract.
+// Each timer and queued call refers to the contract of the version that created it. If that version is a derived upgrade or an extension
+// (which only adds to a contract) and is rolled back, peers may never serve its contract again. Most of these calls use no new method or
+// field, so they can be converted to the old contract.
 
 import type { FacadeCode } from '../code/facade.js'
 import type { LoadedCode } from '../code/load-code.js'
@@ -17,8 +18,8 @@ import type { MetaRecordContext } from './meta-record.js'
 type PendingCall = Pick<OutboxCall, 'method' | 'args'>
 
 /**
- * After the rollback of an extension or a derived upgrade, converts timers and queued calls to the old contract where possible. Does
- * nothing for other changes. It is idempotent.
+ * Converts timers and queued calls to the old contract where possible, after the rollback of a derived upgrade or of an extension (an
+ * upgrade that only adds to the contract). Does nothing after other version changes. It is idempotent.
  */
 export async function maybeDowngradePendingCalls(
   { db, plan }: MetaRecordContext,
@@ -51,8 +52,8 @@ export async function maybeDowngradePendingCalls(
 }
 
 /**
- * Returns a converter that accepts only calls that use nothing that the extension has added. It checks them with the old validators,
- * because the host no longer loads the extension.
+ * Returns a converter that rejects a call if the call uses a method or field that the rolled-back extension has added. The converter checks
+ * calls with the old contract's validators, because the host no longer loads the extension's code.
  */
 function createExtensionConverter({ contract }: FacadeCode): CallDowngrader {
   const inputs = collectArgumentValidators(contract)

@@ -17,7 +17,7 @@ export interface RestoreRetainedStateInit {
   /** The name of the class at the version of the old state. */
   readonly className: string
   readonly nowMs: number
-  /** Checks the database files first, because an old state may not have been read for a long time. */
+  /** Verifies the database files before the restore. An old state may not have been read for a long time, so damage could have gone unnoticed. */
   readonly tables?: TableVerifier
 }
 

@@ -26,14 +26,15 @@ export function retainOldState(meta: StateMeta, oldState: ReplacedState, sinceMs
 }
 
 /**
- * Makes the newest retained state of a version the target of a rollback (`meta.before`). A revert needs this, because the commit has moved
- * that state to the list of retained states.
+ * Makes the newest retained state of a version the target of a rollback (`meta.before`). This is needed when the authors revert a release
+ * after its commit, because the commit has moved the old state from `meta.before` to the list of retained states.
  */
 export function useRetainedStateForRollback(meta: StateMeta, { chainId }: HostPlan['object']): StateMeta {
   const { kept = [] } = meta
   const found = kept.findLast(each => each.chainId === chainId)
   if (meta.before !== undefined || found === undefined) return meta
-  // Fall back to the current states of past simulation objects. Only an upgrade with the rollback mode `copy` has kept the old ones.
+  // The retained state includes the old states of past simulation objects only if the upgrade had the rollback mode `copy`. Where they are
+  // missing, use the current states of those simulation objects.
   const spaces = { ...found.spaces, past: { ...meta.spaces.past, ...found.spaces.past } }
   const before = { ...pickStateVersionFields(found), spaces }
   return { ...meta, before, kept: kept.filter(each => each !== found) }
@@ -73,15 +74,15 @@ export function retainTwinStates(
   return Object.keys(still).length === 0 ? rest : { ...rest, outgrown: still }
 }
 
-/** Returns the value of `StateMeta.futureBundles` for a plan. */
+/** Returns the bundle of each future simulation object in the plan, keyed by contract version. The result is stored as `StateMeta.futureBundles`. */
 export function mapFutureBundlesByRevision({ future }: HostPlan): StateMeta['futureBundles'] {
   return future.length === 0 ? undefined : Object.fromEntries(future.map(({ revision, bundle }) => [revision, bundle]))
 }
 
 /**
- * Drops the state of a future simulation object if the plan has different code for it than the code that wrote the state. Otherwise a twin
- * could mistake an empty state for its finished state. The states of later contracts are dropped too, because they were built on the
- * dropped state.
+ * Drops the state of a future simulation object if the plan now has different code for that object than the code that wrote the state.
+ * Otherwise the new class of a twin upgrade could mistake an empty state for its completely built state. The states of all later contracts
+ * are dropped too, because they were built from the dropped state.
  */
 export function dropStaleFutureStates(meta: StateMeta, { future, steps }: HostPlan): StateMeta {
   const upgrades = steps.filter(step => step.from >= meta.current && step.toRevision !== step.fromRevision)
@@ -100,15 +101,15 @@ export function dropStaleFutureStates(meta: StateMeta, { future, steps }: HostPl
 }
 
 /**
- * Returns the states of past simulation objects that the plan does not serve, but that a rollback serves again. This happens during the
- * trial of a version that has a reverse transform and no past simulation object.
+ * Returns the states of past simulation objects that are unused under this plan, but will be needed again after a rollback. Such states
+ * exist during the trial of a version that has a reverse transform and no past simulation object.
  */
 export function findPastStatesForRollback(
   { spaces }: StateMeta,
   { past, steps, rollback }: HostPlan
 ): StateSpaces['past'] {
   if (rollback?.by !== 'transform' || past.length > 0) return {}
-  // The previous version needs no simulation state, because the rollback makes that version the object again.
+  // Omit the simulation state of the previous version. After the rollback, that version is the running object again, and needs no simulation object.
   const { [String(steps.at(-1)?.fromRevision)]: _target, ...older } = spaces.past
   return older
 }

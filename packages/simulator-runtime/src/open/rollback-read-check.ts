@@ -25,13 +25,13 @@ interface RollbackReadCheckInit {
 }
 
 /**
- * Checks that the old class could read the entries written during a trial, because it would reuse them after a rollback (§8). The check
- * runs in the background, and passes the latest value of each written key to the old class's `readEntry`. The check ends at the first
- * unreadable entry. Returns a function that stops the check.
+ * Checks that the old class could read the entries written during a trial, because the old class would reuse these entries after a rollback
+ * (§8). The check runs in the background, and passes the latest value of each written key to the old class's `readEntry`. The check ends at
+ * the first unreadable entry. Returns a function that stops the check.
  */
 export function startRollbackReadCheck({ store, prefix, readEntry, onUnreadable }: RollbackReadCheckInit): () => void {
   // The keys waiting to be checked. Values are not queued, to save memory. Each key is stored with the async context of the call that wrote
-  // it. If `readEntry` hangs, the peer uses that context to identify the caller.
+  // it. If `readEntry` hangs on the entry, that context tells the peer which caller wrote the entry.
   const waiting = new Map<ByteKey, AsyncResource>()
   let timer: NodeJS.Timeout | undefined
   let isStopped = false

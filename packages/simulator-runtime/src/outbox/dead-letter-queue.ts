@@ -36,7 +36,7 @@ export interface DeadLetterRetryResult {
 
 /** Counts the dead letters. The counts survive a restart. */
 export interface DeadLetterStats {
-  /** The number of dead letters that failed to be delivered, and need the operator's attention. */
+  /** The number of dead letters whose delivery has failed. They need the operator's attention. */
   readonly undelivered: number
   /** The number of dead letters that their receivers have declined, or that the operator has removed from the outbox. */
   readonly deliberate: number
@@ -72,11 +72,11 @@ interface DeadLetterQueueInit {
 const discardedKey = 'l!discarded'
 
 /**
- * Stores the calls that the outbox has given up (§9). A call moves between the outbox and this queue atomically.
+ * Stores the calls that the outbox no longer tries to deliver (§9). A call moves between the outbox and this queue atomically.
  *
- * When the queue is full, it first evicts the oldest calls that their receivers have declined. After that it discards new dead letters and
- * counts them, so that a flood cannot displace an earlier undelivered call. A full queue never blocks commands, because one unreachable
- * receiver could then stop the service.
+ * When the queue is full, it first evicts the oldest of the calls that were declined by their receivers. If none are left, it discards new
+ * dead letters and counts them, so that a flood cannot displace an earlier undelivered call. A full queue never blocks commands, because
+ * one unreachable receiver could then stop the service.
  */
 export class DeadLetterQueue implements DeadLetterControl {
   readonly #init: DeadLetterQueueInit
@@ -169,8 +169,8 @@ export class DeadLetterQueue implements DeadLetterControl {
   /** Queues a dead letter again if that is allowed. Returns the callback from `requeue`, or the reason why the dead letter is skipped. */
   #maybeRequeue(letter: DeadLetter, { target, evenIfRun = false }: DeadLetterRetryRequest, layer: WriteLayer) {
     const { id, mayHaveRun } = letter
-    // Retry a removed or declined call only if its id is given. The operator may have done a removed call's work by hand, and a call that
-    // was declined long ago could unexpectedly succeed today.
+    // If the operator has removed a call or the receiver has declined it, retry the call only if the request names its id. The operator may
+    // have done a removed call's work by hand, and a call that was declined long ago could unexpectedly succeed today.
     if (isDeliberateDeadLetter(letter) && !('ids' in target)) return 'deliberate'
     const record = this.#init.store.read(toDeadLetterKeys(id).call)
     const send = record && decodeOutboxCall(record)
@@ -179,7 +179,10 @@ export class DeadLetterQueue implements DeadLetterControl {
     return this.#init.requeue({ ...send, mayHaveRun }, id, layer) ?? 'noRoom'
   }
 
-  /** Stores the batch and syncs it to the disk. The operator may next do a call's work by hand, so a power loss must not restore its dead letter. */
+  /**
+   * Stores the batch and syncs it to the disk. After dropping a dead letter, the operator may do that call's work by hand, so a power loss
+   * must not bring the dead letter back.
+   */
   async #commit(layer: WriteLayer, { length: count }: readonly DeadLetter[], message: string): Promise<void> {
     if (!(await this.#init.store.tryCommitDurably(layer))) throw createOutboxStoppedError()
     this.#init.log.info({ count }, message)

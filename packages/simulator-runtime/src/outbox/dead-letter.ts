@@ -11,7 +11,7 @@ const deadLetterCauses = ['error', 'expired', 'unknownOutcome', 'unreadable', 'd
 /** Why the outbox has stopped trying to deliver a call. */
 export type DeadLetterCause = (typeof deadLetterCauses)[number]
 
-/** A call that the outbox has given up. The arguments are left out, because they may be private. */
+/** A call that the outbox no longer tries to deliver. The arguments are left out, because they may be private. */
 export interface DeadLetter extends Omit<QueuedCall, 'attempts'> {
   readonly cause: DeadLetterCause
   /** The message of the last error, truncated. */
@@ -40,7 +40,7 @@ export function isDeliberateDeadLetter({ cause }: DeadLetter): boolean {
   return cause === 'declined' || cause === 'removed'
 }
 
-/** Builds the dead letter's metadata for a queued call that the outbox gives up. */
+/** Builds the dead-letter metadata for a queued call that the outbox no longer tries to deliver. */
 export function toStoredDeadLetter(waiting: OutboxEntry, cause: DeadLetterCause): StoredDeadLetter {
   const { attempts: _attempts, ...call } = toQueuedCall(waiting)
   const mayHaveRun = call.mayHaveRun || cause === 'unknownOutcome'

@@ -12,7 +12,10 @@ export interface OutboxCall extends Pick<
 > {
   /** The version of the code that made the call. It stays the same, even if this peer upgrades before it sends the call. */
   readonly version: number
-  /** The hop count. It tells the receiver that the call comes from another object. `trail` names the command that made the call. */
+  /**
+   * The number of peers that the call has passed through. Its presence tells the receiver that the caller is another object. The field
+   * `trail` names the command that made the call.
+   */
   readonly hops: number
   /** The id of the called contract. The call is routed to a version of the receiver that has this contract (R2). */
   readonly contractId: string | undefined
@@ -27,8 +30,8 @@ export interface StoredOutboxCall extends OutboxCall {
   /** When the call was committed, in milliseconds since 1970. */
   readonly at: number
   /**
-   * The {@link hashOutboxCall hashes} of the calls that this call's command has already sent, in runs that were rolled back. Present only for
-   * an object's call to itself that a rollback has restored.
+   * Present only for an object's call to itself that a rollback has queued again. It lists the {@link hashOutboxCall hashes} of the calls
+   * that this call's command has already sent in its rolled-back runs.
    */
   readonly sent?: readonly string[] | undefined
   /**
@@ -38,7 +41,7 @@ export interface StoredOutboxCall extends OutboxCall {
   readonly mayHaveRun?: boolean
 }
 
-/** The session and sequence number of a call that has certainly not run. */
+/** The placeholder values of a call that has no session and no sequence number. Such a call has certainly not run. */
 export const noSequenceNumber = { session: '', seq: 0 } as const
 
 /** The key range of the outbox. Upgrades replace only object states, which lie outside this range, so queued calls survive upgrades. */
@@ -61,8 +64,8 @@ export function hashOutboxCall({ peer, method, args }: OutboxCall): string {
 }
 
 /**
- * Leaves out the calls that the same command has already sent, in a run that was rolled back. A rollback to a copy makes the command run
- * again, but cannot undo its calls to other peers.
+ * Omits the calls that the same command has already sent in an earlier run. If a rollback restores a copy of the state, the command runs
+ * again, but its earlier calls to other peers cannot be undone.
  * @param sent the hashes of the calls that were already sent
  */
 export function omitAlreadySentCalls(
@@ -116,7 +119,7 @@ export function decodeOutboxCall(bytes: Uint8Array): StoredOutboxCall | undefine
 
 const placeholderValue = Buffer.alloc(0)
 
-/** Returns the key prefix under which one version's outgoing calls are staged. */
+/** Returns the key prefix of the placeholder entries that represent one version's outgoing calls among the writes of a running command. */
 export function toStagedCallPrefix(prefix: ByteKey): ByteKey {
   return `o+${prefix}`
 }
@@ -133,7 +136,10 @@ export class StagedOutboxCalls {
     return this.#bytes
   }
 
-  /** Counts the staged calls, in total and to one peer. Calls that were rolled back count too. */
+  /**
+   * Counts the calls that the running command has queued, in total and to one peer. The counts include calls that were cancelled when a
+   * part of the command was undone.
+   */
   count(peer: string): { readonly calls: number; readonly toPeer: number } {
     let toPeer = 0
     for (const send of this.#sends.values()) if (send.peer === peer) toPeer++
@@ -147,7 +153,7 @@ export class StagedOutboxCalls {
     this.#bytes += send.args.byteLength
   }
 
-  /** Returns the calls that were not rolled back, in order. Removes their entries from the command's writes. */
+  /** Returns the calls that the command has queued and not undone, in order. Also removes their placeholder entries from the command's writes. */
   take(layer: WriteLayer): readonly OutboxCall[] {
     const remaining: OutboxCall[] = []
     for (const [key, send] of this.#sends) if (layer.entries.delete(key)) remaining.push(send)

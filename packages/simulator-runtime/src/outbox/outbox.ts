@@ -41,12 +41,16 @@ export interface OutboxInit
 const receiversMax = 1000
 
 /**
- * If more receivers than this have queued calls, the maximum retry delay grows in proportion. This limits the retry rate if a caller has
- * invented thousands of receivers.
+ * If more receivers than this have queued calls, the maximum retry delay grows in proportion. This limits the retry rate if a malicious
+ * caller makes the object queue calls to thousands of nonexistent peers.
  */
 const backoffReceiversThreshold = 100
 
-/** Like {@link backoffReceiversThreshold}, but for disallowed calls, which have a shorter retry delay. Each of their attempts costs two synced writes. */
+/**
+ * If more receivers than this have queued calls, the maximum retry delay of calls that failed with `Disallowed` grows in proportion. The
+ * threshold is lower than {@link backoffReceiversThreshold}, because these calls have a shorter retry delay, and each attempt costs two
+ * synced writes.
+ */
 const disallowedReceiversThreshold = 10
 
 /** `Outbox.stats` lists the stalled calls of at most this many receivers. */
@@ -147,7 +151,7 @@ export class Outbox implements OutboxControl {
       return chosen.length === 0 ? [] : delivery.clear(new Set(chosen))
     })
     const removed = await Promise.all(removals)
-    // If a write has failed, the outbox has stopped and the call is still stored. So do not report the calls as removed.
+    // If a write has failed, the outbox has stopped and the calls may still be stored. So do not report them as removed.
     if (this.#stopping.signal.aborted) throw createOutboxStoppedError()
     return removed.flat().map(toQueuedCall)
   }
@@ -193,10 +197,10 @@ export class Outbox implements OutboxControl {
   }
 
   /**
-   * If a command came from this object's own outbox, records in the command's batch that the call has run. A rollback can then queue the
-   * call again.
-   * @returns the calls that the command may send. When a call runs again after a rollback, the calls that its first run has sent are left
-   *   out.
+   * If the running command is a call that this object has queued for itself, records in the command's batch that the call has run. A
+   * rollback can then queue the call again.
+   * @returns the calls that the command may send. If the command is being rerun after a rollback, this omits the calls that its first run
+   *   has already sent.
    */
   recordCommandRun(
     { session, seq }: Pick<SessionRequestPermit, 'session' | 'seq'>,
@@ -216,7 +220,10 @@ export class Outbox implements OutboxControl {
     return waiting
   }
 
-  /** Queues a dead letter again. Retries may fill at most half of the outbox, so that new commands do not fail with `Busy`. */
+  /**
+   * Queues a dead letter again. Returns `undefined` if the outbox is already half full. The other half is reserved for new commands, so
+   * that they do not fail with `Busy`.
+   */
   #requeue(send: StoredOutboxCall, id: string, layer: WriteLayer): (() => void) | undefined {
     if (this.#deliveryInit.isHalfFull(this.#receivers.get(send.peer)?.size ?? 0)) return undefined
     const waiting = this.#append(send, layer)
@@ -237,7 +244,10 @@ export class Outbox implements OutboxControl {
     })
   }
 
-  /** Returns how full the outbox is, from 0 to 1, for a receiver with this many queued calls. The limit that is nearest to being reached counts. */
+  /**
+   * Returns how full the outbox is, from 0 to 1, for a receiver with this many queued calls. The result is the highest usage among three
+   * limits: calls per receiver, total calls and total bytes.
+   */
   #usedShare(toPeer: number): number {
     const { outboxCallsMax, outboxCallsPerPeerMax, outboxBytesMax } = this.#init.limits
     return Math.max(toPeer / outboxCallsPerPeerMax, this.#waiting / outboxCallsMax, this.#bytes / outboxBytesMax)

@@ -29,7 +29,7 @@ export class PendingCallRemovals {
     return new Promise((resolve, reject) => this.#pending.push({ calls, resolve, reject }))
   }
 
-  /** Passes the calls of each pending request to `remove`. */
+  /** Carries out all pending removal requests, by calling `remove` with the calls of each request. */
   perform(remove: (calls: ReadonlySet<OutboxEntry>) => Promise<readonly OutboxEntry[]>): void {
     for (const { calls, resolve } of this.#take()) resolve(remove(calls))
   }

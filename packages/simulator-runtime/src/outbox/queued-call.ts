@@ -22,8 +22,8 @@ export interface OutboxEntry {
   /** True while the sender waits for the receiver's response to this call. */
   isUnderWay?: boolean
   /**
-   * True until the call's outcome is reported for the health of its version (§15). Absent if an earlier host process has queued the call,
-   * because that process may have run other code.
+   * True while the call's outcome still has to be reported to the health statistics of the version that queued it (§15). Absent if an
+   * earlier host process has queued the call, because that process may have run different code.
    */
   countsForHealth?: boolean
   /** The error code of the last attempt. */
@@ -45,14 +45,15 @@ export function createOutboxEntry(
 }
 
 /**
- * After each start of a host, queued calls are retried for another day before they expire, because the peer may have been switched off. A
- * call that is older than a week gets only one hour. Otherwise calls would never expire at a peer that restarts every day.
+ * The grace period after a host starts, during which queued calls do not expire, because the peer may have been switched off. It normally
+ * lasts one day. For a call that is older than a week, it lasts only one hour. Otherwise calls would never expire at a peer that restarts
+ * every day.
  */
 const graceAfterRestart = { fullUntilAgeMs: 7 * 86_400_000, laterMs: 3_600_000 }
 
 /**
- * Whether a call is too old, and this process has retried it enough. Age alone is not enough, because the system clock can jump, and the
- * peer may have been switched off.
+ * Whether a queued call has expired: it is too old, and this process has also retried it often enough and for long enough. Age alone is not
+ * enough, because the system clock can jump, and the peer may have been switched off.
  */
 export function hasQueuedCallExpired(
   { attempts, ageMs, uptimeMs }: { readonly attempts: number; readonly ageMs: number; readonly uptimeMs: number },

@@ -28,7 +28,10 @@ export interface OutboxReceiverQueueInit extends Pick<HostRuntimeInit, 'outgoing
   ) => Promise<void>
   /** Whether the outbox is at least half full, either in total or for a receiver with this many queued calls. */
   readonly isHalfFull: (calls: number) => boolean
-  /** Like `isHalfFull`, but true only if the outbox is so full that commands fail with `Busy`, or soon will. */
+  /**
+   * Whether the outbox is so full that commands fail with `Busy`, or soon will. This checks both the total limits and the limit for a
+   * receiver with this many queued calls.
+   */
   readonly isAlmostFull: (calls: number) => boolean
   /** Whether this peer has rolled back or unloaded the code of a version. */
   readonly isUndone: (version: number) => boolean
@@ -45,29 +48,32 @@ const reasonCharactersMax = 300
  * Sends the queued calls to one receiver, one at a time and in commit order (§9).
  *
  * A call gets its session sequence number just before its first attempt, and keeps the number for retries. So the receiver runs the call
- * only once, even after crashes (§12). The number is assigned so late because a restarted sender must assume that a numbered call may have
- * run. The number is synced to the disk before the call is sent. That sync also makes two earlier writes durable: the command that queued
- * the call, and the removal of the previous call.
+ * only once, even after crashes (§12). The number is assigned as late as possible, because after a restart the sender must assume that any
+ * call with a number may have run. The number is synced to the disk before the call is sent. That sync also makes two earlier writes
+ * durable: the command that queued the call, and the removal of the previous call.
  *
  * Each process opens a new session, because a power loss can erase the latest sequence numbers. In an old session, a new call could reuse a
  * number and receive another call's response.
  *
- * If a call fails in a version that is not yet committed at the receiver, the call is parked until the receiver commits or rolls back.
- * Later calls overtake it, because the receiver's trial needs traffic to evaluate that version (decision 9).
+ * If a call fails in a version that is not yet committed at the receiver, the call is parked (held back) until the receiver commits or
+ * rolls back. Later calls overtake the parked call, because the receiver's trial needs traffic to evaluate that version (decision 9).
  */
 export class OutboxReceiverQueue {
   readonly #init: OutboxReceiverQueueInit
   readonly #removals = new PendingCallRemovals()
   #queue: OutboxEntry[] = []
   #parked: OutboxEntry[] = []
-  /** How many later calls have been delivered since the oldest parked call failed. */
+  /** How many later calls have been delivered since the oldest parked call failed. A parked call is held back until the receiver's trial ends. */
   #deliveredSinceParking = 0
   #session: { readonly name: string; nextSeq: number } | undefined
   #isSending = false
   #isPollDue = false
-  /** The call that was first in the queue when the outbox last synced its writes to the disk. */
+  /** The call whose sequence number was last synced to the disk. A numbered call may be sent only after that sync. */
   #synced: OutboxEntry | undefined
-  /** When the receiver last rejected a call for a temporary reason (see `isDeferredByReceiver`). For expiry, a call's age counts from this time. */
+  /**
+   * When the receiver last rejected a call for a temporary reason (see `isDeferredByReceiver`). The time until a call expires restarts at
+   * this moment.
+   */
   #heldAt = 0
 
   constructor(init: OutboxReceiverQueueInit) {
@@ -86,7 +92,7 @@ export class OutboxReceiverQueue {
 
   /**
    * The call that the status reports as stalled. It is the first queued call, if that call was disallowed or has failed several times.
-   * Otherwise it is the first parked call.
+   * Otherwise it is the first parked call (one that waits for the end of the receiver's trial).
    */
   get stalled(): OutboxEntry | undefined {
     const { outboxAttemptsMin } = this.#init.limits
@@ -109,7 +115,7 @@ export class OutboxReceiverQueue {
     this.#queue.push(waiting)
   }
 
-  /** Starts to send the calls whose commands are stored, unless the send loop is already running. */
+  /** Starts the loop that sends queued calls, unless it is already running. The loop sends a call only after the command that queued it is stored. */
   startSending(): void {
     if (!this.#isSending) void this.#sendAll()
   }
@@ -128,7 +134,8 @@ export class OutboxReceiverQueue {
     this.#isSending = true
     while (!this.#init.signal.aborted) {
       this.#removals.perform(calls => this.#clearNow(calls))
-      // Before each new call, check whether the receiver's trial has ended. After a rollback, the parked calls must be sent first.
+      // Before each new call, check whether the receiver's trial has ended. If it has, the calls that were parked (held back) during the
+      // trial must be sent first.
       const [parked] = this.#parked
       if (parked !== undefined && (this.#queue[0]?.send.session ?? '') === '' && !(await this.#checkParked(parked)))
         continue
@@ -187,7 +194,8 @@ export class OutboxReceiverQueue {
           outboxSessionArguments
         )
         this.#session = { name, nextSeq: 1 }
-        // The receiver is reachable again, so reset the count of failed attempts. Attempts that forced a new sequence number still count.
+        // The receiver is reachable again, so reset the count of failed attempts. Keep counting only the attempts after which the call
+        // needed a new sequence number.
         waiting.attempts = waiting.renumbered
         return undefined
       }
@@ -207,7 +215,8 @@ export class OutboxReceiverQueue {
     waiting.isUnderWay = false
     if (isNumbered) this.#reportOutcome(waiting, classifyOutgoingCallError(error))
     if (error instanceof CallError) recordError(waiting, error)
-    // Set `maybeRan` before the error is classified. The receiver reruns a call when its host exits, so even a first attempt that fails may have run.
+    // Set `maybeRan` before the error is classified. Even a failed first attempt may have run, because the receiver itself reruns a call if
+    // its host process exits.
     if (isNumbered && (!(error instanceof CallError) || error.detail.executed === 'unknown')) waiting.maybeRan = true
     if (waiting.maybeRan || (error instanceof CallError && error.code === 'DeadlineExceeded')) waiting.wasTried = true
     const { isUndone, isAlmostFull, now, limits } = this.#init
@@ -216,8 +225,9 @@ export class OutboxReceiverQueue {
       (isAlmostFull(this.size) || this.#queue.some(({ send }) => !isUndone(send.version)))
     if (isDeferredByReceiver(error, { wasTried: waiting.wasTried === true, isInTheWay })) this.#heldAt = now()
     let verdict = classifySendError(error, waiting.maybeRan)
-    // This peer has undone the version that queued the call. If that version was halted, the receiver will never serve it, so give the call
-    // up. The dead-letter queue keeps the call in case the receiver does get the version.
+    // This peer has rolled back or unloaded the version that queued the call. If that version's roll-out was halted, the receiver will
+    // never serve it, so stop trying to deliver the call. The call becomes a dead letter, which the operator can retry if the receiver does
+    // get the version.
     const isUnserved = waiting.lastError === 'NotYet' || waiting.lastError === 'Disallowed'
     if (isInTheWay && isUnserved && now() - waiting.send.at > limits.outboxUndoneMsMax) verdict = 'refused'
     if (verdict === 'retryOnce' && waiting.hasFailed) verdict = 'lost'
@@ -241,8 +251,8 @@ export class OutboxReceiverQueue {
       case 'renumber':
         if (!isNumbered) break
         waiting.renumbered++
-        // Open a new session, because the receiver may have lost this one. A disallowed call is the exception: it can be retried for days,
-        // and must not open a session for each attempt.
+        // Open a new session, because the receiver may have lost the current one. Keep the session after a `Disallowed` error, however:
+        // such a call can be retried for days, and must not open a session for each attempt.
         if (waiting.lastError !== 'Disallowed') this.#session = undefined
         await this.#clearSequenceNumber(waiting)
         break
@@ -256,25 +266,27 @@ export class OutboxReceiverQueue {
   }
 
   /**
-   * Whether another failed call may be parked. If most calls succeed, the failures probably come from an old bug, and not from the version
-   * on trial. Such calls must not fill the outbox during a long roll-out, because all commands that queue a call would then fail with
-   * `Busy`.
+   * Whether another failed call may be parked, which means held back until the receiver's trial ends. If most calls succeed, the failures
+   * probably come from an old bug, and not from the version on trial. Such failed calls may then fill only half of the outbox. Otherwise
+   * they could fill all of it during a long roll-out, and every command that queues a call would fail with `Busy`.
    */
   get #mayPark(): boolean {
     return this.#deliveredSinceParking <= this.#parked.length || !this.#init.isHalfFull(this.#parked.length)
   }
 
   /**
-   * Asks the receiver whether it has committed its code. If so, moves the parked calls back to the front of the queue. They also move back
-   * if the query fails permanently or the first parked call has expired, because only the queue can give a call up.
-   * @returns false, after a retry delay, if the query failed with a temporary error
+   * Asks the receiver whether it has committed the version in which the parked (held-back) calls have failed. If so, moves these calls back
+   * to the front of the queue. They also move back if the query fails permanently or the first parked call has expired, because a call can
+   * become a dead letter only from the queue.
+   * @returns false if the query has failed with a temporary error. In that case, the method first waits for a retry delay.
    */
   async #checkParked(first: OutboxEntry): Promise<boolean> {
     try {
       const ask = (args: Uint8Array) => this.#sendCall(first.send, { method: committedMethodName, args, kind: 'query' })
       if ((await callWithCodec(committedMethodName, [], ask)) !== true) {
         this.#heldAt = this.#init.now()
-        // Raise the attempt count, because a call expires only after several attempts, and a parked call may have had only one.
+        // Raise the attempt count to the minimum that expiry requires. A parked call is not retried, so it might otherwise never reach that
+        // minimum, and never expire.
         first.attempts = Math.max(first.attempts, this.#init.limits.outboxAttemptsMin)
         if (!this.#isTooOld(first)) return true
       }
@@ -293,7 +305,10 @@ export class OutboxReceiverQueue {
     return true
   }
 
-  /** Schedules another check of the parked calls while the queue is empty. The wait runs outside `#sendAll`, so that it does not delay new calls. */
+  /**
+   * While the queue is empty, schedules another check of whether the parked (held-back) calls can be sent again. The wait runs outside
+   * `#sendAll`, so that it does not delay new calls.
+   */
   async #pollLater(): Promise<void> {
     const [first] = this.#parked
     if (first === undefined || this.#isPollDue || this.#stopped) return
@@ -359,7 +374,8 @@ function recordRejection(waiting: OutboxEntry, error: unknown): DeadLetterCause 
   const { isStored, executed, http } = error.detail
   // A program reports an exception as `Failed` with an HTTP status of 500 or more. It may have changed its data before the exception.
   const isException = (http?.status ?? 0) >= 500
-  // An error that the receiver has stored in the session is the outcome of all attempts, so it alone says whether the call may have run (§12).
+  // If the receiver has stored this error in the session, the error is the final outcome of all attempts. So the error alone decides
+  // whether the call may have run, whatever earlier attempts suggested (§12).
   if (isStored === true) waiting.maybeRan = executed === 'unknown'
   waiting.maybeRan ||= isException
   return error.code === 'Failed' && !isException ? 'declined' : 'error'

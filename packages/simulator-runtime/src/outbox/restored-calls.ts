@@ -14,10 +14,10 @@ import { createOutboxEntry } from './queued-call.js'
 import { decodeOutboxCall, encodeOutboxCall, outboxKeyRange } from './outbox-call.js'
 
 /**
- * After the restore of a backup, marks its calls to other peers as calls that may have run. The peer may have sent them after the backup
- * was made, and their receivers would not recognise them as duplicates. This affects dead letters, and queued calls without a sequence
- * number.
- * @param action with `drop`, the affected queued calls become dead letters
+ * After a backup is restored, marks the backup's calls to other peers as calls that may already have run. This peer may have sent them
+ * after the backup was made, and the receivers would not recognise a second delivery as a duplicate. The mark applies to dead letters, and
+ * to queued calls without a sequence number.
+ * @param action if `drop`, the affected queued calls become dead letters
  * @returns the number of affected queued calls
  */
 export async function markRestoredCallsAsMaybeRun(

@@ -23,13 +23,13 @@ export interface SelfCallUndoLogInit {
   readonly meta: () => StateMeta
 }
 
-/** An empty value in the undo range, which tells a rollback to delete the key. */
+/** The marker for a key that a rollback must delete. It is stored in the undo range, which holds the values that a rollback restores. */
 const deleteMark = Buffer.alloc(0)
 
 /**
- * Logs how to undo changes to the calls that an object has queued for itself, so that they match its state after a rollback to a copy. The
- * rollback deletes the calls that were queued during the trial, and restores earlier calls that have run during the trial. Each method adds
- * its writes to the given batch, in the undo range (see `toUndoKeySpace`).
+ * An undo log for self-calls, the calls that an object has queued for itself. If a rollback restores a copy of the state, the queued
+ * self-calls must match that copy again. So the rollback deletes the self-calls that were queued during the trial, and restores older
+ * self-calls that ran during the trial. Each method adds its log entries to the given batch, in the undo range (see `toUndoKeySpace`).
  */
 export class SelfCallUndoLog {
   readonly #init: SelfCallUndoLogInit
@@ -66,7 +66,10 @@ export class SelfCallUndoLog {
       layer.entries.set(`${this.#undoPrefix()}${key}`, deleteMark)
   }
 
-  /** Handles the retry of the dead letter `id`. If a rollback would have deleted that dead letter, it now deletes the requeued call too. */
+  /**
+   * Records that the dead letter `id` was queued again. If a rollback is set to delete that dead letter, this makes the rollback delete the
+   * requeued call too.
+   */
   recordRetried(waiting: OutboxEntry, id: string, layer: WriteLayer): void {
     const prefix = this.#undoPrefix()
     if (prefix !== undefined && this.#init.store.read(prefix + toDeadLetterKeys(id).about) !== undefined)
@@ -78,7 +81,10 @@ export class SelfCallUndoLog {
     if (undoKey !== undefined && this.#init.store.read(undoKey)?.length === 0) layer.entries.set(undoKey, null)
   }
 
-  /** Returns the highest position in the outbox that a rollback would overwrite, or 0. New calls must get higher positions. */
+  /**
+   * Returns the highest position in the outbox that a rollback would overwrite, or 0. New calls must get higher positions, so that they do
+   * not collide with restored calls.
+   */
   async findLastOrder(): Promise<number> {
     const prefix = this.#undoPrefix()
     if (prefix === undefined) return 0

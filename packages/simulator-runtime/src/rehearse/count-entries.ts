@@ -1,5 +1,6 @@
-// Counts the entries that a transform drops (docs/authoring/migration.md#dropped-entries). The count runs after the transform, and reads
-// the states and the build's bookkeeping notes. So it does not slow down a real upgrade, and its memory use does not grow with the state.
+// Counts the entries that a transform drops (docs/authoring/migration.md#dropped-entries). The count is a separate pass after the
+// transform, so it does not slow down a real upgrade. It reads the old and new states and the transform's bookkeeping records from the
+// database, so its memory use does not grow with the state.
 //
 // The name of a sublevel can be private data, such as a user's name. So a loss is reported only under a name that the authors have
 // declared, or under `entries`.
@@ -23,7 +24,10 @@ import { toPrefixKeyRange } from '../state/view.js'
 const allEntriesName = 'entries'
 const blankValues = ['0', '[]', '{}'].map(text => Buffer.from(text))
 
-/** Counts the entries that one transform has dropped, and adds them to the count of the upgrade's `earlier` transforms. Never rejects. */
+/**
+ * Counts the entries that one transform has dropped, and adds the result to `earlier`, the count for the upgrade's previous transforms. The
+ * promise never rejects.
+ */
 export async function countTransformLosses(
   db: BinaryLevelDatabase,
   transformed: CompletedTransform,
@@ -47,8 +51,8 @@ async function findLosses(
   { declared }: DataCountRequest
 ) {
   const { entries, guarded, sizes } = await countKeySpaceEntries(db, old, declared)
-  // A whole-state transform may merge many entries into one, so compare sizes instead of counts. The state counts as emptied if less than
-  // one byte per old entry is left.
+  // A whole-state transform may merge many entries into one, so compare sizes instead of counts. Report lost entries only if the new state
+  // has less than one byte for each old entry that had to be preserved.
   const bytesMin = Math.max(1, guarded)
   if (run === undefined && (await hasAtLeastBytes(db, made.object, bytesMin))) return { entries, losses: [] }
   const left = new Map(sizes)
@@ -70,8 +74,8 @@ function toLoss(name: string, before: number, after: number): DataLoss {
 }
 
 /**
- * Counts the entries of a key space, in total and for each collection whose loss the authors have declared. `guarded` counts the entries
- * that must not be lost, because they are neither declared nor transient.
+ * Counts the entries of a key space, in total and for each collection whose loss the authors have declared. The result's `guarded` is the
+ * number of entries that must not be lost: those that belong neither to a declared collection nor to transient data.
  */
 async function countKeySpaceEntries(db: BinaryLevelDatabase, space: string, declared: readonly string[]) {
   const sizes = new Map<string, number>()
@@ -93,7 +97,10 @@ async function countKeySpaceEntries(db: BinaryLevelDatabase, space: string, decl
   return { entries, guarded, sizes }
 }
 
-/** Whether the keys and values in a key space add up to at least `bytesMin`. Blank entries such as `size: 0` do not count. */
+/**
+ * Whether the keys and values in a key space add up to at least `bytesMin`. Entries with an empty or zero value, such as a counter `size:
+ * 0`, are ignored.
+ */
 async function hasAtLeastBytes(db: BinaryLevelDatabase, space: string, bytesMin: number): Promise<boolean> {
   let bytes = 0
   for await (const part of iterateEntryChunks(iterateStoredEntries(db, toPrefixKeyRange(toKeySpacePrefix(space))))) {
@@ -108,7 +115,10 @@ async function* listKeysWithData(db: BinaryLevelDatabase, space: string): AsyncG
     for (const [key, value] of part) if (holdsData(key, value)) yield key
 }
 
-/** Whether an entry holds real data. A blank top-level entry such as `size: 0` does not, because an object that was never used has it too. */
+/**
+ * Whether an entry holds real data. A top-level entry with the value `0`, `[]` or `{}`, such as `size: 0`, does not: even an object that
+ * was never used can have such an entry.
+ */
 function holdsData(key: ByteKey, value: Buffer): boolean {
   return /[!:/]/.test(stripKeySpacePrefix(key)) || !blankValues.some(blank => blank.equals(value))
 }

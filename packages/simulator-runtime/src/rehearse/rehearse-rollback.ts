@@ -46,7 +46,10 @@ export async function rehearseStateRollback(init: RollbackRehearsalInit): Promis
   }
 }
 
-/** Explains the failure of a rehearsed reverse transform. Returns other errors unchanged. */
+/**
+ * If a reverse transform has failed in a rehearsal, returns an error that explains that the peer could not roll back. Returns other errors
+ * unchanged.
+ */
 export function toRollbackRehearsalError(error: unknown, back: HostPlan): Error {
   if (!(error instanceof InstarError) || !error.code.startsWith('Transform')) return error as Error
   const what = `If the trial failed, this peer could not roll back to version ${back.object.version}: ${messageOf(error)}`

@@ -20,8 +20,8 @@ interface EntryReplayInit {
   readonly spaces: StateSpaces
   readonly code: LoadedCode
   /**
-   * Loads the code that the peer runs now. It is called only after the new code has rejected an entry, so that faulty running code cannot
-   * disturb the rehearsal of the version that repairs it.
+   * Loads the code that the peer runs now. It is called only after the new code has rejected an entry. The running code may be faulty, and
+   * loading it needlessly could disturb the rehearsal of the version that repairs it.
    */
   readonly loadRunning: () => Promise<LoadedCode>
   /** The time limit of the replay. Entries that are not reached by then are skipped. */
@@ -65,7 +65,10 @@ export function mapKeySpacesToCode(spaces: StateSpaces, { object, past, future }
   return owners
 }
 
-/** Returns the error of `readEntry`, if it throws. Code without that function accepts every entry. */
+/**
+ * Passes an entry to the author's `readEntry` function, and returns the error message if that function throws. Returns `undefined` if the
+ * entry is accepted, or if there is no such function.
+ */
 async function validateEntry(facade: FacadeCode | undefined, entry: LazyStateEntry): Promise<string | undefined> {
   try {
     await facade?.readEntry?.(entry)

@@ -18,7 +18,7 @@ import { countTransformLosses } from './count-entries.js'
 import { runAuthorVerifyFunction, verifyEntriesAreReadable } from './verify-state.js'
 import { mapKeySpacesToCode, replayStoredEntries, type EntryReplayResult } from './replay-entries.js'
 
-/** The input of a rehearsal. `stateDirectory` is the directory with the copy of the state. */
+/** The input of a rehearsal (a dry run of an upgrade). `stateDirectory` must hold a copy of the state. */
 export interface TransformRehearsalInit extends Pick<
   HostRuntimeInit,
   'plan' | 'network' | 'load' | 'stateDirectory' | 'random' | 'onProgress'
@@ -37,7 +37,7 @@ export interface TransformRehearsalResult {
   readonly pauseMs: number
   readonly entries: number
   readonly bytes: number
-  /** Classes without a function `readEntry`. The entries of their states could not be checked. */
+  /** The classes that have no `readEntry` function, so that the entries of their states could not be checked. */
   readonly unread: readonly string[]
   /** The results of the rehearsed rollback. Present only if there is a reverse transform. */
   readonly back?: RollbackRehearsalResult
@@ -48,7 +48,7 @@ export interface TransformRehearsalResult {
 }
 
 /**
- * Tests an upgrade on a copy of the state, with exactly the same steps as the real upgrade. The upgrade changes the copy. Use it in a
+ * Tests an upgrade on a copy of the state, with exactly the same steps as the real upgrade. The test modifies the copy. Use this class in a
  * separate process.
  */
 export class TransformRehearsal {
@@ -151,7 +151,10 @@ export class TransformRehearsal {
     return rehearseStateRollback({ ...this.#init, ...place, plan: this.#init.back, code: this.#backCode, before })
   }
 
-  /** Checks that each version that the peer will serve can read its state. States that the replay has already checked are only counted. */
+  /**
+   * Checks that each version that the peer will serve can read its state. If the replay has already checked a state, its entries are
+   * counted, but not checked again.
+   */
   async #verifyStates(
     place: DatabaseWithDirectory,
     { spaces }: StateMeta,
@@ -173,8 +176,8 @@ export class TransformRehearsal {
   }
 
   /**
-   * Returns the part of the transform's time that passes before calls are paused (§8). An entry-by-entry transform does most of its work in
-   * advance.
+   * Estimates how much of the transform's duration passes while calls still run, before the upgrade pauses them (§8). An entry-by-entry
+   * transform does most of its work in that phase.
    */
   #estimateWorkBeforePauseMs({ transformMs, read }: TransformStopwatch, { current }: StateMeta): number {
     const [step, next] = this.#init.plan.steps.filter(each => each.from >= current)

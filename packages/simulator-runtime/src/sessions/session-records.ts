@@ -18,13 +18,13 @@ export interface SessionRecordHeader {
 export type SessionRecordContent =
   | readonly [kind: 'opened' | 'begun' | 'undone']
   | readonly [kind: 'answer', answer: Uint8Array, head?: HttpResponseHead]
-  /** The response was too large to store. Instar 0.2.0 wrote its hash into the second field, which no release reads. */
+  /** The response was too large to store. The second field is unused: Instar 0.2.0 wrote the response's hash there, but no release reads it. */
   | readonly [kind: 'digest', unused: string, bytes: number]
   | readonly [kind: 'error', code: string, detail: Record<string, unknown>]
 
 /** The stored record of one request. Format: `u48 doneBelow | u48 use | MessagePack [version, method, ...content]`. */
 interface SessionRecord extends SessionRecordHeader {
-  /** The object's version when the request ran. After a rollback, it identifies the requests whose effects were lost (§8). */
+  /** The object's version when the request ran. After a rollback to an earlier version, this shows that the request's effects were lost (§8). */
   readonly version: number
   readonly method: string
   readonly content: SessionRecordContent
@@ -122,7 +122,10 @@ export async function markResponsesAsRolledBack(db: BinaryLevelDatabase, version
   return layer
 }
 
-/** The `reason` of an `AnswerTooOld` error whose response was too large to store. Only this reason proves that the request has taken effect. */
+/**
+ * The `reason` of an `AnswerTooOld` error if the original response was too large to store. It is the only reason of that error that proves
+ * that the request has taken effect.
+ */
 export const responseTooLargeReason = 'answerTooLarge'
 
 export function createAnswerTooOldError(why: string, reason?: string): CallError {
@@ -149,7 +152,7 @@ function toStoredErrorDetail(detail: CallErrorDetail): Record<string, unknown> {
 /** A database entry with the records of several requests. Its value is a sequence of `u48 seq | u32 length | record`. */
 interface RecordGroup {
   readonly key: ByteKey
-  /** The number of records that are still needed. */
+  /** The number of records in this group that have not been deleted yet. */
   needed: number
 }
 
@@ -166,7 +169,10 @@ const sessionNameEnd = 34
  */
 export class SessionRecordGroups {
   readonly #session: string
-  /** The group that holds each request's record. A request that is not listed has a database entry of its own. */
+  /**
+   * Maps a request's sequence number to the group (a shared database entry) that holds its record. A request that is not listed has a
+   * database entry of its own.
+   */
   readonly #groups = new InFlightMap<number, RecordGroup>()
   #newest: RecordGroup | undefined
   /** The buffer that backs the value of the newest group. It has spare capacity for more records. */
@@ -194,7 +200,8 @@ export class SessionRecordGroups {
   /**
    * Adds a request's record to `layer`. The request must have no earlier record.
    *
-   * @param nextBatch the writes that wait for the next batch. The caller must commit `layer` before any other code runs.
+   * @param nextBatch the writes that already wait for the next batch. The record may join a group of records in them, so the caller must
+   *   commit `layer` before any other code runs.
    */
   append(seq: number, record: Buffer, layer: WriteLayer, nextBatch: WriteLayer): void {
     const newest = this.#newest

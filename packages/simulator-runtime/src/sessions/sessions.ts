@@ -28,8 +28,8 @@ export interface IncomingSessionRequest extends Pick<
 }
 
 /**
- * The quota against which a session counts. The outbox of an admitted peer has a separate quota, because strangers can make that peer open
- * many sessions for flows.
+ * The quota against which a session counts. Sessions that an admitted peer opens for its outbox have a quota of their own. Strangers can
+ * make that peer open many other sessions by calling its flows, and those sessions must not evict the outbox's session.
  */
 export type SessionQuotaKind = 'stranger' | 'admitted' | 'admittedOutbox'
 
@@ -39,15 +39,24 @@ export type SessionBeginResult =
   | { readonly join: Promise<Uint8Array> }
   | { readonly permit: SessionRequestPermit }
 
-/** The permission to run one request of a session. To release it, call either `keep` followed by `committed`, or `drop`. */
+/**
+ * The permission to run one request of a session. There are two ways to release it: call `keep` and then `committed` to store an outcome,
+ * or call `drop` to store none.
+ */
 export interface SessionRequestPermit {
   readonly session: string
   readonly seq: number
-  /** Records that the request has begun, so that no retry reruns it. A flow must call this before its first effect (§9). */
+  /**
+   * Records that the request has begun, so that no retry reruns it. A flow (a method with several steps) must call this before its first
+   * effect (§9).
+   */
   begin(layer: WriteLayer): void
   /** Registers the request's pending response, so that a retry that arrives while the request runs can wait for it. */
   setPendingResponse(answer: Promise<Uint8Array>): void
-  /** Adds the outcome to the batch that stores the command's effects. For `nextBatch`, see {@link SessionRecordGroups.append}. */
+  /**
+   * Adds the request's outcome to `layer`, the batch that stores the command's effects. `nextBatch` holds the writes that already wait for
+   * the next batch, so that several records can share a database entry; see {@link SessionRecordGroups.append}.
+   */
   keep(outcome: SessionRequestOutcome, layer: WriteLayer, nextBatch?: WriteLayer): void
   committed(): void
   /** Releases the request without storing an outcome. A retry can then run the request, unless `begin` was called. */
@@ -76,7 +85,7 @@ interface IdleSessionCounts {
 }
 
 interface SessionOwner extends IdleSessionCounts {
-  /** The totals of all callers that have the same kind of quota as this caller. */
+  /** The counts of idle sessions and records, summed over all callers that have the same kind of quota as this caller. */
   readonly pool: IdleSessionCounts
   /** The number of the caller's sessions, including those with running requests. */
   names: number
@@ -100,7 +109,10 @@ export class SessionTable {
   readonly #version: number
   readonly #sessions = new Map<string, Session>()
   readonly #owners = new Map<string, SessionOwner>()
-  /** The totals for each kind of quota, keyed by the two digits that mark the quota in a session's name. */
+  /**
+   * The idle sessions and their records, counted for each kind of quota. The key is the quota's two-digit code, which is also part of each
+   * session's name.
+   */
   readonly #pools = new Map<string, IdleSessionCounts>()
   #uses = 0
   /** Keys of the records of deleted sessions. The next batch deletes these records. */
@@ -265,7 +277,8 @@ export class SessionTable {
   }
 
   /**
-   * Updates the counts of idle sessions and of their records, for the session's owner and its pool.
+   * Updates the counts of idle sessions and of their records, both for the caller that owns the session and for the pool of all callers
+   * with the same kind of quota.
    * @param sign 1 when the session becomes idle, -1 when it becomes active
    */
   #updateIdleCounts({ owner, kept }: Session, sign: 1 | -1): void {
@@ -303,7 +316,7 @@ export class SessionTable {
  */
 const openingSeq = 0
 const tagDigits = 16
-/** The two digits that record the quota in a session's name. They follow the caller's tag. */
+/** The two-digit code of each kind of quota. In a session's name, this code follows the hash of the caller. */
 const quotaMarks: Readonly<Record<SessionQuotaKind, string>> = { stranger: '00', admitted: '01', admittedOutbox: '02' }
 const ownerDigits = tagDigits + quotaMarks.admitted.length
 

@@ -40,7 +40,10 @@ export class BackgroundThrottle {
   #calledMs = -Infinity
   /** The load of the process: the fraction of the recent pauses during which its event loop was busy. */
   #load = 0
-  /** The pause time that is still owed, because timers only count whole milliseconds. Negative if earlier pauses were too long. */
+  /**
+   * The pause time that has accumulated but has not been waited yet, because timers cannot wait for less than a millisecond. Negative if
+   * earlier pauses lasted longer than requested.
+   */
   #owedMs = 0
   #restedMs = performance.now()
   #step = { busyMs: 0, waitedMs: 0 }
@@ -51,14 +54,15 @@ export class BackgroundThrottle {
   }
 
   /**
-   * Runs a database read or write of the current step. It measures the time on this thread and the wait for the disk separately, because
-   * the next pause treats them differently.
+   * Runs a database read or write for the current step of the background work. Measures the time spent on this thread separately from the
+   * time spent waiting for the disk, because the two affect the next pause differently.
    */
   async measureDiskAccess<T>(access: () => Promise<T>): Promise<T> {
     const before = performance.eventLoopUtilization()
     const result = await access()
     const { active, idle } = performance.eventLoopUtilization(before)
-    // Calls also run during the disk access, so subtract their estimated share of the busy time.
+    // Incoming calls also keep the thread busy during the disk access. So count only the share of the busy time that is estimated to belong
+    // to this step.
     this.#step.busyMs += active * (1 - this.#load)
     this.#step.waitedMs += idle
     return result
@@ -66,9 +70,10 @@ export class BackgroundThrottle {
 
   /**
    * Pauses after a step of the work, and always yields to the event loop. The pause grows with the step's work and with the load of the
-   * process. It lasts at least as long as the step has waited for the disk, so that a slow disk also has time for calls.
+   * process. It lasts at least as long as the step has waited for the disk, so that a slow disk is free for calls at least half of the
+   * time.
    * @param tookMs how long the step has blocked calls, not counting {@link measureDiskAccess}
-   * @param factorMax the maximum ratio of pause to work. A pause can be longer while the database lags.
+   * @param factorMax the maximum ratio of pause to work. A pause can be longer while the database's compaction lags.
    */
   async pauseAfterStep(tookMs = 0, factorMax = backgroundPauseFactorMax): Promise<void> {
     const begunMs = performance.now()
@@ -76,7 +81,8 @@ export class BackgroundThrottle {
     this.#step = { busyMs: 0, waitedMs: 0 }
     const workMs = tookMs + busyMs
     const share = computeTimeShare(this.#load)
-    // In a busy process, a step also waits for the event loop several times. Subtract that waiting time from the maximum pause.
+    // In a busy process, a step has already been delayed by waiting for the event loop. That delay acts like a pause, so subtract it from
+    // the maximum pause.
     const queuedMs = Math.max(0, begunMs - this.#restedMs - workMs)
     const pauseMs = Math.min(workMs * (1 / share - 1), workMs * factorMax - queuedMs)
     if (this.#hasRecentCalls(begunMs)) this.#owedMs += Math.max(pauseMs, waitedMs)
@@ -107,7 +113,8 @@ export class BackgroundThrottle {
     const before = performance.eventLoopUtilization()
     await this.#wait(this.#owedMs)
     const { idle, active, utilization } = performance.eventLoopUtilization(before)
-    // Credit at most 1 ms for a pause that was too long. Otherwise the next steps would run without any pauses.
+    // If this pause lasted longer than requested, shorten later pauses by at most 1 ms in total. Otherwise the next steps would run without
+    // any pauses.
     this.#owedMs = Math.max(-1, this.#owedMs - idle - active)
     this.#load += (Math.min(utilization, loadMax) - this.#load) * Math.min(1, (idle + active) / loadWindowMs)
   }

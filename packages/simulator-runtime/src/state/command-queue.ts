@@ -1,4 +1,4 @@
-/** A job that must run alone. `start` resolves when the next job may begin. At that time, the job's result may not be on the disk yet. */
+/** A job that must run alone. The promise of `start` resolves when the next job may begin, which can be before this job's result is on the disk. */
 export interface CommandQueueJob {
   start(): Promise<void>
 }

@@ -7,8 +7,8 @@ import { StateStore } from './store.js'
 import { PrefixedStateView } from './view.js'
 
 /**
- * Runs the function `initialize` of a class and returns what it writes. The caller must store the result. Its keys are complete database
- * keys.
+ * Runs the `initialize` function of a class, and returns its writes without storing them. The caller must store them. The returned keys
+ * already include the state's prefix.
  */
 export async function buildInitialState(
   db: BinaryLevelDatabase,

@@ -19,14 +19,17 @@ export function stripKeySpacePrefix(key: ByteKey): ByteKey {
   return key.slice(key.indexOf('!', dataPrefix.length) + 1)
 }
 
-/** Returns the key prefix for the bookkeeping notes of a state build. The notes are deleted later, together with unused states. */
+/**
+ * Returns the key prefix of the bookkeeping records that track how old entries were converted while the state `space` is built. These
+ * records are deleted later, together with unused states.
+ */
 export function toBuildNotesPrefix(space: string): ByteKey {
   return toKeySpacePrefix(`${space}.notes`)
 }
 
 /**
- * Returns the name of the key space for entries that lose data in a rollback. A reverse transform saves them there for the operator while
- * it builds `space`.
+ * Returns the name of the key space in which a reverse transform saves the entries that would lose data in the rollback. The peer keeps
+ * these entries for the operator. `space` is the state that the reverse transform builds.
  */
 export function toSetAsideKeySpace(space: string): string {
   return `${space}.lossy`
@@ -45,8 +48,9 @@ export function createKeySpaceNamer(
 }
 
 /**
- * Returns the name of the undo range. This key range stores the values that timers and an object's calls to itself had before the trial. An
- * empty value marks a key that did not exist then. The host deletes the range once a rollback is no longer possible.
+ * Returns the name of the undo range: the key space from which a rollback restores the object's timers and its queued calls to itself. The
+ * range holds their values from before the trial. An empty value marks a key that did not exist then. The host deletes the range once a
+ * rollback is no longer possible.
  */
 export function toUndoKeySpace({ spaces }: StateMeta): string {
   return `${spaces.object}.timers`
@@ -66,8 +70,8 @@ export function collectReferencedKeySpaces(meta: StateMeta): ReadonlySet<string>
 }
 
 /**
- * Deletes all states in the database for which `isNamed` returns false. It deletes some entries at a time, with pauses in between, and
- * stops when `signal` aborts.
+ * Deletes all states in the database for which `isNamed` returns false. It deletes the entries in chunks, with pauses in between, and stops
+ * when `signal` aborts.
  *
  * @param isNamed called immediately before a state would be deleted
  */
@@ -77,7 +81,7 @@ export async function deleteUnusedKeySpaces(
   options: {
     readonly signal: AbortSignal
     readonly pause: (tookMs: number) => Promise<void>
-    /** Wraps each write. Needed if commands write to the database at the same time. */
+    /** Wraps each write, for example in `StateStore.runBackgroundWrite`. It is needed if commands write to the database at the same time. */
     readonly aside?: (write: () => Promise<void>) => Promise<void>
   }
 ): Promise<number> {

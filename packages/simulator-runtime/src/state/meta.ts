@@ -10,7 +10,7 @@ const metaKey: ByteKey = 'meta'
 /** The name of a marker file in the directory of the database. LevelDB ignores files that it does not know. */
 const markerFileName = 'INSTAR'
 
-/** The record `meta`, and the name of the class whose state it describes. */
+/** The stored `meta` record, together with the name of the class whose state the record describes. */
 export interface StoredMetaRecord {
   readonly className: string
   readonly meta: StateMeta

@@ -25,8 +25,8 @@ export class QueryReadSet {
   }
 
   /**
-   * Wraps an iterator, and records how far the query actually reads the range. For example, a write to an old message then does not rerun a
-   * query for the newest ten.
+   * Wraps an iterator, and records which part of the range the query actually reads. For example, a query that reads only the ten newest
+   * messages then need not run again when an old message changes.
    */
   trackScan(source: EntryChunkIterator, range: ByteKeyRange, reverse: boolean): EntryChunkIterator {
     return {

@@ -119,7 +119,7 @@ export class CommandStateAccess extends RevocableAccess implements StateAccess {
     return this.#undo.length
   }
 
-  /** Rolls back all writes since the mark, except those to keys with the given prefixes. */
+  /** Rolls back all writes since the savepoint `mark`, except those to keys with the given prefixes. */
   rollBack(mark: number, kept: readonly ByteKey[]): void {
     const undo = this.#undo ?? []
     for (const { key, before } of undo.slice(mark).reverse()) {
@@ -129,7 +129,7 @@ export class CommandStateAccess extends RevocableAccess implements StateAccess {
     }
   }
 
-  /** For each key written since the mark, returns the value that the key had at the mark. */
+  /** For each key written since the savepoint `mark`, returns the value that the key had at that savepoint. */
   valuesAtMark(mark: number): WriteLayer {
     const then = new WriteLayer()
     for (const { key, before } of (this.#undo ?? []).slice(mark)) {
@@ -175,7 +175,10 @@ export class ShadowMethodStateAccess extends RevocableAccess implements StateAcc
   }
 }
 
-/** Read-only access to the state during a command. It shows either the current state or the state at an earlier savepoint (`mark`). */
+/**
+ * Read-only access to the state during a command. It shows either the current state, or the state as it was at an earlier savepoint of the
+ * command (`mark`).
+ */
 export class ReadOnlyStateAccess extends RevocableAccess implements StateAccess {
   readonly #command: CommandStateAccess
   readonly #mark: number | undefined
@@ -204,8 +207,8 @@ export class ReadOnlyStateAccess extends RevocableAccess implements StateAccess 
   }
 
   /**
-   * Returns the values that changed keys had at the savepoint `#mark`. Caching them is safe, because no other code of the command runs
-   * concurrently.
+   * For each key that was written since the savepoint `#mark`, returns its value at that savepoint. The result can be cached, because no
+   * other code of the command runs concurrently.
    */
   #asOfMark(): WriteLayer | undefined {
     if (this.#mark !== undefined) this.#valuesAtMark ??= this.#command.valuesAtMark(this.#mark)

@@ -29,18 +29,24 @@ const partialSuffix = '.partial'
 /** The export of a state stops if less than this much disk space would remain for the running version. */
 const freeBytesMin = 32 * 1024 * 1024
 
-/** Marks states as holding writes of `version` that no other state has. A marked state is exported for the operator instead of being deleted. */
+/**
+ * Marks states that hold writes of `version` which exist in no other state. When a marked state goes out of use, it is exported for the
+ * operator instead of just being deleted.
+ */
 export function markUniqueWrites(meta: StateMeta, spaces: readonly string[], version: number): StateMeta {
   return { ...meta, unique: { ...Object.fromEntries(spaces.map(space => [space, version])), ...meta.unique } }
 }
 
-/** Removes the mark that protects a state from deletion, once its writes are safe elsewhere. */
+/** Removes the mark that `markUniqueWrites` has set to protect a state from deletion. Call it once the state's writes are also stored elsewhere. */
 export function unmarkUniqueWrites({ unique = {}, ...meta }: StateMeta, space: string | undefined): StateMeta {
   const others = Object.entries(unique).filter(([each]) => each !== space)
   return others.length === 0 ? meta : { ...meta, unique: Object.fromEntries(others) }
 }
 
-/** Lists the states that are no longer in use but hold writes that no other state has. Each comes with the version that wrote it. */
+/**
+ * Lists the states that are no longer in use but hold writes that exist in no other state. Each is paired with the version that made those
+ * writes.
+ */
 export function listStatesToSetAside({ unique = {}, ...meta }: StateMeta): Array<[space: string, version: number]> {
   const used = collectReferencedKeySpaces(meta)
   return Object.entries(unique).filter(([space]) => !used.has(space))
@@ -78,7 +84,7 @@ export async function exportStateToAsideFolder(
   await syncPath(dirname(path))
 }
 
-/** Lists the data of undone versions that is kept in the folder `aside` of a directory. It works without a running host. */
+/** Lists the data of rolled-back or unloaded versions that was exported to the directory's subfolder `aside`. It works without a running host. */
 export function listSetAsideData(directory: string): SetAsideData[] {
   const aside = join(directory, asideFolderName)
   return symlinkSafeFs.list(aside).flatMap(name => {
@@ -116,7 +122,7 @@ async function writeEntries(
       }
     })
   } catch (error) {
-    // Free the disk space, but keep the empty file, so that the peer's status shows that this export is still pending.
+    // Truncate the partial export to free disk space. Keep the empty file, so that the peer's status shows that the export is still pending.
     await file.truncate()
     throw error
   }

@@ -14,7 +14,7 @@ export interface ReadEpoch {
 interface StateStoreOptions {
   readonly sync: boolean
   readonly onBroken: (error: unknown) => void
-  /** Called with each batch once it is as durable as the class requires, and queries can see it. */
+  /** Called with each batch once queries can see it and it is stored with the durability (`os` or `disk`) that the class requires. */
   readonly onStored?: (layer: WriteLayer) => void
 }
 
@@ -139,7 +139,10 @@ export class StateStore {
     }
   }
 
-  /** Returns the current read epoch, through which a query sees a consistent state. The caller must pass it to `release` afterwards. */
+  /**
+   * Returns a handle on the currently stored state, through which a query reads consistent data. The caller must pass the handle to
+   * `release` afterwards.
+   */
   acquire(): ReadEpoch {
     this.#epoch.readers++
     return this.#epoch
@@ -171,7 +174,7 @@ export class StateStore {
     this.#write(layer).then(
       () => {
         this.#flushing = undefined
-        // If another write has failed in the meantime, fail this batch too, because LevelDB may lose it.
+        // If a background write has failed in the meantime, fail this batch too, because LevelDB may lose all writes that follow a failed one.
         if (this.#broken !== undefined) return this.#markBroken(this.#broken.error, waiters)
         if (layer.entries.size > 0) this.commits++
         this.#epoch = createEpoch()

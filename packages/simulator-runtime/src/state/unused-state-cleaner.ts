@@ -16,7 +16,7 @@ export interface UnusedStateCleanerInit {
   /** Returns a counter of incoming calls. The deletion pauses only while calls arrive. */
   readonly calls: () => number
   readonly setsAside: boolean
-  /** Removes a state from the `meta` record, after its data has been exported for the operator (set aside). */
+  /** Called after a state's data has been exported for the operator (set aside). It must remove that state from the `meta` record. */
   readonly onSetAside: (space: string) => Promise<void>
   readonly log: HostLog
 }
@@ -85,7 +85,8 @@ export class UnusedStateCleaner {
     const { signal } = this.#stopping
     const before = this.#protectedSpaces
     this.#protectedSpaces = new Set(collectReferencedKeySpaces(meta()))
-    // After a failed write, protect the previous states again, because the `meta` record on disk may still refer to them.
+    // If this write fails, the `meta` record on disk may be outdated and still refer to the previously protected states. So keep protecting
+    // those states from deletion.
     if (!(await store.tryCommit(new WriteLayer()))) for (const space of before) this.#protectedSpaces.add(space)
     const isNamed = (space: string): boolean => this.#protectedSpaces.has(space) || isBuilding(space)
     const pace = new BackgroundThrottle({ calls, signal })

@@ -28,7 +28,7 @@ export interface TestNetworkInit {
   readonly directory: string
   /** The same seed gives the same order of calls and timers. Default: 1. */
   readonly seed?: number
-  /** Called when a node has run a timer or another node's call, and when such a call has not reached its receiver. */
+  /** Called after a node has run a timer or a call from another node. Also called if a call between nodes has failed to reach its receiver. */
   readonly onCall?: (call: NodeCall) => void
 }
 
@@ -108,7 +108,7 @@ export class TestNetwork {
     return queued.filter(({ peer }) => this.#nodes.has(peer)).length
   }
 
-  /** Returns a node's dead letters: the calls that it has queued with `ctx.after` and has given up. */
+  /** Returns a node's dead letters: the calls that it has queued with `ctx.after`, but no longer tries to deliver. */
   deadLetters(name: string): readonly DeadLetter[] {
     const queue = this.#node(name).object.host.deadLetters()
     if (queue === undefined)
@@ -280,8 +280,8 @@ export class TestNetwork {
     const attempt = (): void =>
       void this.#attempt(from, call, endMs).then(resolve, (error: unknown) => {
         const mayRetry = error instanceof CallError && isRetryable(error.code) && error.detail.executed === 'no'
-        // Retry only half of the time. A real peer retries until the deadline, but giving up early produces the same error without a long
-        // outage. Calls from the outbox are not retried here, because the outbox does that itself.
+        // Retry with a probability of only 50 %. A real peer retries until the deadline, but giving up early lets a test see the same error
+        // without simulating a long outage. Calls from the outbox are not retried here, because the outbox retries them itself.
         const retries =
           mayRetry && call.request === undefined && this.#nextRandom(`retry ${from.name} ${call.peer}`) < 0.5
         if (!retries) return reject(error)

@@ -32,8 +32,8 @@ interface TestNodeEnvironment extends Pick<HostRuntimeInit, 'outgoing' | 'now'> 
 }
 
 /**
- * A running call that is not waiting for another node counts as hanging after this many polls, which take about two seconds. Polls are
- * counted because a timeout would fail correct calls on a busy machine.
+ * The number of polls (about two seconds) after which a running call is considered hung, unless it is waiting for another node. The limit
+ * counts polls instead of time, because a timeout would fail correct calls on a busy machine.
  */
 const busyPollsMax = 2000
 
@@ -92,8 +92,8 @@ export class TestNode {
   }
 
   /**
-   * Whether the node is busy with work that will finish without a message or a clock tick. Each call of this method counts towards
-   * {@link busyPollsMax}.
+   * Whether the node is busy with work that will finish without a message or a clock tick. Each call of this method is one poll, and a
+   * running call is considered hung after {@link busyPollsMax} polls.
    */
   isWorking(): boolean {
     const { cleaning, running } = this.object.host.stats()

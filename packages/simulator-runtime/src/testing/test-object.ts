@@ -48,7 +48,7 @@ import { toTestSeed } from '../call/random-stream.js'
 
 const testNetworkId = '0'.repeat(64)
 const defaultCaller = 'test'
-/** How long running calls may take before a test object replaces its host. */
+/** How long a test object waits for running calls to finish before it replaces its host. */
 export const testDrainTimeoutMs = 1000
 const cannotStartProgramMessage =
   'A test object does not start or upgrade programs: start one version yourself, and pass `programPort` and `start`.'
@@ -56,8 +56,8 @@ const cannotStartProgramMessage =
 /** The input of {@link createTestObject}. */
 export interface TestObjectInit {
   /**
-   * Version 1, followed by the upgrades to versions 2, 3 and so on. If an entry is a class instead of an upgrade, it is a patch, or an
-   * extension if its contract adds to the previous one.
+   * Version 1, followed by the upgrades to versions 2, 3 and so on. An entry may be a class instead of an upgrade. That version is a patch
+   * if it keeps the previous contract, or an extension if it adds to that contract.
    */
   readonly versions: TestVersions
   /** An empty directory. The test must remove it afterwards. */
@@ -207,20 +207,20 @@ export class TestObject {
     return decodeValue(answer)
   }
 
-  /** Returns the first version of this object with the contract that another test object is calling. @hidden */
+  /** Returns this object's first version that has the contract to which another test object's call is addressed. @hidden */
   versionFor({ contractId }: OutgoingCall): number | undefined {
     return this.#plans.findRevisionByContractId(contractId)
   }
 
-  /** Whether the object serves this version: its contract has been introduced, and has not been retired. */
+  /** Whether the object serves this version: it has begun to serve the version's contract (see `introduce`), and has not stopped (see `retire`). */
   serves(version: number): boolean {
     const { lowest, highest } = this.#servedVersions
     return version >= this.#plans.revisionOf(lowest) && this.#plans.revisionOf(version) <= highest
   }
 
   /**
-   * Handles a call that the test object `from` has passed to its `overrides.outgoing`. Use this method to connect test objects to each
-   * other.
+   * Handles a call from another test object, whose id is `from`. To connect test objects, call this method from the sender's
+   * `overrides.outgoing`.
    * @throws CallError
    */
   async answer({ request, ...call }: OutgoingCall, from: string): Promise<Uint8Array> {
@@ -283,7 +283,10 @@ export class TestObject {
     )
   }
 
-  /** Serves all versions up to `version`, without upgrading to them. Resolves when the new versions can be called. */
+  /**
+   * Starts to serve all versions up to `version` through simulation objects, without upgrading to them. Resolves when the new versions can
+   * be called.
+   */
   async introduce(version: number): Promise<StateMeta> {
     await this.beginToIntroduce(version)
     return this.#waitForTwinStates()
@@ -335,8 +338,9 @@ export class TestObject {
   }
 
   /**
-   * Rolls back to the version before the upgrade. This needs `keepBefore`, except after a twin upgrade, a patch or an extension. Pass
-   * `transform` to use the upgrade's reverse transform instead, or `copy` to return to a kept state.
+   * Rolls back to the version before the upgrade. This requires the option `keepBefore`, except after a twin upgrade, a patch or an
+   * extension. Set `by` to `transform` to run the upgrade's reverse transform instead, or to `copy` to restore a retained copy of the old
+   * state.
    */
   rollBack(version: number, by?: 'transform' | 'copy'): Promise<StateMeta> {
     return this.#switchHost(

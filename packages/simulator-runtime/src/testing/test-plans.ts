@@ -16,8 +16,8 @@ import type { UpgradeDefinition } from '../definition/define-upgrade.js'
 import { compareContractTypes, serialiseContractTypes } from '../definition/derive/derive.js'
 
 /**
- * Version 1, followed by the upgrades to versions 2, 3 and so on. If an entry is a class instead of an upgrade, it is a patch, or an
- * extension if its contract adds to the previous one.
+ * Version 1, followed by the upgrades to versions 2, 3 and so on. An entry may be a class instead of an upgrade. That version is a patch if
+ * it keeps the previous contract, or an extension if it adds to that contract.
  */
 export type TestVersions = readonly [ClassDefinition, ...Array<UpgradeDefinition | ClassDefinition>]
 
@@ -95,7 +95,10 @@ export class TestHostPlanBuilder {
     return { back: this.buildPlan({ ...served, current, highest: current, onTrial: false }, 'transform') }
   }
 
-  /** Returns the revision with the contract that another test object has called, if this class has it. */
+  /**
+   * Returns the revision (contract version) of this class whose contract has this id, or `undefined` if there is none. The id comes from
+   * another test object's call.
+   */
   findRevisionByContractId(contractId: string | undefined): number | undefined {
     const contract = contractsById[Number(contractId)]
     return contract && this.#distinctRevisions.find(each => this.#hasContract(each, contract))
@@ -106,7 +109,8 @@ export class TestHostPlanBuilder {
   }
 
   /**
-   * Returns how this version is rolled back without a reverse transform: losslessly (`exact`), or by restoring a `copy` of the old state.
+   * Returns the rollback mode of this version if no reverse transform is used. `exact` loses no writes, and `copy` restores a copy of the
+   * old state.
    */
   selectRollbackMode(version: number): 'exact' | 'copy' {
     const definition = this.#definitionOf(version)
@@ -115,7 +119,7 @@ export class TestHostPlanBuilder {
       : 'copy'
   }
 
-  /** Loads the definition that a plan names. */
+  /** Returns the class or upgrade definition that a host plan refers to. */
   load({ entry }: CodeRef): Promise<unknown> {
     return Promise.resolve(this.#definitionOf(Number(entry)))
   }
@@ -124,7 +128,10 @@ export class TestHostPlanBuilder {
     return this.#init.versions[version - 1]
   }
 
-  /** Returns the next version that changes the contract. That version's module holds the past simulation object for `revision`. */
+  /**
+   * Returns the first version after `revision` that changes the contract. The upgrade to that version defines the past simulation object
+   * for `revision`.
+   */
   #nextRevision(revision: number): number {
     return this.#revisions.find(each => each > revision) ?? revision
   }
@@ -153,8 +160,8 @@ export class TestHostPlanBuilder {
   }
 
   /**
-   * Plans a past simulation object. Its code comes from the newest class that provides a replacement for it, or else from the upgrade that
-   * defined it.
+   * Returns the host plan's entry for a past simulation object. If later classes provide a replacement for that simulation object, the
+   * newest replacement is used. Otherwise the code comes from the upgrade that first defined it.
    */
   #pastPlan(revision: number, current: number): SimulationPlan {
     const left = this.#nextRevision(revision)
@@ -171,7 +178,7 @@ export class TestHostPlanBuilder {
     return { ...toCodeRef(left), ...this.#contracts(revision, this.#definitionOf(left)?.calls), model }
   }
 
-  /** Returns the plan fields that describe the contract that a revision serves, and the contracts that it calls. */
+  /** Returns the fields of a host plan that identify the contract of this revision, and the contracts that its code calls. */
   #contracts(
     revision: number,
     calls: readonly DeclaredCall[] = []
@@ -250,8 +257,8 @@ export class TestHostPlanBuilder {
 }
 
 /**
- * All contracts used in this process. A contract's index is its id. The list is global, because test objects of different classes cannot
- * identify a contract by a version number.
+ * All contracts used in this process. A contract's index is its id. The list is global, so that test objects of different classes agree on
+ * the ids. A version number cannot identify a contract across classes.
  */
 const contractsById: Contract[] = []
 
@@ -296,7 +303,10 @@ export function areSameContracts(a: Contract, b: Contract): boolean {
   return a === b || (a.name === b.name && methods(a) === methods(b))
 }
 
-/** Returns each version's revision, which is the version that last changed the contract (§6). */
+/**
+ * Returns the revision of each version. A version's revision is the number of the latest version, up to and including itself, that changed
+ * the contract (§6).
+ */
 export function computeContractRevisions(versions: TestVersions): readonly number[] {
   const revisions: number[] = []
   for (const [i, definition] of versions.entries()) {

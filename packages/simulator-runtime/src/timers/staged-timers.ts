@@ -69,8 +69,8 @@ export class StagedTimers {
       }
     }
     this.#unusedStubs.set(stub, facade)
-    // Mark the stub as used as soon as a method is accessed. If evaluating the arguments throws, the method is never called, and that must
-    // not be reported as a forgotten call.
+    // Mark the stub as used as soon as a method is accessed, before the method is called. If evaluating the arguments throws, the call
+    // never happens, and the host must not report that the author forgot it.
     return new Proxy(stub, {
       get: (_stub, method: string) => {
         if (Object.hasOwn(stub, method)) this.#unusedStubs.delete(stub)
@@ -104,7 +104,10 @@ export class StagedTimers {
     this.#stage(facade, [name, undefined])
   }
 
-  /** Returns the changes that were not rolled back, in order. Removes their entries from the command's writes. */
+  /**
+   * Returns the timer changes that the command has made and not undone, in order. Also removes their placeholder entries from the command's
+   * writes.
+   */
   take(layer: WriteLayer): readonly TimerChange[] {
     return [...this.#changes].filter(([key]) => layer.entries.delete(key)).map(([, change]) => change)
   }

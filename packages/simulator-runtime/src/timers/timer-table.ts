@@ -76,7 +76,7 @@ export class TimerTable {
 
   /**
    * Records the hashes of the calls that a timer's run has queued, if a rollback would repeat that run. The repeated run then skips these
-   * calls. Call this method after the timer's `put`.
+   * calls. Call this method after calling `put` for the same timer.
    */
   markSent(layer: WriteLayer, { name, dueMs }: StoredTimer, hashes: readonly string[]): void {
     const meta = this.#meta()
@@ -105,7 +105,10 @@ export class TimerTable {
     return own === undefined ? this.#store.read(key) : (own ?? undefined)
   }
 
-  /** Writes a key. If a rollback would restore a copy of the state, also saves the key's original value in the undo range. */
+  /**
+   * Writes a key. If the current trial can be rolled back to a copy of the state, also saves the key's original value in the undo range,
+   * from which the rollback restores it.
+   */
   #write(layer: WriteLayer, key: ByteKey, value: Buffer | null): void {
     const meta = this.#meta()
     const undoKey = toKeySpacePrefix(toUndoKeySpace(meta)) + key

@@ -8,7 +8,7 @@ export interface StoredTimer {
   readonly revision: number
   readonly method: string
   readonly args: Uint8Array
-  /** The caller name that the peer uses when it runs the command; see `toTimerCaller`. */
+  /** The caller under whose name the timer's command runs. `toTimerCaller` derives it from the caller that set the timer. */
   readonly caller: string
   readonly dueMs: number
   /** The period of a recurring timer, or 0. */
@@ -25,7 +25,7 @@ export interface StoredTimer {
   readonly sent?: readonly string[]
 }
 
-/** A special value for `revision`: the timer calls whichever version the peer is running. */
+/** A special value for a timer's `revision` (the contract version to call): the timer calls whichever version the peer is running. */
 export const anyTimerRevision = 0
 
 /** The name of the timer that runs the class's method `onMembersChanged`. Authors cannot set or clear it. */
@@ -44,14 +44,17 @@ export const timerLimits = {
 const retryBackoff = { retryMinMs: 1000, retryMaxMs: 600_000 }
 
 /**
- * Whether at least five attempts in a row have failed, which takes half a minute. `attempts` must exceed five, because the last counted
- * attempt may still be running.
+ * Whether at least five attempts in a row have failed. With backoff, five attempts take about half a minute. The code requires more than
+ * five `attempts`, because the latest attempt may still be running.
  */
 export function isTimerFailingRepeatedly(timer: StoredTimer | undefined): timer is StoredTimer {
   return timer !== undefined && timer.attempts > 5
 }
 
-/** Returns the timer with a retry already scheduled. It is stored before each attempt, so that even a crash leads to a retry. */
+/**
+ * Returns the timer with its next retry scheduled. The caller stores the result before each attempt, so that the timer is retried even
+ * after a crash.
+ */
 export function scheduleTimerRetry(timer: StoredTimer, nowMs: number): StoredTimer {
   const attempts = timer.attempts + 1
   return { ...timer, attempts, nextMs: nowMs + computeBackoffMs(retryBackoff, attempts), writtenMs: nowMs }
@@ -67,7 +70,10 @@ export function scheduleNextTimerRun(timer: StoredTimer, nowMs: number): StoredT
   return { ...timer, dueMs, nextMs: dueMs, isDate: false, attempts: 0, writtenMs, sent: [] }
 }
 
-/** Corrects a timer that was written while the clock was ahead. A delay restarts from now, and a recurring timer shifts by whole intervals. */
+/**
+ * Corrects a timer that was written while the system clock was ahead. A timer that was set with a delay starts that delay again from now. A
+ * recurring timer moves back by a whole number of intervals.
+ */
 export function correctTimerForClockJump(timer: StoredTimer, nowMs: number): StoredTimer {
   const { everyMs, isDate, attempts } = timer
   const aheadMs = isDate ? 0 : timer.writtenMs - nowMs

@@ -44,8 +44,8 @@ export interface TimerControl {
   /** Up to ten timers that keep failing. */
   readonly failing: readonly TimerInfo[]
   /**
-   * Returns a batch of due timers for the given contract versions, earliest first. A returned timer becomes due again after a delay, unless
-   * the peer runs it.
+   * Returns a batch of due timers for the given contract versions, earliest first. A retry is scheduled for each returned timer, so the
+   * timer becomes due again if the peer fails to run it.
    *
    * @param running the names of the timers whose flows still run. They are not due.
    */
@@ -70,10 +70,13 @@ const clockToleranceMs = 60_000
 export class TimerManager implements TimerControl {
   readonly #init: TimerManagerInit
   readonly #table: TimerTable
-  /** The latest time at which the peer will next ask for due timers. */
+  /** The time by which the peer will poll for due timers again, at the latest. */
   #nextMs = Infinity
   #reported: readonly number[] = []
-  /** The value of `members` in the stored summary, including a change that is not written yet. */
+  /**
+   * The method name and member-list hash for which the `onMembersChanged` timer was last set. It caches `members` of the stored timer
+   * summary, and is updated before the write is stored.
+   */
   #members: string | undefined
 
   constructor(init: TimerManagerInit) {
@@ -137,10 +140,10 @@ export class TimerManager implements TimerControl {
   }
 
   /**
-   * Sets the `onMembersChanged` timer, unless it was last set for the same method and the same members. The timer and the hash of the
-   * members are stored atomically. So the method also runs for changes that happened while the host was down, and runs again if a rollback
-   * has undone its run.
-   * @param watched undefined if the running class has no such method
+   * Sets the timer that runs `onMembersChanged`, unless it was last set for the same method and the same members. The timer is stored
+   * atomically with a hash of the members. Because this stored hash is compared, the method also runs for changes that happened while the
+   * host was down. It also runs again if a rollback has undone its previous run.
+   * @param watched the method's name and the hash of the current members, or undefined if the running class has no such method
    */
   syncMembersTimer(watched: { readonly method: string; readonly hash: string } | undefined): void {
     const members = watched && `${watched.method} ${watched.hash}`
@@ -162,12 +165,14 @@ export class TimerManager implements TimerControl {
   }
 
   /**
-   * Returns the calls that a timer's command may send. A rollback to a copy makes a timer run again, but cannot undo the calls that it has
-   * sent. So the second run leaves out each call that the first run has sent to another peer. Call this method after `finish`.
+   * Returns the calls that a timer's command may send. If a rollback restores a copy of the state, the timer runs again, but the calls of
+   * its first run cannot be undone. So the result omits each call that the first run has already sent to another peer. Call this method
+   * after `finish`.
    */
   withoutRepeatedCalls(layer: WriteLayer, timer: StoredTimer, queued: readonly OutboxCall[]): readonly OutboxCall[] {
     const sends = omitAlreadySentCalls(queued, timer.sent)
-    // Calls to this peer itself must be sent again, because the rollback undoes them, whether or not they were delivered.
+    // Record only the calls to other peers as sent. A rollback undoes the object's calls to itself, even delivered ones, so the repeated
+    // run must send those again.
     const toOthers = sends.filter(({ peer }) => peer !== this.#init.peer)
     if (toOthers.length > 0) this.#table.markSent(layer, timer, toOthers.map(hashOutboxCall))
     return sends
@@ -247,8 +252,8 @@ export class TimerManager implements TimerControl {
       const layer = new WriteLayer()
       const result = await work(layer)
       await new Promise<void>((resolve, reject) => store.commit(layer, resolve, reject))
-      // Report only after all writes are stored, because the peer may stop serving an old version as soon as that version has no timers
-      // left.
+      // Report which versions have timers only after all writes are stored, because the peer may stop serving an old version as soon as it
+      // has no timers left.
       if (this.#revisions().join() !== this.#reported.join()) this.#report(this.#revisions())
       return result
     })

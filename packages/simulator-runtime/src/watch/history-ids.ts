@@ -10,26 +10,32 @@ import { writeBatchSynced, type StateStore } from '../state/store.js'
 
 const historyKey = 'history'
 
-/** Adds the deletion of all history ids to a batch that rolls the state back, so that subscribers get a reset. */
+/**
+ * Adds the deletion of all history ids to a batch that rolls the state back. Subscribers then see a new id, which tells them that the state
+ * was rolled back.
+ */
 export function resetHistoryIdsInBatch(layer = new WriteLayer()): WriteLayer {
   layer.entries.set(historyKey, null)
   return layer
 }
 
-/** Deletes the history ids of a state that was restored from a backup, so that subscribers get a reset. No host may have the state open. */
+/**
+ * Deletes the history ids of a state that was restored from a backup, so that subscribers notice that the state has returned to an earlier
+ * point. No host may have the state open.
+ */
 export async function resetSubscriptionHistory(directory: string): Promise<void> {
   await useAndClose(await openStateDatabase(directory), db => writeBatchSynced(db, resetHistoryIdsInBatch()))
 }
 
-/** The random ids by which subscribers detect that the state was rolled back. Each contract revision has its own id. */
+/** The random ids by which subscribers detect that the state was rolled back. Each contract version has its own id. */
 export class SubscriptionHistoryIds {
   readonly #store: StateStore
   readonly #ids: Map<number, string>
 
   /**
    * Loads the stored history ids.
-   * @param isServed whether the host serves a revision. Other revisions lose their id, because they may later be served again without their
-   *   data.
+   * @param isServed whether the host serves a revision (contract version). The ids of unserved revisions are deleted, because such a
+   *   revision may later be served again without its earlier data.
    */
   constructor(store: StateStore, isServed: (revision: number) => boolean) {
     const stored = JSON.parse(store.read(historyKey)?.toString() ?? '[]') as Array<[number, string]>

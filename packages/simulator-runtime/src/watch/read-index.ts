@@ -39,7 +39,7 @@ export class QueryReadIndex {
 
   /**
    * Creates an empty index.
-   * @param bytesMax the memory limit. A run whose reads do not fit counts as a reader of all keys.
+   * @param bytesMax the memory limit. If the keys that a query run has read do not fit, the index treats that run as having read all keys.
    */
   constructor(bytesMax: number) {
     this.#bytesMax = bytesMax

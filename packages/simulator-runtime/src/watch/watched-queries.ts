@@ -1,5 +1,6 @@
-// The host's part of subscriptions. The gateway gives each run of a watched query an id. The host records what that run has read, and
-// reports the id once when a stored write makes the result stale. The gateway decides whether and when the query runs again.
+// Implements the host's side of subscriptions to query results. The gateway gives each run of a watched query an id. The host records which
+// keys that run has read. When a stored write makes the result stale, the host reports the id, once. The gateway then decides whether and
+// when the query runs again.
 
 import { CallError } from '@instar/core'
 import { resolveCallTarget } from '../call/dispatch.js'
@@ -16,7 +17,10 @@ import { QueryReadSet, type QueryDependency } from '../state/read-set.js'
 export interface WatchedQueryResult {
   /** The query's encoded result. */
   readonly bytes: Uint8Array
-  /** A random id that changes when the state is rolled back or restored. Subscribers then get a reset. */
+  /**
+   * A random id that changes when the state is rolled back or restored. Subscribers are then notified that the state has returned to an
+   * earlier point (a reset).
+   */
   readonly history: string
   /** The names of the headers that the query has read, sorted. */
   readonly headers: readonly string[]
@@ -36,8 +40,8 @@ interface ConcurrentWrites {
 
 const missedKeysMax = 1024
 /**
- * A pseudo key that represents the list of members in the index. It lies in the key range of the states, so a run that counts as reading
- * all keys also depends on the members.
+ * A pseudo key that represents the list of members in the index of read keys. It lies inside the key range of the states. So a query run
+ * that is treated as having read all keys also becomes stale when the members change.
  */
 const membersKey = allStatesKeyRange.lower
 
@@ -71,8 +75,8 @@ export class WatchedQueryTracker {
     const missed: ConcurrentWrites = { keys: new Set(), isEverything: false }
     this.#running.add(missed)
     try {
-      // Check for calls to other peers only after the query has ended. An error thrown inside the query could be caught by the author's
-      // code, or would count as a failure of an interceptor.
+      // Reject calls to other peers only after the query has ended. If the error were thrown inside the query, the author's code could
+      // catch it, or an intercepting simulation object would be blamed for it.
       const bytes = await call({ ...request, reads }).finally(() => assertNoPeerCalls(name, reads))
       const { keys, ranges, headers, inputs } = reads
       if (inputs.has('members')) keys.add(membersKey)
@@ -95,7 +99,7 @@ export class WatchedQueryTracker {
     for (const id of ids) this.#index.delete(id)
   }
 
-  /** Reports the runs that have read a key of this batch as stale. Call it once the batch is visible to queries. */
+  /** Reports a query run as stale if it has read a key that this batch writes. Call this method once the batch is visible to queries. */
   invalidateWritten({ entries }: WriteLayer): void {
     if (this.#index.isEmpty && this.#running.size === 0) return
     this.#invalidate([...entries.keys()].filter(key => isKeyInRange(allStatesKeyRange, key)))

@@ -17,8 +17,9 @@ const hashDigits = 16
 const fingerprints = new WeakMap<Contract, string>()
 
 /**
- * Returns a fingerprint of a contract's methods and types: two hashes, together 32 hexadecimal digits. Only the second hash covers custom
- * validation code such as `refine`, which a patch may add. The order of methods, fields and options does not matter.
+ * Returns a fingerprint of a contract's methods and types. It consists of two hashes, with 32 hexadecimal digits in total. The first hash
+ * ignores custom validation code such as `refine`, because a patch may add such code. The second hash includes it. The order of methods,
+ * fields and options does not matter.
  */
 export function fingerprintContract(contract: Contract): string {
   const fingerprint =
@@ -28,7 +29,10 @@ export function fingerprintContract(contract: Contract): string {
   return fingerprint
 }
 
-/** Returns the candidates with this fingerprint. If there are none, returns those that differ only in custom validation code, such as `refine`. */
+/**
+ * Returns the candidates with this fingerprint. If there are none, returns the candidates whose contracts differ from the wanted one only
+ * in custom validation code, such as `refine`.
+ */
 export function filterByFingerprint<T extends { readonly fingerprint?: string }>(
   all: readonly T[],
   wanted: string
@@ -79,8 +83,8 @@ function describeParts(shape: ValidatorShape, hash: (nested: ValidatorShape | un
 }
 
 /**
- * Hashes a set of values with 64-bit FNV-1a. A cryptographic hash is not needed, because a caller can choose any version anyway. Also,
- * `crypto.subtle` is not available on pages without TLS.
+ * Hashes a set of values with 64-bit FNV-1a. A cryptographic hash is not needed, because a forged fingerprint only selects a version, which
+ * any caller may do anyway. Also, `crypto.subtle` is not available on pages without TLS.
  */
 function hashSet(values: readonly unknown[]): string {
   const text = [...new Set(values.map(each => JSON.stringify(each)))].sort().join()

@@ -1,5 +1,5 @@
 // The client process for one of the compared protocols. Each protocol has its own client process. In a shared process, V8 would optimize
-// the code for several protocols at once, and this would change the results.
+// the common code for several protocols at once, which would distort the results.
 
 import { serveParentRequests } from '../../processes/serve-parent-requests.js'
 import type { RpcWorkload, WorkloadSample } from '../../measurement/load.js'

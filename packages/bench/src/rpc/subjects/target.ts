@@ -1,4 +1,4 @@
-/** The server to which a client process connects, and the method that it calls. This is plain data, because one process sends it to another. */
+/** The server to which a client process connects, and the method that the client calls. This is plain data, because it is sent between processes. */
 export type RpcBenchTarget =
   | { readonly kind: 'raw' | 'channel' | 'bare'; readonly address: string }
   | { readonly kind: 'grpc' | 'http2'; readonly address: string; readonly certificate: string }

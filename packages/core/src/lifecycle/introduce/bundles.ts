@@ -45,8 +45,8 @@ export function ensureScheduleBundles(turn: StepContext, { strategy }: Schedule)
 }
 
 /**
- * Fetches the code for all platforms, if this peer is an archive or a member without a service. The code then stays available after the
- * author's peer has left.
+ * Fetches the code for all platforms, if this peer is an archive (it keeps all bundles for other peers) or a member without a service. The
+ * code then stays available after the author's peer has left.
  */
 export function ensureArchiveBundles(turn: StepContext): void {
   if (!turn.state.config.archive && !turn.state.isWithoutService) return
@@ -61,7 +61,10 @@ export function ensureArchiveBundles(turn: StepContext): void {
     for (const bundle of listUpgradesInUse(turn.state).flatMap(listUpgradeBundles)) ensureBundle(turn, bundle)
 }
 
-/** Returns the class upgrades that any member runs or has yet to install. Older ones are omitted, because no peer may have their code any more. */
+/**
+ * Returns the class upgrades that any member runs or has yet to install. Older upgrades are omitted, because their code may no longer exist
+ * at any peer.
+ */
 function listUpgradesInUse(state: PeerState): readonly ClassUpgrade[] {
   const { log } = state
   const lowest = Math.min(findMemberFurthestBehind(state)?.announcement.floor ?? Infinity, log.length)
@@ -85,7 +88,8 @@ export function recordFetchOutcome(turn: StepContext, bundle: BundleDownloadStat
   bundle.status = 'wanted'
   bundle.cause = outcome.cause
   bundle.attempt++
-  // A stalled fetch is retried without a delay. It has already waited, and should get the bundle soon after it becomes available.
+  // Retry a stalled fetch without a delay. The stall itself has already taken time, and the peer should get the bundle soon after it
+  // becomes available.
   const delayMs = outcome.isStalled === true ? 0 : computeBackoffMs(turn.state.config.timing, bundle.attempt)
   bundle.retryMonoMs = turn.now.monoMs + delayMs
 }

@@ -105,7 +105,8 @@ function prefetchFrom(turn: StepContext, version: number): void {
   const { state } = turn
   for (let above = version; above <= state.log.length; above++) {
     const upgrade = state.lineage === undefined ? undefined : findClassUpgrade(state.log, state.lineage, above)
-    // Fetch before the approval, because the author's peer may have left by then. Halted, forked and superseded versions are skipped.
+    // Fetch a version even before the operator approves it, because the author's peer may be offline by the time of the approval. Do not
+    // fetch halted, forked or superseded versions.
     const { phase, reason } = state.versions.get(above) ?? {}
     const isWanted = phase === 'halted' ? reasonCodeOf(reason) === 'approval' : phase === 'known' && above > version
     if (upgrade === undefined || !isWanted) continue
@@ -164,7 +165,7 @@ function advanceIntroduction(turn: StepContext, progress: VersionProgress): void
   if (progress.phase === 'introducing') {
     maybeMarkBuildAsSlow(turn, progress)
     progress.reason = findLoadingBlocker(turn, version) ?? describeHostRetryDelay(turn)
-    // Peers of other classes wait for this peer, even if the version leaves its class unchanged.
+    // Peers of other classes wait until this peer serves the version, even if the version does not change this peer's class.
     if (upgrade === undefined ? isBlockedByFailure(turn, version) : skipsProbation(turn, version)) {
       progress.missedProbation = true
       setPhase(turn, version, 'introduced')
@@ -173,7 +174,10 @@ function advanceIntroduction(turn: StepContext, progress: VersionProgress): void
   if (progress.phase === 'probation') advanceProbation(turn, progress, upgrade?.probationMs ?? 0)
 }
 
-/** Whether an upgrade only replaces a program's files or commands. The host already runs its module, so a test load would show nothing. */
+/**
+ * Whether an upgrade only replaces a program's files or commands. The host already runs the upgrade's module, so loading the module as a
+ * test would show nothing.
+ */
 function changesOnlyFiles({ log, lineage, running }: PeerState, upgrade: ClassUpgrade): boolean {
   if (lineage === undefined || !serviceTraitsOf(upgrade).hasOwnRelease || !upgradeSharesState(upgrade)) return false
   const before = classAtVersion(log, lineage, running).upgrade
@@ -206,7 +210,8 @@ function maybeBeginLoading(turn: StepContext, progress: VersionProgress, upgrade
   const gate = findLoadingBlocker(turn, progress.version)
   const loads = gate === undefined && upgrade !== undefined && !skipsProbation(turn, progress.version)
   const wait = loads ? checkLoadingWave(turn, progress, upgrade) : undefined
-  // Reset the timeouts for the peers ahead. A closed gate probably blocks them too, so their delay is not their fault.
+  // Reset the timeouts of the waits for earlier peers. A gate that is closed here probably blocks those peers too, so the delay must not
+  // count against them.
   if (!loads) progress.loading = undefined
   progress.wait = wait && { kind: wait.kind, for: wait.waitsFor.slice(0, awaitedPeersMax) }
   const reason = gate ?? wait?.reason
@@ -296,7 +301,7 @@ function advanceProbation(turn: StepContext, progress: VersionProgress, probatio
   if (isUnloaded(turn, progress.version)) progress.missedProbation = true
   progress.reason = `watching the new code for crashes for ${formatDuration(probationMs)}`
   const { probes, missedBefore } = progress.probation
-  // After a missed probe, the probation does not end until further probes succeed or fail the version.
+  // After a missed probe, the probation continues until a later probe succeeds, or until further misses make the version fail.
   if (probes.missed > 0 && !missedBefore && !progress.missedProbation) return
   if (turn.now.monoMs < endsAt) wakeAtMonotonicTime(turn, endsAt)
   else if (turn.state.host.status === 'up') {
@@ -316,7 +321,10 @@ export function isTwinBeingBuilt({ host, log, lineage }: PeerState, version: num
   return [...host.building].some(each => each <= revision)
 }
 
-/** The slowest build of a twin's state that other peers wait for: 100 kB/s. Even a fully loaded host builds at least ten times as fast. */
+/**
+ * The minimum speed at which a twin must build its state: 100 kB/s. Other peers do not wait for a slower build. Even a fully loaded host
+ * builds at least ten times as fast.
+ */
 const builtBytesPerMsMin = 100
 
 /** Marks a twin's build as slow if it takes too long, so that other peers stop waiting for this peer (§1). The build itself continues. */
@@ -334,8 +342,9 @@ export function recordSimulationBuilt(turn: StepContext, plan: number, revision:
 }
 
 /**
- * Returns why this peer must not load a version yet, or undefined if its wave has begun (§2b). The waves are those of the upgrade, but
- * they wait only for probations. So a bad module is noticed before it runs in every host.
+ * Returns why this peer must not load a version yet, or undefined if this peer's wave has begun (§2b). Peers load a version in the same
+ * waves in which they upgrade, but each wave waits only for the probations of the earlier waves. So a bad module is noticed before it runs
+ * in every host.
  */
 function checkLoadingWave(turn: StepContext, progress: VersionProgress, upgrade: ClassUpgrade): WaveWait | undefined {
   const { state, now } = turn
@@ -361,7 +370,10 @@ function checkLoadingWave(turn: StepContext, progress: VersionProgress, upgrade:
   return loading.wait
 }
 
-/** Returns how long to wait for a peer that lacks the code. In a large network, peers announce a download up to a minute late (§13). */
+/**
+ * Returns how long to wait for a peer that has not announced that it has the code. In a large network, the announcement of a finished
+ * download can be up to a minute late (§13).
+ */
 function downloadGraceMs({ state: { config, roster } }: StepContext): number {
   return Math.min(unreadyPeerGraceMs + 1000 * Math.min(roster.size, 60), config.timing.introduceGraceMs)
 }
@@ -388,7 +400,8 @@ function decideLoadingWave(
   const pauses = hasWaves(schedule.strategy)
 
   function statusOf({ peer, phase = 'known', reachable, isBlocked }: RemotePeerAttributes): WaveStatus {
-    // A schedule without waves does not pause. The next peer takes the place of a failed one, until the health gate closes.
+    // If the schedule has no waves, a failure does not pause the roll-out. The next peer replaces the failed one in the order, until the
+    // health gate closes.
     if (isFailurePhase(phase)) return !pauses ? 'gone' : isBlocked ? 'unfit' : 'failed'
     if (isStoppedPhase(phase) || phase === 'diverged') return 'gone'
     // A peer that has skipped its probation does not serve the version, so it does not count as passed.
@@ -398,8 +411,8 @@ function decideLoadingWave(
     if (isBlocked || totalWaitedMs(waited, peer, now.monoMs) > allowedMs) return 'gone'
     // A peer that goes silent during its probation keeps its position in the wave, because the version may be the cause (R18).
     if (phase === 'introducing' || phase === 'probation') return 'trying'
-    // The start of a probation is announced with a delay (§13). So the version may also have killed a silent peer whose last announced
-    // phase is `rehearsing`.
+    // Peers announce the start of a probation with a delay (§13). So a silent peer whose last announced phase is `rehearsing` may have been
+    // on probation too, and the version may have crashed it.
     const entry = phase === 'rehearsing' ? state.roster.get(peer) : undefined
     const mayHaveBegun = entry !== undefined && isReachable(entry, now.monoMs, state.config.timing.introduceGraceMs)
     return reachable || mayHaveBegun ? 'waiting' : 'gone'

@@ -38,7 +38,10 @@ export function runPreflightCheck(turn: StepContext, progress: VersionProgress, 
   return result
 }
 
-/** Keeps a recorded resource shortage up to date while the version waits for another reason. */
+/**
+ * Repeats the resource check if a shortage is recorded for this step. This keeps the record up to date while the version waits for another
+ * reason.
+ */
 export function recheckResourceShortage(turn: StepContext, progress: VersionProgress, step: PreflightStep): void {
   if (progress.lack?.step === step) runPreflightCheck(turn, progress, step)
 }
@@ -146,7 +149,7 @@ function requiredDiskBytes(
   progress: VersionProgress
 ): number {
   if (!buildsState(upgrade, step)) return spareDiskBytes
-  // A snapshot shares files with earlier snapshots, and checks the free disk space itself.
+  // Estimate 0 bytes for a snapshot. It shares files with earlier snapshots, and the code that takes it checks the free disk space itself.
   const estimatedBytes = serviceTraitsOf(upgrade).takesSnapshot
     ? 0
     : Math.ceil((facts.stateBytes ?? 0) / countStoredStates(state.host.plan))

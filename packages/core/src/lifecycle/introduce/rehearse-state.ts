@@ -68,7 +68,7 @@ import { isReadyToUpgrade } from '../../problems/problems.js'
 /** The backoff between inconclusive rehearsals. It is long, because each rehearsal copies the data and suspends the program. */
 const inconclusiveRetries = { retryMinMs: 60_000, retryMaxMs: 3_600_000 }
 
-/** After this many failed attempts to replay a sample, the peer upgrades without one. The upgrade may repair the cause of the failures. */
+/** After this many failed attempts to replay sampled reads, the peer upgrades without a replay. The upgrade may repair the cause of the failures. */
 const sampleAttemptsMax = 3
 
 /**
@@ -108,7 +108,8 @@ function maybeRehearse(turn: StepContext, progress: VersionProgress): ReasonOrTe
   // Do not rehearse while one of these gates is closed. The caller reports the closed gate.
   if (!evaluateTrustGate(state, version, now).open || !evaluateHealthGate(state, version, now).open) return tried
   if (!evaluateSettledGate(state, progress, now).open) return undefined
-  // Fetch again if necessary. After a halt, a migration step can come from a different release than at the first download.
+  // Fetch the bundles again if necessary. If a release was halted since the first download, a migration step may now have to come from a
+  // different release.
   if (upgrade !== undefined) ensureClassBundles(turn, upgrade)
   const plan = buildRehearsalPlans(state, version, now)
   if ('refused' in plan) return tried ?? `${subject} has yet to be tried ${onCopy}: ${plan.refused}`
@@ -246,8 +247,8 @@ export function recordStateRehearsal(turn: StepContext, progress: VersionProgres
       count: reconcileDataCount(count, before?.count, buildDataCountRequest(state, version))
     })
     const { routes = [], ...kept } = replay ?? { reads: 0, differences: [] }
-    // If an earlier replay has blocked the release, only a replay of the same routes can clear it. The exception is a replay of entries,
-    // because the operator's rehearsal reads all entries of a class.
+    // If an earlier replay has blocked the release, only a replay that covers the same routes can lift the block. This does not apply if
+    // the earlier replay read only stored entries, because a rehearsal that the operator starts reads all entries of a class.
     const missesRoute = last?.differences.some(each => each.isCaught && !routes.includes(each.route)) === true
     if (
       before !== undefined &&
@@ -261,7 +262,7 @@ export function recordStateRehearsal(turn: StepContext, progress: VersionProgres
       Object.assign(rehearsal, { retryMonoMs, cause: undefined, passed: undefined })
       return
     }
-    // A later attempt that tests nothing leaves the rehearsal inconclusive.
+    // If an inconclusive rehearsal is retried and the retry is skipped, the result stays inconclusive.
     if (doubt === undefined && skipped !== undefined && rehearsal.doubt !== undefined) {
       rehearsal.retryMonoMs = now.monoMs + computeBackoffMs(inconclusiveRetries, ++rehearsal.attempt)
       return
@@ -300,8 +301,8 @@ function maybeSkipSample(turn: StepContext, progress: VersionProgress, cause: Re
 const stagesWithNewProgram = new Set<SwitchStage | undefined>(['opened', 'transforming', 'transformed'])
 
 /**
- * After an inconclusive rehearsal, uses the real switch to find out whether only the rehearsal's isolation kept the program from starting.
- * If so, the peer does not ask its operator about that cause again.
+ * After an inconclusive rehearsal, uses the outcome of the real switch to find out whether the program had failed to start only because the
+ * rehearsal isolates it. If so, the peer does not ask its operator again when a later rehearsal is inconclusive for the same cause.
  */
 export function compareRehearsalWithSwitch(
   turn: StepContext,
@@ -311,10 +312,10 @@ export function compareRehearsalWithSwitch(
   const doubt = rehearsal.passed?.doubt
   if (doubt === undefined) return
   if (outcome.ok) setIsolationCauses(turn, doubt)
-  // The old release did not restart either, so the problem was real. Discard the rehearsal, or a start after the problem is fixed would
-  // blame the isolation.
+  // The old release did not restart either, so the problem was real, and not caused by the rehearsal's isolation. Discard the rehearsal.
+  // Otherwise a successful start after the problem is fixed would wrongly suggest that the isolation was the cause.
   else if (!outcome.restored) rehearsal.passed = undefined
-  // The old release was stopped for the switch, and has started again. So only the isolation made it fail in the rehearsal.
+  // The old release was stopped for the switch, and has started again. So it failed in the rehearsal only because of the rehearsal's isolation.
   else if (doubt === 'bothFail' && outcome.transient !== true && stagesWithNewProgram.has(outcome.stage))
     setIsolationCauses(turn, doubt)
 }

@@ -121,8 +121,9 @@ function computeNeededBundles(state: Readonly<PeerState>, now: Now): NeededBundl
 }
 
 /**
- * Returns the bundles with the old contracts of the kept extensions above version `lowest`. A newcomer needs them to serve that version. The
- * source of a repair can be older than all versions that peers still serve.
+ * Returns the bundles that contain the old contracts of extensions. Only extensions above version `lowest` whose own bundle is in `kept`
+ * count. A new peer needs these bundles to serve version `lowest`. They may not be kept otherwise, because a repair can start from a
+ * version that no peer serves any more.
  */
 function listExtendedBundles(log: VersionLog, lowest: number, kept: ReadonlySet<string>): string[] {
   return log
@@ -135,8 +136,9 @@ function listExtendedBundles(log: VersionLog, lowest: number, kept: ReadonlySet<
 }
 
 /**
- * Returns the class upgrades that the channels need: the newest of each channel, the upgrade paths of their members, and the releases with
- * migrations that a member lacks. So a channel that stays on an old version does not keep all releases of the other channels.
+ * Returns the class upgrades that the channels need: the newest upgrade of each channel, the upgrades on each member's upgrade path, and
+ * the releases with migrations that a member has not run. So a channel that stays on an old version does not force peers to keep all
+ * releases of the other channels.
  */
 function listUpgradesNeededByChannels(state: Readonly<PeerState>): ClassUpgrade[] {
   const { log, roster } = state
@@ -174,8 +176,8 @@ function listUpgradesNeededByChannels(state: Readonly<PeerState>): ClassUpgrade[
 }
 
 /**
- * Returns the earlier releases that contain the migration steps which data of version `floor` still needs, but whose files `version` no
- * longer has.
+ * Data of version `floor` may still need migration steps whose files `version` no longer contains. Returns the earlier releases that
+ * contain those steps.
  */
 function listSourcesOfDeletedSteps(
   { log, halted }: Readonly<PeerState>,
@@ -187,7 +189,7 @@ function listSourcesOfDeletedSteps(
     { ...migrationStepsAtVersion(log, lineage, version), files: {} },
     minimumAppliedSteps(migrationStepsAtVersion(log, lineage, floor))
   )
-  // Also keep a halted release, because after a resume it supplies the step again.
+  // Also keep a halted release, because peers take the migration step from that release again if it is resumed.
   return gone.flatMap(name =>
     [halted, new Set()].flatMap(stopped => findLastReleaseWithStep(log, lineage, name, version, stopped) || [])
   )
@@ -214,9 +216,9 @@ function findMissingInformation(state: Readonly<PeerState>, now: Now): string | 
 const isolatedGraceMs = 86_400_000
 
 /**
- * Returns how long an isolated peer keeps all bundles. Afterwards, the peer uses its stored announcements to decide which bundles to
- * remove. This is safe, because a peer's lowest needed version never decreases: with old announcements, this peer can only keep too many
- * bundles. The wait is shorter if no other peers are known.
+ * Returns how long a peer that reaches no other peer keeps all bundles. Afterwards, the peer uses its stored announcements to decide which
+ * bundles to remove. Outdated announcements are safe to use: the lowest version that a peer needs never decreases, so at worst this peer
+ * keeps too many bundles. The wait is shorter if no other peers are known.
  */
 function bundleRemovalDelayMs(state: Readonly<PeerState>, now: Now): number {
   const knowsNoPeers = runsStandalone(state) && listAdmittedPeers(state, now).length === 0
@@ -293,7 +295,7 @@ function retainedStates(state: Readonly<PeerState>, wallMs: number): readonly Ol
   return retained
 }
 
-/** Explains why a state cannot be restored now. Returns undefined if a restore is possible. */
+/** Explains why an old state cannot be restored now. Returns undefined if a restore is possible. */
 export function findRestoreBlocker(state: Readonly<PeerState>, { version, chainId }: OldState): string | undefined {
   const { lineage, versions, running } = state
   if (lineage === undefined) return 'this peer has not joined its network yet'
@@ -337,8 +339,8 @@ export function abortStateRestore({ state, entries }: StepContext): void {
 }
 
 /**
- * Returns the version to run after a restore. Several versions can have the code that wrote the backup. This function picks the newest of
- * them that the object has run.
+ * Returns the version to run after a backup is restored. Several versions can share the code that wrote the backup. This function picks the
+ * newest of those versions that the object has run.
  */
 function versionAfterRestore({ log, running, versions }: PeerState, lineage: ClassLineage, code: number): number {
   let version = code

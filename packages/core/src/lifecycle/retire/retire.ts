@@ -80,8 +80,8 @@ export function retireVersionsBelow(turn: StepContext, low: number, cause: Reaso
 }
 
 /**
- * Retires a version and all older ones at the operator's command. If a failure has already retired one of them, the status stops reporting
- * that failure.
+ * Retires a version and all older ones at the operator's command. If one of these versions was already retired because of a failure, the
+ * command acknowledges the failure, and the status stops reporting it.
  */
 export function retireByOperatorCommand(turn: StepContext, newest: number): void {
   const { state, entries } = turn
@@ -96,14 +96,17 @@ export function retireByOperatorCommand(turn: StepContext, newest: number): void
   retireVersionsBelow(turn, Math.min(newest + 1, lowestRunnableVersion(state)), reason)
 }
 
-/** Retires one version. A version that this peer has skipped keeps its phase, so that a revert never rolls back to it. */
+/**
+ * Retires one version. A version that this peer has skipped keeps its phase instead of becoming `retired`, so that a revert never rolls
+ * back to it.
+ */
 function retireVersion(turn: StepContext, version: number, cause?: Reason): void {
   if (isSkippedLocally(turn.state, version)) turn.entries.push({ type: 'served', low: version + 1 })
   else setPhase(turn, version, 'retired', omitUndefined({ cause, reason: cause }))
   turn.state.lowest = version + 1
 }
 
-/** Moves the lowest served version past this one, if the peer has skipped it. Returns whether it did. */
+/** If the peer has skipped `version`, raises the lowest served version to the next one. Returns whether it did. */
 function advancePastSkipped({ state, entries }: StepContext, version: number): boolean {
   if (!wasVersionSkipped(state, version)) return false
   state.lowest = version + 1
@@ -185,7 +188,8 @@ function computeRetirementStatus(
       reason: `${peers} may still run it (${names}): it is served until every peer has upgraded`
     }
   }
-  // Objects and timers call a contract, and not a version. After a compatible upgrade, the next version serves their calls.
+  // Objects and timers call a contract, and not a version. If the next upgrade keeps the contract, the next version can serve their calls,
+  // so they do not block the retirement.
   const called = next.compatible
     ? undefined
     : (findCallerBlocker(state, version, now) ?? findTimerBlocker(state, version))
@@ -200,8 +204,8 @@ function computeRetirementStatus(
 }
 
 /**
- * Whether another peer still needs a version to be served. A peer of another channel may stay behind for years, so it counts only if the
- * next upgrade changes the contract.
+ * Whether another peer still needs a version to be served. A peer of another channel may stay behind for years, so such a peer counts only
+ * if the next upgrade changes the contract.
  */
 function needsVersion(
   { log, lineage }: PeerState,
@@ -222,7 +226,7 @@ function findCallerBlocker(state: PeerState, version: number, now: Now): string 
   const { log, lineage, running } = state
   if (lineage === undefined) return undefined
   const contractId = findContractIdAtVersion(log, lineage, version)
-  // If a repair has restored this contract, a newer version serves its callers.
+  // If a repair has restored this contract, a newer version serves the contract's callers, so they do not block the retirement.
   if (contractId === findContractIdAtVersion(log, lineage, lowestRunnableVersion(state))) return undefined
   if (isCallerOfContract(log, { lineage, floor: lowestRunnableVersion(state), running }, contractId))
     return "this peer's class calls its contract: it is served until a release ends these calls"
@@ -243,7 +247,7 @@ function withChannel(lineage: ClassLineage, channel: string | undefined): ClassL
 
 function findTimerBlocker({ host, log, lineage }: PeerState, version: number): string | undefined {
   if (lineage === undefined || host.goal === undefined) return 'the host has not yet reported whether timers need it'
-  // A timer delays the retirement only if the host can still serve the version.
+  // A timer delays the retirement only if the host can still serve the version that the timer calls.
   const isNeeded =
     version >= host.goal.low && host.timerRevisions.includes(classAtVersion(log, lineage, version).revision)
   return isNeeded ? 'timers of the object will call it (`instar service timers`)' : undefined
@@ -255,8 +259,8 @@ function toPeerBehind({ announcement: { peer, floor }, admission }: RosterEntry)
 }
 
 /**
- * Returns the latest date for retiring a version. Calls to the version pass through the later versions, so the result is the earliest
- * retirement date among all of them.
+ * Returns the deadline for retiring a version. Calls to the version pass through the simulation objects of later versions, so the version
+ * must be retired as soon as any of those is. The result is therefore the earliest of their retirement dates.
  */
 function retirementDeadlineMs(state: PeerState, version: number, upgrades: readonly PathUpgrade[]): number | undefined {
   const dates: number[] = []
@@ -271,8 +275,8 @@ function retirementDeadlineMs(state: PeerState, version: number, upgrades: reado
 }
 
 /**
- * Returns the class upgrades that have replaced a served version, in ascending order. It scans the whole log, so call it once and pass the
- * result on.
+ * Returns the class upgrades that have replaced a served version, in ascending order. This function scans the whole version log, so call it
+ * once and pass the result on.
  */
 function listPathUpgrades({ log, lineage, lowest, running }: PeerState): PathUpgrade[] {
   if (lineage === undefined) return []
@@ -299,7 +303,7 @@ function servingMs({ downtime }: Readonly<PeerState>, { monoMs }: Now): number {
   return monoMs - downtime.ms
 }
 
-/** Adds the time since the last call of `step` to the downtime, unless a host was running. */
+/** Adds the time since the previous lifecycle step to the service's downtime, unless a host was running. */
 export function accumulateDowntime({ state, now }: StepContext): void {
   const { downtime, host } = state
   // Other peers cannot call while the roster is being loaded.
@@ -319,7 +323,7 @@ function lastUseOf({ quiet, downtime }: Readonly<PeerState>, version: number): R
   )
 }
 
-/** Records a call at this version. */
+/** Records that a call has used this version. */
 export function recordVersionUse(turn: StepContext, version: number): void {
   const { state, now } = turn
   const quiet = { ...lastUseOf(state, version), fromMs: servingMs(state, now), usedAtMs: now.wallMs }
@@ -330,7 +334,10 @@ export function recordVersionUse(turn: StepContext, version: number): void {
   if (quiet.writtenMs > quiet.writtenFromMs) journalUnusedTime(turn, version, quiet)
 }
 
-/** Records a failure of this version's simulation object. Callers retry, so the same code causes at most one journal entry per hour. */
+/**
+ * Records a failure of this version's simulation object. Callers retry failed calls, so failures of the same bundle are written to the
+ * journal at most once per hour.
+ */
 export function recordSimulationFault(turn: StepContext, version: number, fault: SimulationFault): void {
   const last = lastUseOf(turn.state, version)
   if (last.fault?.bundle === fault.bundle && Math.abs(fault.atMs - last.fault.atMs) < quietWriteEveryMs) return

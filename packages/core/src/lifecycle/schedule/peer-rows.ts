@@ -24,7 +24,7 @@ export type PeerRowKey = [
   hasFailed: boolean
 ]
 
-/** A peer that gets roll-out position 0. */
+/** The first peer of a class in the roll-out order. Schedules see it at roll-out position 0. */
 export type FirstPeerOfClass = Pick<RemotePeerAttributes, 'peer' | 'place' | 'class'>
 
 const noLabels = Object.freeze({})
@@ -83,7 +83,10 @@ export function runsFailedVersion({ versions }: Announcement, version: number): 
   return progress?.phase === 'rollingBack' || progress?.hasFailed === true
 }
 
-/** Returns the `PeerCountRow` rows, sorted by each row's lowest peer id. A peer at roll-out position 0 gets its own row. */
+/**
+ * Returns the rows of a schedule's `counts` input, sorted by each row's lowest peer id. A peer at roll-out position 0 is placed in a row of
+ * its own.
+ */
 export function buildPeerCounts(lists: Lists, firsts: readonly FirstPeerOfClass[]): PeerCountRow[] {
   const counts: PeerCountRow[] = []
   const split: PeerCountRow[] = []

@@ -36,7 +36,7 @@ export function buildScheduleInputs(
   }
 }
 
-/** Returns all peers for which the last decision of a version's schedule waits (R18). The decision itself may name only a sample. */
+/** Returns all peers for which the last decision of a version's schedule waits (R18). The decision itself may name only a sample of those peers. */
 export function listPeersAwaitedBySchedule(
   state: Readonly<PeerState>,
   progress: VersionProgress,
@@ -49,8 +49,9 @@ export function listPeersAwaitedBySchedule(
 }
 
 /**
- * Returns the minimum interval between two decisions that read every peer. It grows with the network, up to one second at 10,000 known
- * peers. An outdated decision never starts an upgrade, so the interval only delays the announcement that a failure has paused this peer.
+ * Returns the minimum interval between two schedule evaluations that read the data of every peer. The interval grows with the network, up
+ * to one second at 10,000 known peers. This throttling is safe, because an outdated decision never starts an upgrade. It only delays the
+ * announcement that a failure has paused this peer.
  */
 export function scheduleThrottleMs({ roster }: Readonly<PeerState>): number {
   return Math.min(Math.floor(roster.size / 100) * 10, 1000)
@@ -76,8 +77,8 @@ export function buildSelfFacts(state: Readonly<PeerState>, progress: VersionProg
 }
 
 /**
- * Whether this peer is so early that no other peer can have stopped waiting for it. Other peers wait `unreadyPeerGraceMs` for a peer to get ready,
- * and `upgradeStartTimeoutMs` for it to start. Neither wait can begin before the release was built.
+ * Whether this peer is so early that no other peer's wait for it can have timed out. Other peers wait `unreadyPeerGraceMs` for a peer to
+ * get ready, and `upgradeStartTimeoutMs` for the peer to start its upgrade. Neither wait can begin before the release was built.
  */
 function isPunctual(
   { log }: Readonly<PeerState>,

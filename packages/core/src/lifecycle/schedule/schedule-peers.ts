@@ -59,8 +59,8 @@ export function buildSchedulePeerInputs(
 }
 
 /**
- * Returns all peers that the schedule waits for. A schedule sees only a sample of the ids in each `PeerCountRow` row. If it has named that
- * sample, it waits for all peers with the attributes of that row.
+ * Returns all peers that the schedule waits for. A schedule sees only a sample of the peer ids in each `PeerCountRow`. If the schedule has
+ * named all peers of a sample, it is assumed to wait for every peer in that row.
  */
 export function expandSampledPeers(
   state: Readonly<PeerState>,
@@ -70,7 +70,7 @@ export function expandSampledPeers(
 ): readonly string[] {
   const { waitsFor = [], blockedBy = [], counts = [] } = progress.schedule ?? {}
   const peers = new Set([...waitsFor, ...blockedBy])
-  // Use the rows that the schedule has seen. A dishonest peer may since have moved to a row of honest peers.
+  // Use the rows as the schedule saw them. Since then, a dishonest peer may have changed its attributes to join a row of honest peers.
   const sampled = counts.filter(({ count, named }) => count > named.length && named.every(peer => peers.has(peer)))
   const lists = queryRollOutPeers(state, now, buildScheduleQueries(state, progress, inputs).rows)
   for (const { class: name, groups, labels, running, reachable, place, phase = null, hasFailed } of sampled) {
@@ -81,8 +81,8 @@ export function expandSampledPeers(
 }
 
 /**
- * Whether a peer keeps its position in the roll-out order. A silent peer loses it only if it has not tried the version. During a probation,
- * it keeps the position for `introduceGraceMs`.
+ * Whether a peer keeps its position in the roll-out order. A silent peer keeps its position if it has tried the version. If the peer went
+ * silent during a probation, it keeps the position only for `introduceGraceMs`.
  */
 function keepsRollOutPosition(
   { isReachable, isInGrace, announcement }: AdmittedPeerSnapshot,
@@ -117,7 +117,7 @@ interface ScheduleQueries {
   /** The peers of each class, in the order of the roll-out. */
   readonly order: RosterQuery<PositionedPeer>
   readonly members: RosterQuery<RemotePeerAttributes>
-  /** All peers that are not in the schedule's `members` input, grouped by their attributes. The map's keys are the attributes as JSON. */
+  /** The peers that the schedule's `members` input omits, grouped by their attributes. The key of each group is its attributes as JSON. */
   readonly rows: RosterQuery<string>
 }
 

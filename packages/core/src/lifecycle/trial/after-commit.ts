@@ -13,10 +13,13 @@ import { appendTrialEntry, applyAfterCommitVerdict, toCompactTrialEntry } from '
 import { isCheckWaivedByOperator } from '../../state/state.js'
 
 // An idle peer commits a version even if no call has tested it. It then keeps the trial's health signals, and continues to evaluate the
-// calls (§15). A good verdict ends the monitoring. A bad verdict is announced as a failure until the figures recover, but starts no
-// rollback.
+// calls (§15). The monitoring ends if the version proves healthy. If the version proves unhealthy, the peer announces a failure until the
+// call statistics recover, but does not roll back.
 
-/** Continues to monitor the calls of a version that has just been committed, unless they need no further verdict. */
+/**
+ * Continues to monitor the calls of a version that has just been committed. No monitoring is needed if the version has already passed with
+ * real calls, or if its health checks are off or waived.
+ */
 export function startMonitoringAfterCommit(turn: StepContext, version: number, watch: TrialMonitor): void {
   const { state } = turn
   if (state.lineage === undefined || findClassUpgrade(state.log, state.lineage, version) === undefined) return
@@ -25,8 +28,8 @@ export function startMonitoringAfterCommit(turn: StepContext, version: number, w
     return stopMonitoringAfterCommit(turn)
   const earlier = state.afterCommit
   if (earlier?.watch.failure !== undefined && earlier.version < version) {
-    // The previous version had a bad verdict, so the trial has only shown that this version is no worse. Compare with the older baseline,
-    // so that the failure is not cleared wrongly.
+    // The previous version was found unhealthy after its commit, so the trial has only shown that the new version is no worse. Reuse the
+    // baseline from before the previous version. Otherwise an equally bad version would clear the failure.
     watch.before = earlier.watch.before
     watch.outgoing.before = earlier.watch.outgoing.before
     watch.answersBefore = earlier.watch.answersBefore
@@ -36,8 +39,8 @@ export function startMonitoringAfterCommit(turn: StepContext, version: number, w
 }
 
 /**
- * Evaluates the newest call statistics of a committed version. Rejected calls and high latency count as failures here, because no rollback
- * follows.
+ * Evaluates the newest call statistics of a committed version. Rejected calls and high latency only make a trial inconclusive. After the
+ * commit they count as failures, because a failure can no longer cause a rollback.
  */
 export function evaluateAfterCommit(turn: StepContext, version: number, watch: TrialMonitor): void {
   const policy = resolveTrialHealthPolicy(turn.state, version)
@@ -51,13 +54,13 @@ export function evaluateAfterCommit(turn: StepContext, version: number, watch: T
   recordOpenVerdict(turn, version, watch)
 }
 
-/** Stops monitoring a committed version without a verdict. */
+/** Stops monitoring the calls of a committed version, and records neither a pass nor a failure. */
 export function stopMonitoringAfterCommit(turn: StepContext): void {
   const { afterCommit } = turn.state
   if (afterCommit !== undefined) recordFinalVerdict(turn, afterCommit.version, 'waived')
 }
 
-/** Clears a bad verdict on this version after a `resume`, and counts its calls from zero. */
+/** After a `resume`, clears the failure that monitoring has found in a committed version, and resets the version's call statistics. */
 export function restartMonitoringAfterCommit(turn: StepContext, version: number): void {
   const monitored = activeAfterCommitMonitor(turn.state)
   if (monitored?.version !== version || monitored.watch.failure === undefined) return

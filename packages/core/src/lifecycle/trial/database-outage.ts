@@ -3,8 +3,9 @@
 //
 //     asking → stopping → waiting → the trial starts again
 //
-// If the databases respond at `asking` or `stopping`, the trial fails. The second check runs with the program stopped, to detect a program
-// that overloads its own database. A trial restarts only once for an outage, because a bad release can also crash its database repeatedly.
+// If the databases respond in the step `asking` or `stopping`, there is no outage, and the trial fails. The check in `stopping` runs with
+// the program stopped, to detect a program that overloads its own database. A trial restarts only once for an outage, because a bad release
+// can also crash its database repeatedly.
 
 import { classAtVersion } from '../../version-log/version-log.js'
 import { resetCrashCounts } from '../../hosting/supervise.js'
@@ -29,7 +30,7 @@ export function advanceDatabaseOutageCheck(turn: StepContext): void {
   turn.effects.push({ effect: 'checkDatabases', id: outage.effect, volumes, stopsProgram: outage.step === 'stopping' })
 }
 
-/** Handles the result of `checkDatabases`. */
+/** Handles the result of the effect `checkDatabases`, which tests whether the program's databases respond. */
 export function handleDatabaseCheck(turn: StepContext, id: number, outcome: DatabaseCheckOutcome): void {
   const { state, now } = turn
   const progress = state.versions.get(state.running)
@@ -38,7 +39,8 @@ export function handleDatabaseCheck(turn: StepContext, id: number, outcome: Data
   if (progress?.phase !== 'trial' || trial === undefined || outage?.effect !== id) return
   outage.effect = undefined
   if (!outcome.ok) {
-    // Clear the failures now, so that they do not count after a restart of the peer either.
+    // The outage is confirmed. Clear the trial's failures now, so that they do not count against the version even if the peer restarts
+    // during the outage.
     if (outage.step === 'stopping') restartTrialChecks(turn, progress)
     outage.step = outage.step === 'asking' ? 'stopping' : 'waiting'
     if (outage.step === 'waiting')

@@ -5,8 +5,9 @@
 //             → interrupted → undone: the peer returns to the snapshot, and upgrades again
 //                           → held, until the operator approves or undoes it
 //
-// The peer holds the trial if the authors have promised to keep its writes, or if the operator has stopped the peer. It also does so if the
-// snapshot lacks some of the data, because another attempt would run the steps on that data twice.
+// The peer leaves the decision to the operator (`held`) if the authors have promised to keep the trial's writes, or if the operator has
+// stopped the peer. The operator also decides if the snapshot lacks some of the data, because another attempt would run the migration steps
+// on that data a second time.
 //
 // The program's supervisor reports how a first start ends. After a restart of the peer, a first start that was still running counts as
 // interrupted.
@@ -19,13 +20,19 @@ import type { StepContext } from '../../state/step-context.js'
 import { findClassUpgrade } from '../../version-log/version-log.js'
 import { appendTrialEntry, toFirstStartFields } from './trial-journal.js'
 
-/** The reason that is shown while a commit, a backup or a restart waits for the end of a first start. */
+/**
+ * The reason that is shown while a commit, a backup or a restart waits for the end of a first start, the period in which a program may
+ * still be migrating its data.
+ */
 export const firstStartWaitReason: Reason = {
   code: 'firstStart',
   words: 'a changed service has no health check, and may be migrating its data until its start timeout has passed'
 }
 
-/** Changes the state of a version's first start. Its journal entry comes before the entry that makes the version the running one. */
+/**
+ * Records the state of a version's first start, the period in which the program may still be migrating its data. The journal entry is
+ * written before the entry that marks the version as running.
+ */
 export function recordFirstStart(
   turn: StepContext,
   progress: VersionProgress,
@@ -38,14 +45,20 @@ export function recordFirstStart(
   appendTrialEntry(turn, progress.version, toFirstStartFields(progress))
 }
 
-/** Records that a switch has begun a first start. If an earlier attempt was interrupted, that mark stays, because the data may be partly migrated. */
+/**
+ * Records that a switch has begun a first start, the period in which the program may migrate its data. If an earlier attempt was
+ * interrupted, the state stays `interrupted`, because the data may be partly migrated.
+ */
 export function beginFirstStart(turn: StepContext, progress: VersionProgress, writesOutside: boolean): void {
   if (progress.firstStart === 'interrupted') return
   if (writesOutside) progress.undoNeedsOperator = true
   recordFirstStart(turn, progress, 'running')
 }
 
-/** Ends the first start of the running version, if it is still in progress. */
+/**
+ * Records the end of the running version's first start, the period in which the program may still be migrating its data. Does nothing if no
+ * first start is in progress.
+ */
 export function endFirstStart(turn: StepContext, outcome: 'finished' | 'interrupted' | 'stopped'): void {
   const progress = turn.state.versions.get(turn.state.running)
   if (progress?.firstStart !== 'running') return
@@ -54,8 +67,8 @@ export function endFirstStart(turn: StepContext, outcome: 'finished' | 'interrup
 }
 
 /**
- * Handles a switch that has changed the state's version, but has not reported success. Its processes have exited, so a first start counts
- * as interrupted.
+ * Handles a switch that has changed the state's version, but has not reported success. The new version's processes have exited, possibly in
+ * the middle of a data migration. So the version's first start counts as interrupted.
  */
 export function assumeFirstStartInterrupted(turn: StepContext, progress: VersionProgress): void {
   const { log, lineage } = turn.state
@@ -66,8 +79,9 @@ export function assumeFirstStartInterrupted(turn: StepContext, progress: Version
 }
 
 /**
- * Ends an upgrade attempt whose data the peer no longer uses. Returns whether the version gets another attempt after an interruption. If
- * not, the count of interruptions is reset, so that a resume starts from zero.
+ * Ends an upgrade attempt after the peer has stopped using that attempt's data. Returns whether the upgrade may be retried, which depends
+ * on how often the version's first start was interrupted. At the limit, the interruption count is reset, so that a later `resume` starts
+ * from zero.
  */
 export function closeUpgradeAttempt(turn: StepContext, progress: VersionProgress): boolean {
   const mayRetry = progress.interruptions < turn.state.config.timing.upgradeAttemptsMax

@@ -50,8 +50,8 @@ function maybeProbe(turn: StepContext, progress: VersionProgress): void {
 }
 
 /**
- * Returns the versions whose probes are sent now: the version on trial or else the next version, and an update of Instar that is rehearsed
- * or on trial.
+ * Returns the versions that the peer probes now. The list has the service's version on trial, or else its next version. The list also has
+ * any update of Instar that has passed its rehearsal or is on trial.
  */
 function listProbedVersions({ state }: StepContext): readonly VersionProgress[] {
   const updates = [...state.update.versions.values()].filter(each => each.phase === 'trial' || each.isRehearsed)
@@ -64,15 +64,15 @@ function listProbedVersions({ state }: StepContext): readonly VersionProgress[] 
 }
 
 function probesSimulation(state: PeerState, { version, phase, probe }: VersionProgress): boolean {
-  // A `ready` check always goes to the running program.
+  // A `ready` check always goes to the running program, and never to a simulation object.
   if (resolveTrialHealthPolicy(state, version).probe?.method === readyProbeMethod) return false
   const isLoaded = state.host.plan?.future.some(({ revision }) => revision === version) === true
   return phase === 'probation' && probe.before !== undefined && isLoaded
 }
 
 /**
- * Whether the upgrade must wait for a probe of the running version. Without that baseline, a probe that fails in both versions would roll
- * back a harmless version. Any outcome ends the wait.
+ * Whether the upgrade must wait until the peer has probed the running version. Without that baseline, a probe that fails in both versions
+ * would roll back a harmless version. The wait ends when the probe has finished, even if the probe has failed.
  */
 export function lacksProbeBaseline(turn: StepContext, progress: VersionProgress): boolean {
   const { state } = turn
@@ -82,8 +82,9 @@ export function lacksProbeBaseline(turn: StepContext, progress: VersionProgress)
 }
 
 /**
- * A repair of a version on trial gets no baseline probe of its own. If that trial ignores the same probe, because the version before it
- * missed the probe too, the repair's trial also ignores it.
+ * Passes the probe's baseline on to a repair that replaces a version on trial, because such a repair runs no baseline probe of its own. A
+ * trial ignores a probe that already failed before the upgrade. If the replaced trial ignores its probe, and the repair has the same probe,
+ * the repair's trial ignores the probe too.
  */
 export function inheritProbeBaseline({ state }: StepContext, repair: number): void {
   const methodOf = (version: number) => resolveTrialHealthPolicy(state, version).probe?.method

@@ -31,7 +31,8 @@ export function appendTrialEntry(turn: StepContext, version: number, fields: Tri
 /**
  * Begins the trial of a version, and writes its baseline to the journal.
  * @param crashesBefore how often the previous version has crashed recently
- * @param replaced the trial that this version ends, if it is a repair and the operator has not approved that trial
+ * @param replaced the previous version's trial, if the new version is a repair that cuts that trial short. Undefined if the operator has
+ *   approved that trial
  */
 export function beginTrial(
   turn: StepContext,
@@ -42,8 +43,8 @@ export function beginTrial(
   const { state, now } = turn
   const { version, probe, probation } = progress
   if (state.lineage === undefined || progress.phase !== 'trial') return
-  // If the old code was already crashing, it may have caused the crashes during the probation. Ignore them, or a repair could fail before
-  // its first call.
+  // If the old code was already crashing, it may have caused the crashes during the probation of the new simulation object. Ignore those
+  // crashes. Otherwise a repair could fail its trial before its first call.
   const { crashes, lastCrash } = probation.crashesBefore === 0 ? probation : { crashes: 0, lastCrash: undefined }
   progress.approval.delete('keepTrial')
   progress.trial = {
@@ -52,7 +53,8 @@ export function beginTrial(
     lastCrash,
     crashesBefore,
     missedBefore: probe.before === 'missed',
-    // Keep the older baseline, so that a repair does not pass just because it is no worse than the inconclusive version.
+    // If this repair replaces an inconclusive version, keep that version's baseline. Otherwise the repair would pass just by being no worse
+    // than the inconclusive version.
     answersBefore: replaced?.doubt && replaced.answersBefore
   }
   const upgrade = findClassUpgrade(state.log, state.lineage, version)
@@ -91,7 +93,7 @@ export function toCallSignalFields(trial: TrialMonitor): TrialEntryFields {
   return { ...kept(trial), outgoing: kept(trial.outgoing) }
 }
 
-/** Returns the fields that the journal keeps about a first start. */
+/** Returns the fields that the journal stores about a version's first start, the period in which the program may still be migrating its data. */
 export function toFirstStartFields({
   firstStart,
   interruptions,
@@ -119,7 +121,8 @@ export function replayTrialEntry(
     progress.trial = { ...createTrialMonitor({ wallMs: beganAtMs, monoMs }), crashesBefore, missedBefore }
   }
   const { trial } = progress
-  // After the commit, `state.afterCommit` refers to the same `trial` object, so later journal entries update it too.
+  // After the commit, `state.afterCommit` refers to the same `trial` object. So replaying later journal entries into `trial` also updates
+  // `state.afterCommit`.
   if (entry.verdict !== undefined) applyAfterCommitVerdict(state, entry.version, entry.verdict, trial)
   if (trial === undefined) return
   if (lastedMs !== undefined) trial.begunMonoMs = monoMs - lastedMs
@@ -144,7 +147,7 @@ export function applyAfterCommitVerdict(
 ): void {
   state.afterCommit = verdict === 'open' && watch !== undefined ? { version, watch } : undefined
   if (verdict === 'passed') state.tested = version
-  // After the restore of a backup, the peer can commit a version for the second time.
+  // After the restore of a backup, the peer can commit a version for the second time. The earlier pass then no longer counts.
   else if (version <= (state.tested ?? 0)) state.tested = undefined
 }
 

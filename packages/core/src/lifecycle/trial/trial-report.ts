@@ -32,7 +32,7 @@ export interface TrialReport {
   readonly stableLeftMs: number
   readonly timeoutLeftMs?: number
   readonly idleLeftMs?: number
-  /** Sentences without a full stop that explain which signals are ignored, and why. */
+  /** Sentences that explain which health signals the trial ignores, and why. They have no full stop. */
   readonly remarks: readonly string[]
   /** Why the trial failed. Present only while the peer keeps running the failed version. */
   readonly failure?: string

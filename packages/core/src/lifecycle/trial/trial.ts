@@ -96,7 +96,10 @@ export function advanceTrial(turn: StepContext): void {
     if (atMs > now.monoMs) wakeAtMonotonicTime(turn, atMs)
 }
 
-/** After an interrupted first start, rolls back to the snapshot, or leaves that decision to the operator (R25). */
+/**
+ * Handles an interrupted first start, which may have left the data partly migrated (R25). Either rolls back to the snapshot, or leaves that
+ * decision to the operator.
+ */
 function handleInterruption(turn: StepContext, progress: VersionProgress, watch: TrialMonitor): void {
   const { state } = turn
   const { version } = progress
@@ -108,8 +111,9 @@ function handleInterruption(turn: StepContext, progress: VersionProgress, watch:
 }
 
 /**
- * Rolls back to the snapshot if a repair arrives during a first start, and a rollback is allowed (R25). The repair does not wait for the
- * first start to finish, but must not get half-migrated data. Returns whether the rollback has begun.
+ * Rolls back to the snapshot if a repair arrives during the first start, in which the running version may still be migrating its data
+ * (R25). The repair does not wait for the migration to finish, but must not receive half-migrated data. Does nothing if no rollback is
+ * allowed. Returns whether the rollback has begun.
  */
 export function maybeUndoFirstStart(turn: StepContext, repair: number): boolean {
   const { state } = turn
@@ -144,7 +148,7 @@ function withRollbackBlocker(rollbackBlocker: ReasonOrText, missing: ReasonOrTex
     : { code, words, withOutput: `${lead}: ${fullTextOf(rollbackBlocker)}; ${fullTextOf(missing)}` }
 }
 
-/** Fails a trial that is unhealthy or has timed out. That can start a rollback, so check the phase afterwards. */
+/** Marks a trial as failed if it is unhealthy or has timed out. A failure can start a rollback, so the caller must check the phase afterwards. */
 export function evaluateTrial(turn: StepContext, progress: VersionProgress, watch: TrialMonitor): void {
   const { state, now } = turn
   const policy = resolveProgressHealthPolicy(state, progress)
@@ -184,8 +188,8 @@ export function findCommitBlocker(
 }
 
 /**
- * Returns why a failed trial waits: for a database, or for the operator. It must not be committed even if no rollback exists, because other
- * peers would count the commit as a success.
+ * Returns what a failed trial is waiting for: a database, or the operator's decision. A failed version must not be committed even if it
+ * cannot be rolled back, because other peers would count the commit as a success.
  */
 function describeFailedTrial(
   state: PeerState,
@@ -211,7 +215,7 @@ function findLocalCommitBlocker(
   watch: TrialMonitor,
   now: Now
 ): ReasonOrText | undefined {
-  // An update of Instar is not required to fix a service that did not run before.
+  // The host must be up, with one exception: an update of Instar may be committed if the service already kept crashing before the update.
   if (state.host.status !== 'up' && !(progress.isUpdate && hadCrashLoopBefore(watch)))
     return embedReasonInSentence(state.host.lastError ?? 'it is starting', clause => `host process is down: ${clause}`)
   const stableMs = stableMsOf(state, progress)
@@ -323,8 +327,8 @@ export function beginRollback(turn: StepContext, version: number, cause: Reason)
   if (progress?.phase !== 'trial' || version !== state.running || state.lineage === undefined) return
   // No rollback is needed if the peer is already upgrading to a later version with a fix (§4).
   if (isSwitchingToLater(state)) return
-  // A rollback by the operator also undoes an interrupted first start. Only the operator may discard the writes that the authors have
-  // promised to keep.
+  // If the trial waits because its first start (a possible data migration) was interrupted, the operator's rollback also marks that first
+  // start as undone. Only the operator may discard writes that the authors have promised to keep.
   const { code } = cause.code === 'operator' ? (progress.trial?.failure ?? cause) : cause
   if (code === 'interrupted') recordFirstStart(turn, progress, 'undone')
   // A version that did not change the class can always be rolled back, because only the version number changes.
@@ -336,7 +340,7 @@ export function beginRollback(turn: StepContext, version: number, cause: Reason)
     )
     return
   }
-  // The old version starts at once, even if crashes of the new one have delayed the next restart.
+  // Reset the restart backoff, so that the old version starts at once even if the new version has kept crashing.
   resetCrashCounts(turn)
   setPhase(turn, version, 'rollingBack', { cause, reason: cause })
 }
@@ -361,7 +365,7 @@ export function handleRollbackFailure(turn: StepContext, cause: Reason, isResour
   turn.entries.push({ type: 'phase', version, chainId, phase, attempt, cause: withOutput, reason })
 }
 
-/** Cancels the rollback of a program that does not start, because the old program does not start either. Returns whether it did. */
+/** Cancels a rollback and continues the trial, if neither the new program nor the old program starts. Returns whether the rollback was cancelled. */
 export function maybeReturnToTrial(turn: StepContext): boolean {
   const { state, now } = turn
   const progress = state.versions.get(state.running)
@@ -428,8 +432,8 @@ export function recordTrialCalls(
   /** Stores the report on incoming or outgoing calls, and returns whether the journal needs an update. */
   const record = <Call>(signals: CallSignals<Call>, report: CallReport<Call>): boolean => {
     const { before, wasSuspect } = signals
-    // A peer that was killed during its switch has lost the baseline. Assume no errors, because a rollback is safer than a commit without
-    // any comparison.
+    // If the peer was killed during its switch, it has lost the baseline (the old version's call statistics). Assume a baseline without
+    // errors. That may cause a rollback, which is safer than a commit without any comparison.
     signals.before ??= report.before ?? emptyCallStats
     if (round === watch.round) {
       signals.figures = report.figures
@@ -469,8 +473,8 @@ export function recordTrialCrash(turn: StepContext, cause: Reason, call?: Failed
 }
 
 /**
- * Restarts the `stableMs` period of a trial. A machine fault does not count against the version, but the time before it does not count as
- * stable either.
+ * Restarts the period (`stableMs`) for which a version on trial must run without faults. The period also restarts after a fault of the
+ * machine, although such a fault does not count against the version.
  */
 export function restartStablePeriod({ state, now }: StepContext): void {
   const progress = state.versions.get(state.running)
@@ -504,7 +508,10 @@ export function approveTrial(turn: StepContext, progress: VersionProgress): void
   appendTrialEntry(turn, version, { approved: true, failure: '' })
 }
 
-/** Decides whether a trial is inconclusive after a report on its responses. The journal stores the inconclusive result and its baseline. */
+/**
+ * Processes a report on the responses in a trial, and decides whether the trial is inconclusive. Writes that result to the journal, and
+ * also the baseline (the previous version's response statistics).
+ */
 function recordResponseStats(
   turn: StepContext,
   trial: TrialMonitor,
@@ -524,7 +531,10 @@ function recordResponseStats(
   setInconclusive(turn, version, trial, doubt)
 }
 
-/** Whether a person has accepted that a route fails: the authors with a resume, or the operator after the replay. */
+/**
+ * Whether a person has accepted that a route fails. The authors accept that by resuming the version. The operator accepts it by approving
+ * the upgrade after the replay has reported the route.
+ */
 function isRouteFailureAccepted(state: Readonly<PeerState>, version: number, route: string): boolean {
   const replay = state.versions.get(version)?.rehearsal.passed?.replay
   return state.resumed.has(version) || replay?.differences.some(each => each.isCaught && each.route === route) === true
@@ -542,15 +552,16 @@ function setInconclusive(
   appendTrialEntry(turn, version, { doubt: doubt ?? false })
 }
 
-/** Brings `doubtedMs` up to date. */
+/** Adds the elapsed time to `doubtedMs`, the total time for which the trial has been inconclusive. */
 function countInconclusiveTime({ now }: StepContext, trial: TrialMonitor): void {
   if (trial.doubt !== undefined) trial.doubtedMs += now.monoMs - trial.countedMonoMs
   trial.countedMonoMs = now.monoMs
 }
 
 /**
- * Returns why this trial must not roll back automatically, or undefined if it may. The limit on inconclusive time is needed, because a
- * caller could otherwise keep a trial open for days, and then make it fail to undo all its writes.
+ * Returns why this trial must not roll back automatically, or undefined if it may. One such reason is that the trial has been inconclusive
+ * for long. Otherwise a malicious caller could keep a trial open for days, and then make the trial fail, so that the rollback undoes days
+ * of writes.
  */
 function findAutoRollbackBlocker(
   state: Readonly<PeerState>,
@@ -565,14 +576,17 @@ function findAutoRollbackBlocker(
     : undefined
 }
 
-/** Clears an inconclusive result about a single failing route after a resume. A rarely used route may not get its next call for days. */
+/**
+ * After a `resume`, clears an inconclusive result that a single failing route has caused. The peer cannot wait for a successful call
+ * instead, because a rarely used route may not be called for days.
+ */
 function acceptFailingRoute(turn: StepContext, { version, trial }: VersionProgress): void {
   if (trial?.doubt?.kind === 'failingRoute') setInconclusive(turn, version, trial, undefined)
 }
 
 /**
- * Marks an inconclusive trial as excused after a signed resume, so that it no longer blocks other peers. A later inconclusive result blocks
- * them again.
+ * Marks an inconclusive trial as excused after the authors have signed a `resume`. An excused trial no longer makes other peers wait. If
+ * the trial becomes inconclusive again later, other peers wait again.
  */
 export function excuseInconclusiveTrial(turn: StepContext, progress: VersionProgress): void {
   const { version, trial } = progress

@@ -4,11 +4,11 @@
 //   previous release:  fetching → waiting → (rehearsal, slot) → activating → exit
 //   candidate:         trial → commit, or rollingBack → exit
 //
-// The gates, the operator's commands and the health evaluation are the same as for the service (terms.ts).
+// The gates, the operator's commands and the health evaluation are the same as for the service (roll-out-settings.ts).
 //
-// The rules here never read which version of the service runs. So it does not matter that a multi-version upgrade or a new peer skips the
-// version of an update, and the service never waits for an update that has failed. An update is committed when the peer's release is at
-// least as new.
+// The rules here never read which version of the service runs. So an update is still installed if a multi-version upgrade or a new peer
+// skips its version number. The service, in turn, never waits for an update that has failed. An update counts as committed once the peer
+// runs that release of Instar or a newer one.
 
 import { computeBackoffMs } from '../../config.js'
 import { skipsReleaseSeries } from '../../descriptor/runtime.js'
@@ -88,7 +88,7 @@ function findUpdateBlocker(
   return { phase: 'known', reason: `the peer must first run the series after Instar ${state.config.instar}` }
 }
 
-/** Returns the phase and the reason of an update that the peer does not install next. */
+/** Returns the phase and the reason to show for a pending update of Instar, other than the update that the peer installs next. */
 function describeOtherUpdate(next: PublishedUpdate | undefined, blocker: UpdateStatus | undefined): UpdateStatus {
   if (blocker === undefined)
     return { phase: 'superseded', reason: `the update of version ${next?.version} replaces it` }
@@ -113,7 +113,7 @@ function prepareUpdate(turn: StepContext, progress: UpdateProgress, update: Publ
     return
   }
   const isOpen = (gate: GateState): boolean => {
-    // The short wait for each decision of the schedule is not worth an announcement.
+    // Do not announce a wait whose only cause is that the schedule is still being evaluated. Such a wait is short.
     if (!gate.open && reasonCodeOf(gate.why) !== 'evaluating')
       Object.assign(progress, { reason: gate.why, wait: toAnnouncedWait(gate) })
     return gate.open
@@ -128,7 +128,8 @@ function prepareUpdate(turn: StepContext, progress: UpdateProgress, update: Publ
     return wakeAtMonotonicTime(turn, progress.retryMonoMs)
   }
   maybeEvaluateSchedule(turn, progress)
-  // Do not stop at a closed limit gate. `requestSlot` must run below, to keep this peer's position in the queue for a slot.
+  // Continue even if the limit gate is closed, that is, if too many group members are down. `requestSlot` must run below, so that this peer
+  // keeps its position in the queue for permission to go down.
   const gate = findFirstClosedGate(state, progress, now)
   if (gate !== undefined && (gate.gate !== 'limit' || isChangingVersion(state)) && !isOpen(gate)) return
   if (!progress.isRehearsed) {
@@ -169,7 +170,10 @@ function evaluateCandidate(turn: StepContext, progress: UpdateProgress): void {
   maybeStartUpdateTask(turn, progress, { step: 'leave', version })
 }
 
-/** Returns why the new release of Instar works worse than the previous one: it reaches no member, or the service does not start. */
+/**
+ * Returns why the new release of Instar works worse than the previous one: either the peer reaches no other member, or the service does not
+ * start.
+ */
 function findStartFailure(turn: StepContext, { before }: UpdateProgress): Reason | undefined {
   const { state, now } = turn
   const { host, update, config, startedMonoMs } = state
@@ -181,10 +185,10 @@ function findStartFailure(turn: StepContext, { before }: UpdateProgress): Reason
       code: 'trialTimeout',
       words: `it could not sync with another member and fetch from it within ${formatDuration(updateSilenceMs)} ${formatRaiseTimeoutHint('updateSilenceMs')}`
     }
-  // A program may take long for its first start.
+  // Allow the longer timeout `transformMs` until the start has failed repeatedly, because a program may take long to start for the first time.
   const limit = host.failures > 1 ? 'updateSilenceMs' : 'transformMs'
   const isLate = host.status === 'down' && elapsedMs >= config.timing[limit]
-  // If the host has run and then crashed, the trial's health evaluation handles that.
+  // A host that has started and then crashed is no start failure. The trial's health evaluation handles crashes.
   if (before?.wasServing !== true || !isLate || (host.crashes > 0 && host.failures <= 1)) return undefined
   return embedReasonInSentence(
     host.lastError ?? createFailureReason('notStarted', 'it does not start'),
@@ -192,7 +196,10 @@ function findStartFailure(turn: StepContext, { before }: UpdateProgress): Reason
   )
 }
 
-/** Updates and returns the health signals of the update's trial. All crashes since the start of this process count. */
+/**
+ * Refreshes and returns the health signals for the trial of an update of Instar. Every crash of the host since the start of this process
+ * counts towards the trial.
+ */
 function refreshTrialMonitor(
   { state: { host, startedMonoMs }, now }: StepContext,
   progress: UpdateProgress
@@ -225,7 +232,8 @@ export function recordUpdateCalls(turn: StepContext, report: Extract<CoreEvent, 
   update.calls = { calls, ...omitUndefined({ outgoing: outgoing?.figures, answers }) }
   const { version = 0, trial, before } = update.versions.get(update.launch.trial?.version ?? 0) ?? {}
   if (trial === undefined) return
-  // Without a baseline, failed outgoing calls would count against a candidate that has not caused them.
+  // Ignore outgoing calls if there is no baseline for them. Otherwise their failures would count against the new release of Instar, even if
+  // it has not caused them.
   const { outgoing: _, ...incoming } = report
   const evaluated = before?.outgoing === undefined ? incoming : report
   recordTrialCalls(turn, trial, {
@@ -237,7 +245,7 @@ export function recordUpdateCalls(turn: StepContext, report: Extract<CoreEvent, 
   })
 }
 
-/** How long a trial may delay later releases after its minimum duration has passed. */
+/** How long the trial of an update may keep a later release waiting, counted from the end of the trial's minimum duration. */
 const trialOvertimeMs = 10 * 60_000
 
 function maybeCommit(turn: StepContext, progress: UpdateProgress, stableMs: number): void {
@@ -249,8 +257,8 @@ function maybeCommit(turn: StepContext, progress: UpdateProgress, stableMs: numb
   const missing = runUpdateChecks(turn, progress) ?? findCommitBlocker(state, progress, watch, now)
   if (missing === undefined) return maybeStartUpdateTask(turn, progress, { step: 'commit', version })
   progress.reason = missing
-  // An inconclusive trial or a paused roll-out waits for a person. If a later release is waiting too, roll the update back, so that it does
-  // not block that release.
+  // An inconclusive trial or a paused roll-out does not continue until a person acts. If a later release is waiting behind this update,
+  // roll the update back, so that the later release is not blocked.
   const isStalled =
     findInconclusiveReason(progress) !== undefined ||
     !evaluateHealthGate(state, version, now, progress).open ||
@@ -271,14 +279,14 @@ function runUpdateChecks(turn: StepContext, progress: UpdateProgress): ReasonOrT
   }
   if (before?.hadContact !== true || state.update.hasProof) return undefined
   const asked = listFetchSources(turn).filter(({ peer }) => state.asked.has(peer))
-  // Skip members that run a version which is not in this peer's log. The release on trial does not store the versions that need it, and
-  // such a member may have deleted all older code.
+  // Skip members that are ahead of this peer's log. That can happen because the peer stores no versions that need the release of Instar on
+  // trial. Such a member may have deleted all code that this peer could request.
   const sources = asked.filter(({ peer }) => (state.roster.get(peer)?.announcement.floor ?? 0) <= state.log.length)
   if (asked.length > 0) maybeStartUpdateTask(turn, progress, { step: 'prove', version, sources })
   return 'it must sync with another member and fetch from it, to prove that it could receive its own repair'
 }
 
-/** Returns a later update, or a version of the service, that is ready to follow the trial of this update. */
+/** Returns a version that is waiting for the trial of this update to end: a later update of Instar, or a version of the service. */
 function findWaitingVersion(state: PeerState, update: number): number | undefined {
   const later = listPendingUpdates(state).find(
     ({ version }) => version > update && findInstarUpdateStop(state, version) === undefined
@@ -290,8 +298,8 @@ function findWaitingVersion(state: PeerState, update: number): number | undefine
 }
 
 /**
- * Lists the connected members from which the new release can test a download. Each comes with a small bundle that it must have: the module
- * of its class.
+ * Lists the connected members from which the new release of Instar can make a test download. Each entry names a small bundle that the
+ * member is sure to have: the module of the member's class.
  */
 function listFetchSources({ state, now }: StepContext): Array<{ peer: string; bundle: string }> {
   const { log, neighbours = [], roster } = state
@@ -304,7 +312,7 @@ function listFetchSources({ state, now }: StepContext): Array<{ peer: string; bu
   )
   return neighbours.flatMap(peer => {
     const own = members.has(peer) ? roster.get(peer)?.announcement : undefined
-    // A member without a service keeps the code that this peer runs.
+    // A member without a service announces no class, but stores the code that this peer runs. So use this peer's own announcement.
     const announced = own && (hasService(own) ? own : state.announced)
     const upgrade =
       announced && classesAtVersion(log, Math.min(announced.running.version, log.length)).get(announced.class)
@@ -312,7 +320,7 @@ function listFetchSources({ state, now }: StepContext): Array<{ peer: string; bu
   })
 }
 
-/** Records the result of an `updateInstar` effect. A task that stops the peer reports only its failure. */
+/** Records the result of an `updateInstar` effect. A task that stops the peer has a result only if the task fails. */
 export function handleUpdateTaskResult(turn: StepContext, id: number, outcome: LoadOutcome): void {
   const { update, config } = turn.state
   if (update.work?.id !== id) return

@@ -38,8 +38,8 @@ import { announcesSkip } from '../../roster/entry.js'
 // field `walk`. It has one rehearsal, and only its last version gets a trial. This is safe because other peers have already committed all
 // of these versions.
 //
-// A multi-version upgrade needs no code of the patches that it skips. It ends before the first blocked version. If it fails, the peer
-// upgrades one version at a time.
+// The peer does not fetch the code of the patches that it skips. A multi-version upgrade goes only as far as the version before the first
+// blocked one. If the upgrade fails, the peer upgrades one version at a time.
 
 /** The highest number of versions in one upgrade. It is limited because the host plan lists the code of every step. */
 const upgradeStepsMax = 64
@@ -83,7 +83,7 @@ function prepareMultiVersionUpgrade(turn: StepContext, walk: MultiVersionUpgrade
     progress.reason = `it is part of one switch to version ${walk.to}`
     progress.loading = progress.wait = undefined
   }
-  // This requests all bundles at the same time.
+  // The filter for `missing` visits every step, so all bundles are requested in parallel.
   const run = steps.filter(each => each === steps.at(-1) || !isSkippableInCatchUp(each.upgrade))
   const missing = run.filter(each => ensureClassBundles(turn, each.upgrade) !== undefined)
   if (missing.length > 0) return `${missing.length} of the ${run.length} bundles needed for it are being fetched`
@@ -163,7 +163,8 @@ function keepsRollbackGuarantee(upgrades: readonly ClassUpgrade[]): boolean {
     case 'copy':
       return !backs.includes('none')
     case 'exact':
-      // A twin rolls back to its own state, and an extension keeps the object's state. One rollback cannot do both.
+      // A twin upgrade rolls back to the old version's separate state. An extension (an upgrade that only adds to the contract) keeps the
+      // object's current state. One rollback cannot do both.
       if (upgrades.some(isExtension) && upgrades.some(each => each.past === 'twin')) return false
       // Exclude upgrades whose lossless rollback must first be tested on the real state. A combined upgrade does not run that test.
       return upgrades.every(each => each.back === 'exact' && !needsRoundTripTest(each))
@@ -184,9 +185,10 @@ function canIncludeVersion(turn: StepContext, progress: VersionProgress): boolea
     return false
   const upgrade = state.lineage === undefined ? undefined : findClassUpgrade(state.log, state.lineage, version)
   if (serviceTraitsOf(upgrade).takesSnapshot || state.hasExec === true) return false
-  // Each version with a `settled` check must finish its work before the next one starts.
+  // A version with a `settled` check must finish its work in progress before the next version starts. So such a version cannot be part of a
+  // multi-version upgrade.
   if ([upgrade, state.host.plan?.object].some(each => serviceTraitsOf(each).hasSettledCheck)) return false
-  // With `beforeLast`, the last member of a group must wait before this version, so the version needs its own upgrade.
+  // The schedule option `beforeLast` makes the last member of a group wait before it installs this version. So the version needs a separate upgrade.
   if (upgrade?.schedule.beforeLast !== undefined) return false
   const gates = [
     evaluateTrustGate(state, version, now),
@@ -235,7 +237,10 @@ function evaluateCatchUpGate(
   return strategy.open ? evaluateConnectivityGate(state, progress, now) : strategy
 }
 
-/** Returns the schedule gate that a version has to pass as part of a multi-version upgrade. Undefined if the version is not part of one. */
+/**
+ * Evaluates the schedule gate, the check of a version's schedule, for a version within a multi-version upgrade. Returns undefined if the
+ * version is not part of such an upgrade.
+ */
 export function evaluateMultiVersionGate(state: PeerState, progress: VersionProgress, now: Now): GateState | undefined {
   const step = listVersionSteps(state, state.walk?.to ?? 0).find(each => each.progress === progress)
   return step && evaluateCatchUpGate(state, progress, step.upgrade, now)

@@ -41,8 +41,8 @@ function retryLater({ state, now }: StepContext, walk: MultiVersionUpgrade): voi
 }
 
 /**
- * Starts a rehearsal on a copy of the real state, if there is data to count or to replay. Other peers have passed these versions, but this
- * peer's data may suffer losses that theirs did not (R28).
+ * Starts a rehearsal on a copy of the real state, if there is data to count or to replay. These versions have passed at other peers, but
+ * their transforms may still lose data that only this peer has (R28).
  */
 function maybeRehearseOnCopy(turn: StepContext, walk: MultiVersionUpgrade, hasReadEntry: boolean): boolean {
   const { state } = turn
@@ -53,7 +53,7 @@ function maybeRehearseOnCopy(turn: StepContext, walk: MultiVersionUpgrade, hasRe
   const request = counts
     ? { counts }
     : replays && buildSampleReplayRequest(state, version, hasReadEntry && planKeepsState(plan))
-  // Only a running host can copy the state.
+  // Skip the rehearsal if the host keeps restarting, because only a running host can copy the state.
   if (request === undefined || isInRestartLoop(turn)) return false
   walk.effect = allocateEffectId(turn)
   turn.effects.push({
@@ -68,8 +68,8 @@ function maybeRehearseOnCopy(turn: StepContext, walk: MultiVersionUpgrade, hasRe
 }
 
 /**
- * Returns the request to count the data, for the last transform that needs a count. That transform needs the count even if a later version
- * reverts it.
+ * Returns the settings for the rehearsal's data count. They come from the last transform that needs a count. A transform needs its count
+ * even if a later version reverts the transform.
  */
 function findCountRequest(state: PeerState, { to }: MultiVersionUpgrade): DataCountRequest | undefined {
   const { steps } = buildHostPlan(state, hostGoalForVersion(state, to), 0)
@@ -78,8 +78,8 @@ function findCountRequest(state: PeerState, { to }: MultiVersionUpgrade): DataCo
 }
 
 /**
- * Handles the result of rehearsing a multi-version upgrade on a copy of the state. Unless it has passed, the peer upgrades one version at a
- * time, and so stops before the version that is at fault.
+ * Handles the result of rehearsing a multi-version upgrade on a copy of the state. If the rehearsal has not passed, the peer upgrades one
+ * version at a time instead. The peer then stops before the version that is at fault.
  */
 export function handleMultiVersionRehearsal(
   turn: StepContext,
@@ -87,13 +87,14 @@ export function handleMultiVersionRehearsal(
   outcome: RehearsalOutcome
 ): void {
   walk.effect = undefined
-  // A peer that has just returned may still be starting its host.
+  // Retry a transient failure, because a peer that has just come back online may still be starting its host.
   if (!outcome.ok && outcome.transient && walk.attempt < copyRetriesMax) return retryLater(turn, walk)
   if (!outcome.ok) return failMultiVersionUpgrade(turn, walk, undefined)
   const count = reconcileDataCount(outcome.rehearsed.count, undefined, findCountRequest(turn.state, walk))
   const { stateVersion, atMs, replay } = outcome.rehearsed
   const { routes: _, ...kept } = replay ?? { reads: 0, differences: [] }
-  // Keep what was tested, for the peer's report. Drop the times and sizes, because they belong to no single version.
+  // Keep the results of the data count and the replay, because the peer reports what it has tested. Drop the times and sizes, because they
+  // belong to no single version.
   const passed = { ...sampleRehearsalDefaults, stateVersion, atMs, ...omitUndefined({ count, replay: replay && kept }) }
   if (explainReplayOrCountFailure(passed) !== undefined) return failMultiVersionUpgrade(turn, walk, undefined)
   walk.isRehearsed = true
@@ -112,8 +113,9 @@ export function failMultiVersionUpgrade(turn: StepContext, walk: MultiVersionUpg
 }
 
 /**
- * Ends a multi-version upgrade whose host switch has not succeeded. A version that was introduced before stays introduced. Otherwise the
- * host would unload its simulation object, and delete the data that only this version stores.
+ * Ends a multi-version upgrade whose host switch has not succeeded. If the peer already served the target version before the switch, the
+ * version stays in the phase `introduced`. Otherwise the host would unload the version's simulation object, and delete the data that only
+ * this version stores.
  */
 export function abortMultiVersionUpgrade(turn: StepContext, { to }: MultiVersionUpgrade): void {
   setPhase(turn, to, progressOf(turn.state, to).readyMs === undefined ? 'known' : 'introduced')

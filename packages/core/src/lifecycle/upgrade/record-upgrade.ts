@@ -32,13 +32,14 @@ import { isCheckWaivedByOperator } from '../../state/state.js'
 export function recordUpgradeTo(turn: StepContext, version: number): void {
   const { state } = turn
   inheritProbeBaseline(turn, version)
-  // A fix can replace a version that is still on trial or stuck in its rollback (§4). Mark the replaced version as committed, because it is
-  // now the target of any rollback from the fix.
+  // A repair can replace a version that is still on trial or stuck in its rollback (§4). Mark the replaced version as committed, because a
+  // rollback of the repair would return to that version.
   const before = state.versions.get(state.running)
   const [left, replaced] = [before?.phase, isCheckWaivedByOperator(before, 'health') ? undefined : before?.trial]
   if (left === 'trial' || left === 'rollingBack') setPhase(turn, state.running, 'committed')
   if (before !== undefined) recordFirstStart(turn, before, undefined)
-  // A multi-version upgrade can pass a version whose probation has not ended. That version must not be blamed for the crashes of this trial.
+  // A multi-version upgrade can move past an intermediate version whose probation has not ended. Reset that version, so that it is not
+  // blamed for crashes in the trial of the target version.
   for (const { version: passed, phase } of state.versions.values())
     if (passed < version && (phase === 'introducing' || phase === 'probation')) setPhase(turn, passed, 'known')
   state.running = version
@@ -60,8 +61,8 @@ export function recordUpgradeTo(turn: StepContext, version: number): void {
 }
 
 /**
- * Records that the object runs the old version again. The peer retries the failed version only after a `resume` (§4), or if it has undone
- * an interrupted first start.
+ * Records that the object runs the old version again. The peer retries the failed version in only two cases: after a `resume` (§4), or if
+ * the rollback has undone an interrupted first start (a possibly unfinished data migration).
  */
 export function recordRollback(turn: StepContext, version: number): void {
   const { state } = turn
@@ -86,8 +87,8 @@ export function recordRollback(turn: StepContext, version: number): void {
   })
   setPhase(turn, version, 'rolledBack', omitUndefined({ cause, reason: cause }))
   const isUndone = progress.firstStart === 'undone'
-  // If the rollback keeps the data, the first start stays interrupted. The data contains its unfinished migration, and another attempt
-  // would skip the rest (R25).
+  // If the rollback keeps the data, the version's first start stays marked as interrupted. The data may contain an unfinished migration,
+  // and another upgrade attempt would skip the rest of that migration (R25).
   if (keepsData) recordFirstStart(turn, progress, progress.firstStart && 'interrupted')
   else if (closeUpgradeAttempt(turn, progress) && isUndone && cause?.code !== 'operator')
     resetVersionProgress(turn, progress)
@@ -97,28 +98,31 @@ export function recordRollback(turn: StepContext, version: number): void {
 }
 
 /**
- * Keeps serving the versions that a rolled-back multi-version upgrade has passed (§14). Otherwise the host would unload their twins, and
- * delete the data that only these versions store. They need no probation, because most peers have committed them.
+ * After the rollback of a multi-version upgrade, keeps serving the intermediate versions (§14). Otherwise the host would unload their twins
+ * (simulation objects with their own state), and delete the data that only these versions store. These versions need no probation, because
+ * most peers have committed them.
  */
 function keepIntermediateVersions(turn: StepContext, left: number, lineage: ClassLineage): void {
   const { state, now } = turn
   for (const version of listUpgradePathToVersion(state.log, lineage, left)) {
     if (version <= state.running || version === left) continue
-    // The journal has no entry for a version that stayed `known`, so its progress is missing after a restart during the trial.
+    // The journal has no entry for a version that never left the phase `known`. So if the peer has restarted during the trial, the progress
+    // record is missing and must be created.
     const progress = state.versions.get(version) ?? createVersionProgress(version, 'known', now.wallMs)
     state.versions.set(version, progress)
     if (progress.phase !== 'known' && !isLoadedBeforeUpgrade(progress.phase)) continue
-    // The multi-version upgrade has rebuilt the twin, so earlier failures must no longer keep it out of the host.
+    // The multi-version upgrade has rebuilt the state of the version's twin (its simulation object). So the host may load the twin again,
+    // despite earlier failures.
     progress.leftOut = undefined
-    // Passing through the phase `known` clears the missed probation, also in the journal.
+    // Set the phase `known` first, because that clears the flag `missedProbation`, also in the journal.
     setPhase(turn, version, 'known')
     setPhase(turn, version, 'introduced')
   }
 }
 
 /**
- * Updates the object's lineage after an upgrade or a change of the channel. Either can change the source version from which the peer
- * upgrades to a later version.
+ * Updates the object's lineage (its class identity, its channel and the versions that it has run) after an upgrade or a change of the
+ * channel. Either event can change the source version, from which the upgrade to a later version begins.
  */
 export function refreshUpgradePath(turn: StepContext): void {
   const { state } = turn
@@ -128,8 +132,8 @@ export function refreshUpgradePath(turn: StepContext): void {
 }
 
 /**
- * Introduces each version above `left` again, if the peer now uses another of its modules. That module has passed no rehearsal and no
- * probation here.
+ * Starts the introduction of each version above `left` from the beginning, if the changed upgrade path needs a different module of that
+ * version. The new module has passed no rehearsal and no probation at this peer.
  *
  * @param before the lineage from before the change
  */

@@ -69,7 +69,7 @@ export function reconcileHost(turn: StepContext): void {
     handleGoalReached(turn, goal)
     return
   }
-  // The program stays stopped while its trial waits for a database. A rollback and a repair do not wait.
+  // The program stays stopped while its trial waits for a database to come back. The switch for a rollback or a repair still goes ahead.
   if (goal.object === state.running && state.versions.get(state.running)?.trial?.outage !== undefined) return
   if (now.monoMs < host.retryMonoMs) {
     wakeAtMonotonicTime(turn, host.retryMonoMs)
@@ -82,13 +82,16 @@ export function reconcileHost(turn: StepContext): void {
   startHostSwitch(turn, goal, plan)
 }
 
-/** Whether the next switch restarts a working service for a changed configuration. An upgrade or a rollback has its slot already. */
+/**
+ * Whether the next switch restarts a working service because its configuration has changed. Such a restart must request a slot (permission
+ * to go down). Upgrades and rollbacks do not count, because they already have a slot.
+ */
 function restartsForConfig(state: PeerState, goal: HostGoal, { configChanges }: HostPlan): boolean {
   const { status, isSpent, plan } = state.host
   if (status === 'down' || isSpent || plan?.configChanges === configChanges || goal.object !== state.running)
     return false
-  // Every new host gets the new configuration, and restarts its program with it. A class is exempt when it withdraws a version, because it
-  // must unload bad code at once.
+  // Every new host process receives the new configuration, so any switch counts as a restart for it. The exception is a class that
+  // withdraws (stops serving) a version. That switch must not wait, because it unloads bad code.
   return serviceTraitsOf(plan?.object).restartsService || classifySwitch(state, goal).purpose !== 'withdraw'
 }
 
@@ -109,7 +112,7 @@ function startHostSwitch(turn: StepContext, goal: HostGoal, planned: HostPlan): 
   const { state, now } = turn
   const { host } = state
   const { purpose, version } = classifySwitch(state, goal)
-  // Only an upgrade may wait for the running program. A rollback cannot cancel the other kinds of switch, so they must not take long.
+  // Only the switch of an upgrade may wait for the running program. Other kinds of switch must finish quickly, because a rollback cannot cancel them.
   const patience =
     purpose === 'upgrade' ? planSwitchPreconditions(state, progressOf(state, goal.object), now) : undefined
   const plan = { ...planned, ...omitUndefined({ patience }) }
@@ -167,7 +170,8 @@ function handleGoalReached(turn: StepContext, goal: HostGoal): void {
       }
       progress.watchedMonoMs = turn.now.monoMs
       progress.attempt = 0
-      // Only a future simulation object runs new code before the upgrade. Without one, a probation would watch the old code.
+      // A probation observes new code before the upgrade, and only a future simulation object runs such code. So skip the probation if the
+      // version has no future simulation object.
       const hasNewCode =
         state.lineage !== undefined && findClassUpgrade(state.log, state.lineage, version)?.future !== undefined
       setPhase(turn, version, hasNewCode ? 'probation' : 'introduced')
@@ -209,8 +213,8 @@ export function handleSwitchOutcome(turn: StepContext, outcome: SwitchOutcome): 
   const { switching } = host
   if (switching === undefined) return
   host.switching = undefined
-  // After a failed upgrade or introduction, the read-only process may still run and must be replaced. If its replacement fails, the peer
-  // reports `hostSpent` again later.
+  // `isSpent` marks a host process that can no longer write. After a failed upgrade or introduction, that process may still run, so keep
+  // the mark. Clear the mark after a failed replacement (`renew`), because the peer then reports `hostSpent` again later.
   if (outcome.ok || !outcome.restored || switching.purpose === 'renew') host.isSpent = false
   const upgraded = switching.purpose === 'upgrade' ? state.versions.get(switching.version ?? 0) : undefined
   if (upgraded !== undefined) compareRehearsalWithSwitch(turn, upgraded, outcome)
@@ -260,7 +264,10 @@ export function handleSwitchOutcome(turn: StepContext, outcome: SwitchOutcome): 
 
 type SwitchFailure = Extract<SwitchOutcome, { ok: false }>
 
-/** Whether a program that has never been ready here may be a worker without a port. Its failure message then already contains specific advice. */
+/**
+ * Whether a program that has never become ready at this peer may be a background worker, which opens no port. The failure message for such
+ * a program already contains specific advice.
+ */
 function looksLikeWorker(host: HostState, { object: { program } }: HostPlan, { cause }: SwitchFailure): boolean {
   return !host.began && cause.code === 'programLate' && program !== undefined && mayBeUndeclaredWorker(program)
 }
@@ -300,7 +307,8 @@ function handleSwitchFailure(
   const isStuck = purpose === 'rollBack' && outcome.stateVersion !== switching.plan.object.version
   if (isStuck && !(outcome.programFailed === true && maybeReturnToTrial(turn)))
     handleRollbackFailure(turn, outcome.cause, isResourceShortage && outcome.restoreFailed !== true)
-  // The database is already restored to the old version, and that cannot be undone. Only the old version can run on it, so the rollback starts again.
+  // The new version could not start, because its database already contains the old version's data and could not be restored. Only the old
+  // version can run on that data, so restart the rollback.
   const left = state.versions.get(state.running)
   if (purpose === 'start' && outcome.restoreFailed === true && left?.phase === 'rollingBack') left.attempt = 0
   if (host.status === 'down' || isResourceShortage || (purpose !== 'upgrade' && purpose !== 'introduce')) {
@@ -308,7 +316,7 @@ function handleSwitchFailure(
     // A program's start timeout begins only when the machine has the resources to start it.
     if (isResourceShortage && host.startingMonoMs !== undefined) host.startingMonoMs = now.monoMs
     const isExcused = isResourceShortage || isStillStarting(turn, switching.plan, outcome)
-    // If the service is down for an external cause, retry often, so that it starts soon after the missing resource or server is back.
+    // If the service is down for an external cause, retry often. The service then starts soon after the missing resource or server is back.
     const delayMsMax = isExcused && host.status === 'down' ? externalFaultRetryMsMax : Infinity
     host.retryMonoMs = now.monoMs + Math.min(delayMsMax, computeBackoffMs(timing, host.failures))
     if (purpose === 'start' && !isExcused) handleStartFailure(turn, switching.plan, outcome)
@@ -327,8 +335,8 @@ function isStillStarting({ state: { host }, now }: StepContext, { object }: Host
 }
 
 /**
- * Whether the old version is down too after a failed upgrade. This is false for a replicated program: it has no snapshot, so the new
- * version may have broken the old one's data.
+ * Whether the old version is down too after a failed upgrade. Always false for a replicated program. Such a program has no snapshot, so the
+ * new version may have caused the outage by damaging the data.
  */
 function isOldVersionDownToo({ host }: PeerState, { object }: HostPlan): boolean {
   return host.status === 'down' && serviceTraitsOf(object).takesSnapshot
@@ -340,17 +348,17 @@ function toTransientFailure(outcome: SwitchFailure): SwitchFailure {
 }
 
 /**
- * Handles a failed start of the host. After two failed starts, the newest uncommitted code in the host counts as failed, even if its health
- * checks are off.
+ * Handles a failed start of the host. After two failed starts, the newest uncommitted version in the host counts as failed. That applies
+ * even if the version's health checks are off.
  */
 function handleStartFailure(turn: StepContext, plan: HostPlan, outcome: SwitchFailure): void {
   const { cause } = outcome
   const { host, versions, running, config } = turn.state
-  // A simulation object cannot keep a program from starting.
+  // If the program itself failed to start, do not blame a simulation object, which cannot cause that failure.
   const future = outcome.programFailed === true ? undefined : plan.future.at(-1)?.revision
   if (future === undefined) recordHostCrash(turn, cause)
-  // Base the retry delay only on the counted crashes, and not on the ignored early attempts. A repair waits until the crash loop is
-  // confirmed, so longer delays would postpone it.
+  // Base the backoff only on the crashes that count towards a crash loop, and not on the failed starts within the start timeout. A repair
+  // cannot be installed until the crash loop is confirmed, so a longer backoff would delay the repair.
   if (outcome.programFailed === true && host.loopCrashes > 0)
     host.retryMonoMs = Math.min(host.retryMonoMs, turn.now.monoMs + computeBackoffMs(config.timing, host.loopCrashes))
   const progress = versions.get(future ?? running)
@@ -363,7 +371,8 @@ function handleStartFailure(turn: StepContext, plan: HostPlan, outcome: SwitchFa
   if (future === undefined) {
     const withOutput = `it does not start: ${fullTextOf(cause)}`
     const reason = cause.code === 'failed' ? createFailureReason('notStarted', withOutput) : { ...cause, withOutput }
-    // After an exact rollback, the old program may fail on the files of the new one.
+    // A lossless (`exact`) rollback keeps the new program's files, and those files may keep the old program from starting. So do not pass
+    // `isUnstarted`, which would cancel the rollback in that case.
     return failTrial(turn, progress, reason, outcome.programFailed === true && plan.rollback?.by !== 'exact')
   }
   failIntroduction(turn, future, cause)

@@ -95,7 +95,10 @@ export function maybeBeginUpgrade(turn: StepContext): void {
   beginUpgrade(turn, progress)
 }
 
-/** Begins an upgrade as soon as the machine has the resources, this peer has a slot in its groups, and its program has no work in progress. */
+/**
+ * Begins an upgrade as soon as three conditions hold: the machine has the resources, this peer has a slot (permission to go down) in its
+ * groups, and the program has no work in progress.
+ */
 function beginUpgrade(turn: StepContext, progress: VersionProgress): void {
   const { state, now } = turn
   const { host } = state
@@ -126,14 +129,15 @@ export function maybeEvaluateSchedule(turn: StepContext, progress: VersionProgre
   const { state, now } = turn
   const upgrade = findRollOutSettings(state, progress)
   if (upgrade === undefined || progress.effect !== undefined) return
-  // If the operator keeps the version's code out, do not evaluate the schedule, because a scheduling function is code of the version too.
+  // If the operator forbids loading the version's code, do not evaluate the schedule. A scheduling function is part of that code.
   if (findOperatorStop(state, progress.version)?.keepsCodeOut === true) return
   const { schedule } = upgrade
   const overdueMs = effectiveDeadlineMs(state, schedule, progress.version)
   // Set no wake-up for a deadline that has passed. If something else still blocks the upgrade, the peer would wake up in a tight loop.
   if (now.wallMs < overdueMs) wakeAtWallClockTime(turn, overdueMs)
   wakeAtWallClockTime(turn, nextMaintenanceWindowMs(state, now))
-  // After a restart, wait for fresh announcements. The stored ones do not show whether another peer has taken this peer's position in a wave.
+  // After a restart, wait for fresh announcements. While this peer was down, another peer may have taken its position in a wave, and the
+  // stored announcements would not show that.
   if (hasWaves(schedule.strategy) && state.epoch > 1 && state.roster.size > 0 && awaitAnnouncements(turn)) return
   const last = progress.schedule
   if (last !== undefined && last.rosterRevision === state.rosterRevision && isDecisionUnexpired(last, now)) {
@@ -160,7 +164,8 @@ export function maybeEvaluateSchedule(turn: StepContext, progress: VersionProgre
 }
 
 function isEvaluationThrottled({ state, now, effects }: StepContext): boolean {
-  // Evaluate the schedules of all versions in the same step, because a multi-version upgrade needs a fresh decision from each schedule.
+  // Do not throttle if this step has already begun to evaluate a schedule. A multi-version upgrade needs fresh decisions from the schedules
+  // of all its versions at the same time.
   return now.monoMs < state.schedulesRestMonoMs && !effects.some(({ effect }) => effect === 'evaluateSchedule')
 }
 
@@ -209,7 +214,8 @@ export function recordScheduleDecision(turn: StepContext, progress: VersionProgr
     const times = { lookAgainAtMs, lookAgainMonoMs, keptUntilMonoMs }
     const peers = { waitsFor, blockedBy, counts: progress.evaluatingCounts }
     progress.schedule = { decision, reason, ...times, ...peers, failuresCount: 0, rosterRevision, cause }
-    // Waiting times are costly to track, and serve only to time out slow `members`. So skip them if the schedule has no `members` input.
+    // Tracking how long this peer waits for others is costly, and is needed only to time out slow peers in the schedule's `members` input.
+    // So track nothing if the schedule has no such input.
     const isCounted =
       kind !== 'failures' &&
       waitsFor.length > 0 &&
@@ -217,7 +223,8 @@ export function recordScheduleDecision(turn: StepContext, progress: VersionProgr
       waitsOnlyForStrategy(turn, progress)
     recordAwaitedPeers(turn.state, progress.waited, isCounted ? waitsFor : [], monoMs)
   } else {
-    // Pause the timeouts for other peers. The scheduling function is probably failing there too, so the delay is not their fault.
+    // Pause the timeouts for the peers that this peer waits for. The scheduling function is probably failing at those peers too, so the
+    // delay is not their fault.
     recordAwaitedPeers(turn.state, progress.waited, [], monoMs)
     const failuresCount = (progress.schedule?.failuresCount ?? 0) + 1
     const delayMs = computeBackoffMs(turn.state.config.timing, failuresCount)
@@ -239,12 +246,13 @@ export function recordScheduleDecision(turn: StepContext, progress: VersionProgr
 }
 
 /**
- * Whether only the schedule's strategy delays this peer. Any other blocker, such as a halt, probably also delays the peers ahead in the
- * queue. If those peers timed out meanwhile, all peers would upgrade at once when the blocker is gone.
+ * Whether only the schedule's strategy delays this peer. The timeouts for the peers ahead in the queue run only in that case, because any
+ * other blocker, such as a halt, probably delays those peers too. If the timeouts expired meanwhile, all peers would upgrade at once when
+ * the blocker is gone.
  */
 function waitsOnlyForStrategy({ state, now }: StepContext, progress: VersionProgress): boolean {
   if (progress.rehearsal.effect !== undefined) return false
-  // A planned multi-version upgrade (`walk`) has already passed the other checks, so only the strategy can delay it.
+  // A planned multi-version upgrade (`walk`) has already passed all other checks, so only the schedule's strategy can delay that upgrade.
   return (state.walk !== undefined && !progress.isUpdate) || findFirstClosedGate(state, progress, now)?.rule === 'R15'
 }
 

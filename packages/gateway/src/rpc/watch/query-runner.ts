@@ -11,7 +11,7 @@ import type { FinishedQueryRun } from './subscriber.js'
 import type { WatchRequest } from './subscription.js'
 
 export interface QueryRunnerInit extends Pick<RouterInit, 'routes' | 'host' | 'record'> {
-  /** Returns the plan that the service runs, or has run last. */
+  /** Returns the plan (the versions and their code) that the service runs now. If the service is stopped, returns its last plan. */
   readonly plan?: () => ServedPlan['plan'] | undefined
   /** The machine's boot id. It changes whenever the machine may have lost writes that were not synced. */
   readonly bootId?: string
@@ -20,13 +20,17 @@ export interface QueryRunnerInit extends Pick<RouterInit, 'routes' | 'host' | 'r
 const rerunTimeoutMs = 30_000
 const notYetRetryAfterMs = 200
 /**
- * After a switch, this many reruns of each method count towards the version's health. More would outweigh the real calls of users. The
- * number of errors is enough to fail the version, even if the only clients are idle pages.
+ * After a switch, at most this many reruns of each watched query method count towards the version's health. More reruns would outweigh the
+ * real calls of users. The limit for errors is high enough that reruns alone can fail a bad version, even if the only clients are idle
+ * pages.
  */
 const healthRerunsMax = { success: 10, error: 20 }
 const neverAborted = new AbortController().signal
 
-/** Runs watched queries in the host. A subscription's first run counts as an ordinary call. A run after a reconnection counts as a rerun. */
+/**
+ * Runs watched queries in the host. In statistics, a subscription's first run counts as an ordinary call. If the subscriber has
+ * reconnected, even the first run counts as a rerun.
+ */
 export class QueryRunner {
   readonly #init: QueryRunnerInit
   readonly #bootMark: string
@@ -47,7 +51,10 @@ export class QueryRunner {
     return token === undefined || token instanceof CallError ? token : validateWatchScope(token, request.header)
   }
 
-  /** Resets the counts after a switch, so that the next reruns count towards the health of the new code. */
+  /**
+   * Resets the counts of reruns after a switch. Only a limited number of reruns count towards a version's health, and the new code gets a
+   * fresh allowance.
+   */
   noteSwitch(): void {
     this.#healthRerunCounts.clear()
   }
@@ -69,8 +76,8 @@ export class QueryRunner {
   }
 
   /**
-   * Runs a query once, and returns its result or its error. Never rejects. The error of a rerun has `retryAfterMs` if a rollback or an
-   * upgrade may resolve it.
+   * Runs a query once, and returns its result or its error. Never rejects. If a rerun fails with an error that a rollback or an upgrade may
+   * resolve, `retryAfterMs` is set on that error.
    */
   async run(
     number: number,
@@ -83,7 +90,7 @@ export class QueryRunner {
       'refusal' in before
         ? before.refusal
         : await this.#call({ number, revision: before.revision, isRerun }, request, signal).catch((thrown: unknown) => {
-            // The call may have waited for a switch that has retired its version.
+            // Route the request again. The call may have waited for a switch, and that switch may have retired the called version.
             const after = this.route(request)
             if ('refusal' in after) return after.refusal
             const error = toCallError(thrown, 'the host failed: ')
@@ -118,7 +125,8 @@ export class QueryRunner {
       ? fromResultEnvelope(await host.call(header, toRequestEnvelope('GET', headers, args), signal))[2]
       : await host.call(header, args, signal)
     const { history, ...run } = toWatchedRun(response)
-    // A power cut can revert a state that is not synced to disk. So the id of such a state changes with each boot.
+    // A power cut can revert a state that is not synced to disk. So for such a state, the history id changes with each boot, which tells
+    // subscribers that the state may have been reverted.
     const id = plan?.()?.durability === 'disk' ? history : history + this.#bootMark
     return { ...run, number, id, digest: id + hash('sha256', run.bytes, 'base64') }
   }

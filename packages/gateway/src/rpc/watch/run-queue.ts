@@ -6,7 +6,10 @@ const roundSizeMax = 64
 const roundDelayMsMax = 250
 /** After this time, the next round may start without waiting for slow runs, provided that they do not block the host. */
 const slowRunTimeoutMs = 200
-/** The maximum number of slow runs that a lane leaves running. At this limit, it waits for each round to finish. */
+/**
+ * The maximum number of slow runs of one method that may be in flight. At this limit, the method's queue waits for each round (batch of
+ * runs) to finish before it starts the next.
+ */
 const slowRunsMax = 16
 
 /** A query that waits for its run. */
@@ -58,7 +61,7 @@ export class QueryRunQueue<T extends QueuedQuery> {
     const { run, now } = this.#init
     let runningCount = 0
     this.#lanes.set(method, lane)
-    // Yield once, so that the caller can first add the other items of the same write or request.
+    // Yield once, so that all queries that one write or request triggers are queued before the first round starts.
     await Promise.resolve()
     for (let size = 1; lane.size > 0;) {
       const begunMs = now()
@@ -75,8 +78,8 @@ export class QueryRunQueue<T extends QueuedQuery> {
   }
 
   /**
-   * Waits for a round, but stops waiting after a timeout if the host responds to a ping. A query that waits for another service must not
-   * delay the rest of its lane.
+   * Waits for a round (a batch of query runs) to finish. After a timeout, it pings the host, and stops waiting as soon as the host
+   * responds. So a query that merely waits for another service does not delay the other queued runs of its method.
    */
   async #awaitWhileBusy(round: Promise<unknown>): Promise<void> {
     let timer: NodeJS.Timeout | undefined
@@ -88,7 +91,7 @@ export class QueryRunQueue<T extends QueuedQuery> {
 
 function takeRoundRobin<T>(lane: Lane<T>, count: number): T[] {
   const taken: T[] = []
-  // An account with more items is moved to the end of the map, where this loop visits it again.
+  // Round-robin: an account that still has items is moved to the end of the map, where this loop visits it again.
   for (const [account, items] of lane) {
     const item = items.values().next().value as T
     items.delete(item)

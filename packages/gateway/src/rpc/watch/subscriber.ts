@@ -8,7 +8,7 @@ import type { Subscription, SubscriptionDelivery, WatchRequest, WatchResult } fr
 export interface FinishedQueryRun extends WatchResult, Pick<WatchedQueryResult, 'headers' | 'inputs'> {
   /** The run's sequence number. A later run has a higher number, and has seen a state that is at least as new. */
   readonly number: number
-  /** A hash of the result's value and history id. Runs with the same digest have the same result. */
+  /** Combines the result's `id` with a hash of its value. Runs with the same digest have the same result. */
   readonly digest: string
 }
 
@@ -26,7 +26,7 @@ export class Subscriber implements Subscription {
   readonly request: WatchRequest
   /** A key that is equal for subscribers with the same version, method and arguments. */
   readonly query: string
-  /** A unique sharing key, which is used if this subscriber cannot share runs with others. */
+  /** A unique key that `toSharingKey` returns if this subscriber cannot share query runs with others. */
   readonly ownKey = randomUUID()
   readonly #init: SubscriberInit
   readonly #onReady: () => void
@@ -77,7 +77,10 @@ export class Subscriber implements Subscription {
     return this.query + JSON.stringify([inputs.includes('caller') && toVisibleCallerName(caller), headers, values])
   }
 
-  /** Replaces the next delivery, unless the subscriber has this result or a newer one. */
+  /**
+   * Makes this run's result the subscriber's next delivery, replacing any pending one. Does nothing if the subscriber was already offered
+   * the same result or a newer one.
+   */
   offer(run: FinishedQueryRun): void {
     const before = this.#offered
     if (this.#isEnded || run.number < (before?.number ?? this.#firstRun)) return
@@ -106,7 +109,7 @@ export class Subscriber implements Subscription {
       this.close()
       return rejection
     }
-    // The value has changed and changed back while the subscriber was busy.
+    // The value has changed and then changed back while the subscriber was busy, so there is nothing to deliver.
     if (next.digest === this.#takenDigest) return undefined
     const isReset = this.#takenId !== undefined && this.#takenId !== next.id
     this.#takenId = next.id

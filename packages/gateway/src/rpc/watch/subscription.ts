@@ -5,14 +5,15 @@ import type { CallHeader } from '@instar/rpc'
  * Subscribes to a query. All protocols use this function. It never throws: if the subscription is rejected, the error is its first
  * delivery.
  *
- * @param onReady runs when `take` has a delivery, and never before `subscribe` has returned. It does not run again until that `take`.
+ * @param onReady runs when a delivery is ready for `take`, but never before `subscribe` has returned. It runs again only after `take` has
+ *   been called.
  */
 export type Subscribe = (request: WatchRequest, onReady: () => void) => Subscription
 
 /** A request to subscribe to a query, with the identity of its caller. */
 export interface WatchRequest {
   readonly caller: string
-  /** The key under which quotas count the subscription. */
+  /** The account under which quotas count the subscription. */
   readonly account: string
   /** The header of the query's call. Its `remainingMs` is the deadline of the first run only. */
   readonly header: Pick<CallHeader, 'version' | 'chainId' | 'className' | 'method' | 'remainingMs'>
@@ -31,7 +32,7 @@ export interface WatchRequest {
 
 /** An open subscription. It keeps only its newest result, so a slow subscriber needs no queue. */
 export interface Subscription {
-  /** Removes and returns the newest delivery. Call it only when the caller can receive more. An error is the last delivery. */
+  /** Removes and returns the newest undelivered result or error. Call it only when the subscriber can receive more. Nothing follows an error. */
   take(): SubscriptionDelivery | CallError | undefined
   /** Ends the subscription. Idempotent. */
   close(): void

@@ -1,9 +1,10 @@
 // Manages the subscriptions of a peer. They live in the peer process, and not in the host, so they survive each upgrade, rollback and crash
 // of the service.
 //
-// A query runs once for a *group* of subscribers, with the request of the group's first member. The run shows which headers the query
-// reads, and whether it reads the caller. Before any delivery, members that differ in these inputs move to other groups. New subscribers of
-// one query begin as one group. A group's query runs again when the host reports that its result is stale.
+// Subscribers that can share a result form a *group*, and all new subscribers of one query begin in one group. The query runs once per
+// group, with the request of the group's first subscriber. The run shows which inputs the query reads: which headers, and whether it reads
+// the caller's identity. Before the result is delivered, subscribers whose inputs differ move to other groups. A group's query runs again
+// when the host reports that its result is stale.
 
 import { CallError, computeBackoffMs, isRetryable, omitUndefined } from '@instar/core'
 import { CallerQuota } from '../../access/quota.js'
@@ -13,7 +14,7 @@ import { Subscriber, type FinishedQueryRun, type SubscriberInit } from './subscr
 import type { Subscribe } from './subscription.js'
 
 export interface SubscriptionsInit extends QueryRunnerInit {
-  /** Tells the host to stop tracking the keys that these runs have read. */
+  /** Tells the host to stop tracking the state keys that the given query runs have read. The host then no longer reports their results as stale. */
   readonly forgetRuns?: (numbers: readonly number[]) => void
   readonly watchLimits?: Partial<typeof defaultWatchLimits>
   /** Returns monotonic milliseconds. */
@@ -29,8 +30,8 @@ const defaultWatchLimits = {
 
 const tickMs = 1000
 /**
- * Each tick reruns up to this many of the queries that read the time. It reruns more if that is needed to reach each of them within
- * `timedTicksMax` ticks.
+ * The number of time-dependent queries that each tick reruns, if there are that many. A tick reruns more if that is needed to rerun every
+ * such query within `timedTicksMax` ticks.
  */
 const timedRerunsMin = 50
 const timedTicksMax = 30
@@ -43,7 +44,7 @@ interface SubscriberGroup {
   readonly method: string
   readonly account: string
   readonly members: Set<Subscriber>
-  /** The number of the newest run, until its result is stale. */
+  /** The sequence number of the group's newest query run. Undefined once the result of that run is stale. */
   current?: number | undefined
   delivered?: Pick<FinishedQueryRun, 'number' | 'digest'>
   running?: AbortController | undefined
@@ -59,10 +60,10 @@ export class Subscriptions {
   readonly #shared: SubscriberInit
   readonly #groups = new Map<string, SubscriberGroup>()
   readonly #bySubscriber = new Map<Subscriber, SubscriberGroup>()
-  /** The group of each query's new subscribers, until its first run begins. */
+  /** For each query, the group that collects new subscribers until the group's first run begins. */
   readonly #newcomers = new Map<string, SubscriberGroup>()
   readonly #byRun = new Map<number, SubscriberGroup>()
-  /** The groups whose query reads the time, with the oldest result first. */
+  /** The subscriber groups whose query reads the current time. The group with the oldest result comes first. */
   readonly #timed = new Set<SubscriberGroup>()
   readonly #releasedRuns: number[] = []
   #runCount = 0
@@ -99,12 +100,12 @@ export class Subscriptions {
     return subscriber
   }
 
-  /** Returns the number of open subscriptions, and of their runs since the start. */
+  /** Returns the number of open subscriptions, and the number of query runs since the peer started. */
   counts(): { readonly open: number; readonly runs: number } {
     return { open: this.#bySubscriber.size, runs: this.#runCount }
   }
 
-  /** Reruns the queries whose runs the host has reported as stale. After a switch, the argument is `all`. */
+  /** Reruns the queries whose results the host has reported as stale. The argument lists the numbers of those runs. After a switch, it is `all`. */
   invalidate(numbers: readonly number[] | 'all'): void {
     if (numbers === 'all') {
       this.#runner.noteSwitch()
@@ -113,7 +114,7 @@ export class Subscriptions {
     }
     for (const number of numbers) {
       const group = this.#byRun.get(number)
-      // The host has already stopped tracking this run, so it need not be told to.
+      // Delete the run without notifying the host. The host stopped tracking the run when it reported it as stale.
       this.#byRun.delete(number)
       if (group !== undefined) this.#rerun(group)
     }
@@ -127,7 +128,7 @@ export class Subscriptions {
 
   #rerun(group: SubscriberGroup): void {
     this.#expire(group)
-    // Do not queue a group whose run is in flight. When that run ends, it detects that it is stale, and reruns.
+    // Do not queue a subscriber group whose query is running. When that run ends, its result is found to be stale, and the query runs again.
     if (group.running === undefined && group.members.size > 0) this.#queue.add(group)
   }
 
@@ -160,7 +161,10 @@ export class Subscriptions {
     for (const member of group.members) member.offer(run)
   }
 
-  /** Regroups the members by the inputs that this run has read. Only members with the same inputs as `first` get the run's result. */
+  /**
+   * Regroups the subscribers by the inputs that this run has read, such as headers. The run used the request of `first`, so only
+   * subscribers with the same inputs as `first` receive its result.
+   */
   #splitGroup(old: SubscriberGroup, first: Subscriber, run: FinishedQueryRun, isStale: boolean): void {
     const key = first.toSharingKey(run)
     const isNew = !this.#groups.has(key)
@@ -173,20 +177,21 @@ export class Subscriptions {
       this.#setCurrent(alike, run.number)
       return this.#deliver(alike, run, isStale)
     }
-    // A group does not cache its result. So if the moved members may have missed a newer result, the query must run again.
+    // A subscriber group does not cache its result. So if the subscribers that have just joined this group may have missed a newer result,
+    // the query must run again.
     const { number, digest } = alike.delivered ?? run
     if (isStale || (number > run.number && digest !== run.digest)) this.#rerun(alike)
     for (const { member, group } of moved) if (group === alike) member.offer(run)
   }
 
   /**
-   * Handles a failed run. An error does not show which inputs the query has read. So it may apply only to `first`, and may quote that
-   * subscriber's request.
+   * Handles a failed run, which used the request of the subscriber `first`. An error does not show which inputs the query has read. So the
+   * error may not apply to the other subscribers, and it may even quote the request of `first`.
    */
   #handleError(group: SubscriberGroup, first: Subscriber, error: CallError): void {
     this.#expire(group)
     if (first.hasResult && isTransient(error) && group.failures < retriesMax) {
-      // The retry uses the request of the next member.
+      // Move this subscriber to the end of the group, so that the retry uses the next subscriber's request.
       if (group.members.delete(first)) group.members.add(first)
       group.retry = setTimeout(() => this.#rerun(group), computeBackoffMs(backoff, ++group.failures)).unref()
       return
@@ -199,7 +204,10 @@ export class Subscriptions {
     else this.#rerun(group)
   }
 
-  /** Ends the subscriptions that wait for a run of this method, because each of them could crash the host again. */
+  /**
+   * After a query method has crashed the host, ends all subscriptions that wait for a run of that method. Each of those runs could crash
+   * the host again.
+   */
   #endAfterCrash(method: string, { code, detail }: CallError): void {
     const message = `${method} has crashed the service: the peer's operator finds the cause with instar why`
     const error = new CallError(code, { message, ...omitUndefined({ retryAfterMs: detail.retryAfterMs }) })
@@ -258,7 +266,10 @@ export class Subscriptions {
     this.#byRun.set(number, group)
   }
 
-  /** Marks the group's result as no longer current, and cancels all triggers of a rerun: the retry timer, the tick and the host's tracking. */
+  /**
+   * Marks the group's result as no longer current. Also cancels everything that could trigger a rerun: the retry timer, the periodic rerun
+   * of time-dependent queries, and the host's tracking of the keys that were read.
+   */
   #expire(group: SubscriberGroup): void {
     const { current, retry } = group
     group.current = undefined
@@ -278,8 +289,8 @@ export class Subscriptions {
  */
 function isTransient({ code, detail }: CallError): boolean {
   if (code === 'MethodBanned' || code === 'Failed') return false
-  // Pass `NotYet` to the client, because a version that was rolled back may never return. Clients retry by themselves, and can show that
-  // their result is stale.
+  // Do not retry `NotYet` here, but pass it to the client, because a version that was rolled back may never be served again. Clients retry
+  // by themselves, and can meanwhile show that their result is stale.
   if (code === 'NotYet') return false
   return (
     isRetryable(code) || code === 'DeadlineExceeded' || code === 'UnknownVersion' || detail.retryAfterMs !== undefined

@@ -19,7 +19,8 @@ const noDecisionYet = wait('the scheduling function has not answered')
 
 /**
  * Evaluates an upgrade's strategy to decide whether this peer should upgrade now (R15). A custom scheduling function that fails is treated
- * as if it had returned "wait". Its error is returned, unless the strategy allows the upgrade anyway. Never rejects.
+ * as if it had returned "wait". If the strategy still allows the upgrade, that decision is returned. Otherwise the function's error is
+ * returned. Never rejects.
  *
  * @param decide runs a custom scheduling function
  */

@@ -14,7 +14,10 @@ import type { ScheduleRun, ScheduleRunResult } from './quickjs.js'
 /** How long an idle thread is kept. This exceeds the longest retry delay, so retries of a failing function reuse the thread. */
 const idleTimeoutMs = 10 * 60_000
 const startTimeoutMs = 60_000
-/** A function's limits of memory, steps and time grow by their base value for every 5,000 peers, because its inputs grow with the network. */
+/**
+ * A scheduling function's limits of memory, steps and time increase by their base value for every 5,000 peers, because the function's
+ * inputs grow with the network.
+ */
 const peersPerScale = 5000
 
 /**

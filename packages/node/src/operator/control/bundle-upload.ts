@@ -32,7 +32,8 @@ export class BundleUpload {
     if (hashBundleBytes(manifest) !== id)
       throw new InstarError('BundleInvalid', `This is not the manifest of the bundle ${id}.`)
     if (this.#store.has(id)) return this.#stateOf(id)
-    // The cleaner may have removed an interrupted upload, or a download may have completed it.
+    // Drop the uploads that are no longer open. The periodic cleanup may have removed an interrupted upload, or a download may have
+    // completed the same bundle.
     for (const each of this.#uploads.keys()) if (!this.#store.isOpen(each)) this.#uploads.delete(each)
     if (this.#uploads.size >= uploadsMax && !this.#uploads.has(id))
       throw new InstarError('BundleInvalid', `${uploadsMax} bundles are being uploaded; finish one of them first.`)

@@ -58,9 +58,9 @@ export async function removeControlSecret(dataDirectory: string): Promise<void> 
 export const instarReleaseHeader = 'instar-release'
 
 /**
- * Returns an error if the `instar` command and the peer belong to incompatible releases of Instar. A peer updates itself while the
- * installed command stays the same, so a peer accepts every older command from 0.2.0 on. The request to stop a peer works between any two
- * releases (§16).
+ * Returns an error if the `instar` command and the peer belong to incompatible releases of Instar. A peer can update itself while the
+ * installed `instar` command stays at its old release. So a peer accepts all older releases of the command, back to 0.2.0. The request to
+ * stop a peer works between any two releases (§16).
  */
 export function validateCliRelease(path: string, command: string, peer: string): InstarError | undefined {
   const isCompatible =

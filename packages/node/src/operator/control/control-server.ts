@@ -68,7 +68,7 @@ export class ControlServer {
    */
   async stop(): Promise<void> {
     for (const stream of this.#streams) stream.end()
-    // Callers that wait for the peer to exit stay connected. `unref` keeps their sockets from blocking the exit.
+    // Clients that wait for the peer to exit stay connected. Call `unref` on their sockets, so that the sockets do not keep the process alive.
     const waiting = new Set([...this.#untilEnded].map(({ socket }) => socket?.unref()))
     if (this.#app.server.listening) {
       this.#app.server.close()

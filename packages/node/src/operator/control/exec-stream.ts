@@ -52,8 +52,8 @@ export async function streamExec(control: PeerControl, body: Readable, signal: A
   const heartbeat = setInterval(() => response.writableLength > 0 || response.write('{}\n'), 1000)
   void exited.then(async () => {
     clearInterval(heartbeat)
-    // A background child of the command can keep the output open forever. So close the output after two seconds in which the client had no
-    // unread data.
+    // The command has exited, but a background process that it started can keep the output open forever. So close the output after two
+    // seconds. Seconds in which the client is still behind with reading do not count.
     for (let seconds = 0; seconds < 2 && !signal.aborted; seconds += Number(response.writableLength === 0))
       await delay(1000, undefined, { ref: false })
     for (const each of [streams.stdout, streams.stderr]) each?.destroy()

@@ -3,8 +3,8 @@ import type { DocumentVerdict, ExportedAnnouncement } from '../schema/control-ty
 import { toDocumentVerdict } from './trust-documents.js'
 
 /**
- * The maximum number of announcements in an export. A sample is enough: the importing peer needs commit reports from only half of a class's
- * peers to treat a version as committed (§14).
+ * The maximum number of announcements in an export. A sample is enough: the importing peer treats a version as committed once half of a
+ * class's peers report that they have committed it (§14).
  */
 export const exportedAnnouncementsMax = 1000
 

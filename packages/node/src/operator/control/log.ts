@@ -53,7 +53,8 @@ class LogFile {
       this.#size += written
       this.#isTorn = written < bytes.length
     } catch {
-      // A failed log write cannot be logged. If the disk is full, the status reports the resulting problems.
+      // Ignore the error, because there is nowhere to log it. If the cause is a full disk, the peer's status reports the other problems
+      // that this causes.
       this.#isTorn = true
     }
   }
@@ -81,7 +82,7 @@ export interface LogQuery {
 
 /**
  * Returns the last lines of a log, oldest first, and the cursor `next` for fetching later lines. A missing log has no lines.
- * @param isMain whether `process` is the main process. If so, output lines without a process name match too
+ * @param isMain whether the query's `process` is the program's main process. If so, output lines that name no process are also returned
  */
 export async function tailLog(
   path: string,

@@ -177,8 +177,8 @@ export class PeerController {
   }
 
   /**
-   * Approves this peer's upgrade to a version. The schedule `manual` waits for this approval. With `now`, the peer skips its schedule. All
-   * other conditions still apply: for example, the version must be healthy at other peers (§1).
+   * Approves this peer's upgrade to a version. An upgrade with the schedule `manual` waits for this approval. If `now` is set, the peer
+   * also ignores the upgrade's schedule. All other conditions still apply: for example, the version must be healthy at other peers (§1).
    *
    * @throws InstarError `BadInput` if the version is stopped, has failed or is committed
    */
@@ -196,8 +196,8 @@ export class PeerController {
   }
 
   /**
-   * Ends an operator's hold, and retries the named version if it has failed here. If this peer was duplicated, the target `all` also
-   * chooses this copy as the one that accepts commands.
+   * Ends an operator's hold (a block on upgrades), and retries the named version if it has failed at this peer. The target `all` has one
+   * more effect: if two copies of this peer exist, it makes this copy the one that accepts commands.
    * @throws InstarError `BadInput` if there is no hold to end, and the version stays stopped or is committed
    */
   async resume(target: HoldTarget): Promise<void> {
@@ -235,7 +235,10 @@ export class PeerController {
     return this.#serviceConfig.change(change)
   }
 
-  /** Whether the service runs without a host process. That is the case for a program without translators, which has no timers and no outbox. */
+  /**
+   * Whether the service runs without a host process (the child process for the author's code). That is the case for existing software
+   * without translators, which convert calls between versions. Such a service has no timers and no outbox.
+   */
   #needsNoHost(): boolean {
     return this.#init.driver.serving && !this.#init.host.serving
   }
@@ -289,7 +292,10 @@ export class PeerController {
     return dropped.map(toCallSummary)
   }
 
-  /** Rolls back a version that is on trial, and holds it. @throws InstarError `BadInput` if it is not on trial at this peer or cannot be rolled back */
+  /**
+   * Rolls back a version that is on trial, and puts it on hold so that the peer does not upgrade to it again.
+   * @throws InstarError `BadInput` if it is not on trial at this peer or cannot be rolled back
+   */
   async rollBack(version: number): Promise<void> {
     await submitOperatorCommand(this.#init.engine, 'rollBack', version)
   }
@@ -318,7 +324,10 @@ export class PeerController {
     return this.#init.garbage.collect(options, signal)
   }
 
-  /** Makes a consistent copy of the peer in its data directory. @throws InstarError `BadInput` for a replicated program, `DiskFull` */
+  /**
+   * Makes a consistent copy of the peer's files for a backup. The copy is a folder inside the data directory.
+   * @throws InstarError `BadInput` for a replicated program, `DiskFull`
+   */
   copyForBackup(signal: AbortSignal): Promise<PeerCopy> {
     return this.#init.copyPeer(signal)
   }
@@ -405,8 +414,8 @@ export class PeerController {
   }
 
   /**
-   * Queries the connected members for how much of a bundle they have, and returns as soon as one has all of it. The peer named by `keeper`
-   * also downloads the bundle. If `keeper` is this peer, the result lists only this peer's copy.
+   * Asks the connected members how much of a bundle they have, and returns as soon as one has all of it. The peer named by `keeper` is also
+   * told to download the bundle. If `keeper` is this peer, the result lists only this peer.
    */
   async copies(id: string, keeper: string | undefined): Promise<BundleCopy[]> {
     const { overlay, exchange } = this.#init
@@ -450,8 +459,8 @@ export class PeerController {
 
   metrics(): Promise<string> {
     const snapshot = this.#snapshot()
-    // In a private network, failures at other members must not raise an alert at an ordinary member. A failure at this peer still appears
-    // in its list of problems.
+    // In a private network, the metrics of an ordinary member must not raise an alert for failures at other members, so report no paused
+    // versions. A failure at this peer still appears in this peer's list of problems.
     const paused = this.#init.credentials.hidesOthersProblems() ? [] : listPausedVersions(snapshot)
     return this.#init.metrics.text({ ...snapshot.status, pausedVersions: paused })
   }

@@ -14,7 +14,10 @@ const connectionsMax = 64
 export interface MetricsServerInit {
   readonly address: ListenAddress
   readonly metrics: () => Promise<string>
-  /** Whether a caller from another machine may read the metrics with this bearer token, which may be empty. By default, every caller may. */
+  /**
+   * Whether a caller from another machine may read the metrics. `secret` is the caller's bearer token, and may be empty. By default, every
+   * caller is allowed.
+   */
   readonly admitsRemote?: (secret: string) => boolean
   readonly log: Logger
 }

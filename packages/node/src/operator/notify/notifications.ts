@@ -35,11 +35,14 @@ export type OperatorNotification = z.output<typeof operatorNotificationSchema>
 
 /** The record of the events that were already reported, which prevents duplicates. */
 export const reportedEventsSchema = z.object({
-  /** The last seen committed version of the service, and the version that delivered the committed release of Instar. */
+  /**
+   * The newest committed versions at the last check. `service` is the version of the service. `instar` is the version that delivered the
+   * committed release of Instar.
+   */
   committed: z.object({ service: z.int(), instar: z.int() }).partial(),
-  /** The kinds of waits and failures that were reported for each version, by its chain id. */
+  /** The kinds of waits and failures that were already reported for each version. The key is the version's chain id (the hash of its history). */
   versions: z.record(z.string(), z.array(z.string())),
-  /** The text of each problem, by its subject. */
+  /** The text of each reported problem. The key consists of the problem's code, version and subject. */
   problems: z.record(z.string(), z.string())
 })
 export type ReportedEvents = z.output<typeof reportedEventsSchema>
@@ -93,7 +96,7 @@ function findFailureNotification(
   { version, phase, cause, trial, pastFailure }: VersionProgress
 ): VersionNotification | undefined {
   const hasFailed = isFailurePhase(phase) || phase === 'rollingBack' || (trial?.failure ?? pastFailure) !== undefined
-  // A version that a revert, a halt or the operator has stopped is not reported as failed.
+  // Do not report a failure if the version was stopped deliberately: by a revert, by a halt or by the operator.
   if (!hasFailed || cause === undefined || ['replaced', 'halted', 'operator'].includes(cause.code)) return undefined
   return {
     kind: 'failed',
@@ -102,8 +105,8 @@ function findFailureNotification(
 }
 
 /**
- * Returns the event for a version that waits for an approval, a hold or rule, or a time. Waiting for a download or for other peers is not
- * reported, because it ends soon or is reported as a problem.
+ * Returns the event for a version that waits for an approval or for a set time, or that the operator has blocked with a hold or a policy
+ * rule. A wait for a download or for other peers causes no event, because such a wait either ends soon or is reported as a problem.
  */
 function findWaitNotification(state: Readonly<PeerState>, progress: VersionProgress): VersionNotification | undefined {
   const { version, phase, wait, reason } = progress
@@ -124,8 +127,8 @@ function findWaitNotification(state: Readonly<PeerState>, progress: VersionProgr
 }
 
 /**
- * Returns an event for each committed version that is higher than at the previous call. The first call only records the current versions. A
- * revert or a restore can lower the version, which is not reported.
+ * Returns an event if the committed version of the service, or of Instar, has increased since the previous call. The first call only
+ * records the current versions. A decrease, as after a revert or a restore, is not reported.
  */
 function collectCommitNotifications(state: Readonly<PeerState>, reported: ReportedEvents): OperatorNotification[] {
   const { log, lineage } = state
@@ -154,7 +157,7 @@ export class ProblemDebouncer {
     this.#limits = limits
   }
 
-  /** Returns the problems that have begun or ended, and updates `reported`. */
+  /** Returns an event for each problem that has begun or ended, and records these events in `reported`. */
   collectNotifications(
     problems: readonly ProblemRecord[],
     reported: ReportedEvents,

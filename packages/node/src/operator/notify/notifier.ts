@@ -34,7 +34,7 @@ export interface NotifierInit {
   readonly network: string
   readonly state: () => Readonly<PeerState>
   readonly problems: () => readonly ProblemRecord[]
-  /** Runs when `problem` has changed. */
+  /** Runs when `Notifier.problem`, which says why the `notify` command fails, may have changed. */
   readonly onChange: () => void
   readonly log: Pick<Logger, 'warn'>
 }
@@ -43,8 +43,8 @@ export interface NotifierInit {
 const attemptsMax = 20
 const queuedEventsMax = 100
 /**
- * A problem is reported only after it has lasted this long. Some problems last only a moment, for example between the arrival of a release
- * and that of its timestamp.
+ * A problem is reported only after it has lasted this long. Some problems last only a moment, for example when a release has arrived but
+ * its signed timestamp has not arrived yet.
  */
 const problemDebounceMs = 3000
 
@@ -85,12 +85,13 @@ export class Notifier {
   /** Loads the stored queue, and delivers the events that are still in it. Call it after the core has started. Never fails. */
   async start(): Promise<void> {
     const { path, state, log } = this.#init
-    // If the file is missing, the peer reports the current waits and problems again.
+    // A missing file is treated as empty. The peer then notifies the operator again of all current waits and problems.
     this.#savedText = await readFile(path, 'utf8').catch(() => '')
     const { data } = fileSchema.safeParse(maybeParseJson(this.#savedText))
     if (data !== undefined) this.#file = data
     else if (this.#savedText !== '') log.warn(`${path} is damaged, so events for the command notify may be lost`)
-    // After a start, a problem with other peers takes some time to be detected again. `endMs` keeps it from being reported as ended meanwhile.
+    // After a restart, the peer needs some time to detect an ongoing problem with other peers again. The delay `endMs` prevents a false
+    // "problem ended" event during that time.
     this.#problemDebouncer = new ProblemDebouncer({
       beginMs: problemDebounceMs,
       endMs: 2 * state().config.timing.lookEveryMs
@@ -164,7 +165,7 @@ export class Notifier {
       }
       this.#save()
       onChange()
-      // The retry delay rejects only if the peer stops.
+      // The wait before the retry rejects only when the peer is stopping, so ignore the rejection.
       if (file.attempts > 0)
         await pause(computeBackoffMs(timing, file.attempts), undefined, { signal }).catch(() => undefined)
     }
@@ -208,7 +209,7 @@ function runCommand(command: string, input: string, limitMs: number, signal: Abo
       try {
         if (child.pid !== undefined) process.kill(-child.pid, 'SIGKILL')
       } catch {
-        // The kill fails if the command has just exited.
+        // Ignore the error, which occurs if the command has just exited.
       }
       end(`it has not ended within ${formatDuration(limitMs)} (timing.loadMs)`)
     }

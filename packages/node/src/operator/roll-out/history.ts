@@ -1,7 +1,7 @@
-// The history records when each member reached each state in the roll-outs of the newest releases, for timelines. A peer does not announce
-// every short step immediately, so each announcement lists all its steps in the latest roll-out, with their times. Any other change is
-// recorded with the time at which this peer receives it. No decision depends on the history, so its file is written with a delay and
-// without fsync, and a damaged file is dropped.
+// The history provides the timelines of the newest roll-outs: it records when each member reached each state. A peer does not announce
+// every short step immediately. Instead, each announcement lists all steps that the peer has taken in its latest roll-out, with their
+// times. Any other change is recorded with the time at which this peer receives it. No decision depends on the history, so its file is
+// written with a delay and without fsync, and a damaged file is dropped.
 //
 // In a large network, the history records only some members. The timeline of any other member comes from its current announcement.
 import { readFile, rename, writeFile } from 'node:fs/promises'
@@ -32,14 +32,17 @@ import * as z from 'zod'
 const releasesMax = 20
 /** The maximum total number of recorded steps. Above it, the oldest releases are dropped, but never the newest one. */
 const stepsMax = 40_000
-/** The maximum number of members that are recorded for a release. The limit is doubled for members that report a problem with the release. */
+/**
+ * The maximum number of members that are recorded for a release. Members that report a problem with the release are still added, up to
+ * twice this number.
+ */
 const peersPerReleaseMax = 1000
 /** The maximum number of steps per peer and release. Above it, the oldest steps are dropped, except the first. */
 const stepsPerPeerMax = 12
 const shareSamplesMax = 300
-/** How long changes are collected before the roster is read. Each known peer adds a millisecond. */
+/** The debounce delay between a change and the next read of the roster. One millisecond is added for each known peer. */
 const rosterDebounceMs = 20
-/** How long changes are collected before the file is written. Each stored step adds a millisecond. */
+/** The debounce delay between a change and the next write of the file. One millisecond is added for each stored timeline step. */
 const saveDebounceMs = 2000
 
 const stepSchema = z.tuple([z.int().min(0).max(1e14), timelineStepKindSchema, z.int(), z.string()])
@@ -62,7 +65,7 @@ type ReleaseHistory = Readonly<
 export interface VersionStatusAtPeer {
   readonly state: VersionState
   readonly kind: TimelineStepKind
-  /** A text that explains the state. Undefined if the version has failed, and the peer no longer announces why. */
+  /** A text that explains the state. It is undefined in one case: the version has failed, but the peer no longer announces why. */
   readonly detail: string | undefined
 }
 
@@ -92,7 +95,7 @@ export function readVersionStatus(
 export interface HistoryInit {
   readonly path: string
   readonly state: () => Readonly<PeerState>
-  /** Returns the keys that have signed the current list of versions, if this version is its newest. */
+  /** If `version` is the newest version, returns the keys that have signed the current list of versions. */
   readonly signersOf: (version: number) => string[]
   readonly now: () => Now
   readonly log: Pick<Logger, 'warn'>
@@ -103,7 +106,7 @@ export class HistoryRecorder {
   readonly #init: HistoryInit
   #releases: ReleaseHistory[] = []
   #log: VersionLog = []
-  /** The roster entries whose announcements are already recorded for the releases of `#log`. */
+  /** The roster entries that are already recorded in the history. The set is cleared when the version log (`#log`) changes. */
   #recorded = new WeakSet<RosterEntry>()
   #isRunning = false
   #readTimer: NodeJS.Timeout | undefined
@@ -143,8 +146,8 @@ export class HistoryRecorder {
   }
 
   /**
-   * Records this peer's own announcement in the history. Returns the announcement with this peer's steps in the roll-out in which it last
-   * changed state.
+   * Records this peer's own announcement in the history, and returns the announcement with a timeline added. The timeline lists this peer's
+   * steps in one roll-out: the one in which its state changed most recently.
    */
   withSteps(content: AnnouncementContent): AnnouncementContent {
     const { peer } = this.#init.state().config
@@ -157,7 +160,10 @@ export class HistoryRecorder {
     return words.length === 0 ? content : { ...content, steps: [latest?.version, ...words].join(' ') }
   }
 
-  /** Returns the keys that signed a version. Empty if this peer has never seen the version as the newest. */
+  /**
+   * Returns the keys that signed a version. This peer learns them only while the version is the newest one, so the list is empty if it has
+   * missed that period.
+   */
   signersOf(version: number): string[] {
     return this.#releaseOf(version)?.signedBy ?? this.#init.signersOf(version)
   }
@@ -167,7 +173,10 @@ export class HistoryRecorder {
     return this.#releaseOf(version)?.peers.get(peer)?.at(-1)?.[0]
   }
 
-  /** Returns why a version has failed at a peer. Peers stop announcing that when a repair supersedes the version. */
+  /**
+   * Returns the recorded reason why a version has failed at a peer. The record is needed because peers stop announcing the reason once a
+   * repair release supersedes the version.
+   */
   failureAt(peer: string, version: number): string | undefined {
     const steps = this.#releaseOf(version)?.peers.get(peer)
     return steps?.findLast(([, kind, , detail]) => kind === 'failed' && detail !== '')?.[3]
@@ -212,7 +221,7 @@ export class HistoryRecorder {
     const { running } = this.#init.state()
     this.#log = log
     this.#recorded = new WeakSet()
-    // After a fork, the same version number can belong to another release, so compare the chain ids.
+    // Compare the chain ids (the hashes of the version history). After a fork, the same version number can belong to another release.
     const kept = this.#releases.filter(({ version, chainId }) => (log[version - 1]?.chainId ?? chainId) === chainId)
     const added = log
       .slice(Math.max(1, running - 1, kept.at(-1)?.version ?? 0))
@@ -245,7 +254,8 @@ export class HistoryRecorder {
       const steps = mergeAnnouncedSteps(before, announced, versionEntryOf(log, version).descriptor, nowMs)
       const shown = narrowAnnouncementToUpdate(log, announced, version)
       const { kind, detail: reason = '' } = readVersionStatus(log, shown, version)
-      // Ignore the reason "evaluating". Almost every wait ends with it, so it would overwrite the real reason for the wait.
+      // Do not record the reason "evaluating". It is the last reason that a peer announces in almost every wait, so it would overwrite the
+      // real reason.
       const detail = shown.versions.some(each => each.version === version && each.code === 'evaluating') ? '' : reason
       const last = steps.at(-1)
       if (last?.[1] === kind)
@@ -281,8 +291,8 @@ function hasCapacityFor({ version, peers }: ReleaseHistory, { announcement, trou
 }
 
 /**
- * Returns the steps that a peer announces for a release, with the details from the recorded steps in `known`. Returns `known` instead if it
- * has more steps.
+ * Returns the timeline steps that a peer announces for a release, and adds the details from the steps recorded earlier (`known`). If
+ * `known` has more steps than the announcement, returns `known` instead.
  */
 function mergeAnnouncedSteps(
   known: readonly TimelineStep[],
@@ -298,13 +308,16 @@ function mergeAnnouncedSteps(
     const kind = timelineStepKindSchema.options.find(each => each[0] === word[0]) ?? 'waiting'
     const same = known[i]?.[1] === kind ? known[i] : undefined
     claimedMs += Number(word.slice(1))
-    // The peer's clock can be wrong, so keep each step's time between the creation of the release and now.
+    // The announcing peer's clock can be wrong, so clamp each step's time to the range from the creation of the release until now.
     atMs = Math.max(atMs, claimedMs <= nowMs ? claimedMs : (same?.[0] ?? nowMs))
     return [atMs, kind, same?.[2] ?? (kind === 'trial' || kind === 'committed' ? version : old), same?.[3] ?? '']
   })
 }
 
-/** Computes a time series of how many peers run each version. Steps that are close in time produce only one sample, at the last of them. */
+/**
+ * Computes a time series of how many peers run each version. Changes that are close in time are merged into one sample, which has the time
+ * of the last change.
+ */
 function computeVersionShares(peers: ReadonlyArray<readonly TimelineStep[]>): RollOutHistory['shares'] {
   // Skip peers that joined the network with this version, perhaps months later, because they took no part in the roll-out.
   const changes = peers

@@ -39,7 +39,8 @@ const risky = { isRisky: true }
  * route of the control API.
  */
 export function listOperatorActions(state: Readonly<PeerState>, version: number, now: Now): OperatorAction[] {
-  // For an update of Instar, use the progress of its installation. The service's record of that version only skips over it, and has no actions.
+  // For a version that updates Instar itself, use the progress of that update. The service's own progress record only skips such a version,
+  // so it offers no actions.
   const progress = (findInstarUpdate(state.log, version) ? state.update.versions : state.versions).get(version)
   if (progress === undefined || !hasJoined(state)) return []
   const chainId = describeAwaitedApproval(state, progress)?.chainId

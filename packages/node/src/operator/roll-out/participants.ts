@@ -12,14 +12,17 @@ import { splitIntoCohorts } from '../status/cohorts.js'
 import { isRollOutParticipant, narrowAnnouncementToUpdate } from '../status/update-progress.js'
 import { readVersionStatus } from './history.js'
 
-/** A member's announcement and cached wave position. It is the roster entry for another member, and a stand-in for this peer. */
+/**
+ * A member's announcement, and its cached position in the order of the waves. For another member, this is its roster entry. This peer has
+ * no roster entry, so an equivalent object is created for it.
+ */
 export interface MemberEntry extends Pick<RosterEntry, 'placed'> {
   readonly announcement: AnnouncementContent & { readonly peer: string }
 }
 
 /** A group of members that announce the same versions and progress, so that they can be evaluated together. */
 export interface MemberCohort {
-  /** The announcement of the cohort's first member, which stands for all its members. */
+  /** The announcement of the cohort's first member. It represents the whole cohort, because all members announce the same progress. */
   readonly announced: AnnouncementContent
   readonly reachable: boolean
   readonly entries: readonly MemberEntry[]
@@ -27,7 +30,7 @@ export interface MemberCohort {
 
 /** A cohort of members that take part in a version's roll-out, with the state of that version at those members. */
 export interface ParticipantCohort extends MemberCohort {
-  /** What the first member announces about the version. */
+  /** The entry for this version in the announcement of the cohort's first member. */
   readonly listed: AnnouncementContent['versions'][number] | undefined
   readonly state: VersionState
   /** Set if the version is for the channel of these members, but they have no upgrade path to it. */
@@ -35,8 +38,8 @@ export interface ParticipantCohort extends MemberCohort {
 }
 
 /**
- * Returns a cohort with only this peer, followed by the cohorts of the other members. Announcements of peers that are not admitted are
- * ignored (R21).
+ * Groups the members into cohorts, whose members announce the same progress. The first cohort contains only this peer. Announcements of
+ * peers that are not admitted are ignored (R21).
  */
 export function listMemberCohorts(state: Readonly<PeerState>, now: Now): MemberCohort[] {
   const others = splitIntoCohorts(state, now)

@@ -232,7 +232,7 @@ function describeMember(
   }
 }
 
-/** Returns the earlier version that a peer must finish before it continues with this one, if there is any (R4). */
+/** Returns the earlier version that a peer must finish upgrading to before it can continue with `version`, if there is one (R4). */
 function findBlockingVersion({ versions, running }: ParticipantCohort['announced'], version: number) {
   const { phase, reason } = versions.find(each => each.version === version) ?? {}
   if (phase === undefined || (phase !== 'known' && reason !== undefined)) return undefined
@@ -299,12 +299,13 @@ function summariseRollOut(
   const committed = rows.filter(each => each.state === 'committed')
   const failed = rows.filter(each => each.state === 'failed')
   const failedAt = formatPeerNames(failed)
-  // For an update of Instar, skip the peers that have not opted in, which count as stopped. Still count a silent peer that is past waiting,
-  // because it may be restarting.
+  // For an update of Instar, skip the peers that have not opted in. Their state is `stopped`. Count an unreachable peer if it has already
+  // left the state `waiting`, because it may be restarting for the update.
   const isCounted = (row: ParticipantCohort): boolean =>
     update ? row.state !== 'stopped' && (row.reachable || row.state !== 'waiting') : row.reachable && !row.missesVersion
   const isOver = rows.every(each => !isCounted(each) || each.state === 'committed' || each.state === 'failed')
-  // Report a pause only if one peer has failed and another peer waits because of failures. A single lying peer then cannot raise the alarm.
+  // Report the roll-out as paused only if the version has failed at one peer, and a second peer waits because of failures. So a single
+  // lying peer cannot cause a false alarm.
   const waitsForFailures = ({ announced, reachable, state }: ParticipantCohort): boolean =>
     reachable &&
     state !== 'failed' &&
@@ -317,7 +318,8 @@ function summariseRollOut(
       each.announced.versions.some(one => one.version === version && isFailedOrInconclusive(one))
   )
   const waiting = rows.filter(each => each.state === 'waiting')
-  // If the rehearsals of all waiting peers have caught the version, none of them announces a wait for the others. The roll-out is still paused.
+  // The roll-out is also paused if the rehearsal was inconclusive at every waiting peer. This case needs its own check, because none of
+  // these peers announces that it waits for failures at other peers.
   const areAllCaught =
     waiting.length > 0 && inconclusive.filter(each => each.state === 'waiting').length === waiting.length
   if (areAllCaught || (inconclusive.length > 0 && waiting.some(waitsForFailures)))

@@ -22,7 +22,10 @@ import {
 import { countCohortPeers } from '../status/cohorts.js'
 import type { MemberEntry, ParticipantCohort } from './participants.js'
 
-/** A roll-out's end is not estimated if more than this share of a class's peers waits for something other than a time or other peers. */
+/**
+ * Some waits have no predictable end, such as a wait for an approval. If more than this share of a class's peers is in such a wait, the end
+ * of the roll-out is not estimated. Waits for a set time or for other peers are predictable.
+ */
 const openEndedShareMax = 0.1
 
 /** Returns when a peer has entered its state, if that is known. */
@@ -69,7 +72,7 @@ export function forecastWaves(
     const lineage = findLineage(log, announced.class, announced.running.version)
     return lineage && findClassUpgrade(log, { ...lineage, ...omitUndefined({ channel: announced.channel }) }, version)
   })
-  // Each channel has its own waves.
+  // Each release channel, such as `beta`, has its own waves.
   const rollOuts = [...byUpgrade].flatMap(([upgrade, all]) =>
     [...Map.groupBy(all, each => channelOf(each.announced)).values()].map(members => ({ upgrade, members }))
   )
@@ -98,7 +101,8 @@ function addForecastPeers(peers: ForecastPeer[], cohort: ParticipantCohort, chai
   cohort.entries.forEach(entry => {
     const { peer, labels = {}, groups } = entry.announcement
     const placed = toPositionedPeer(peer, chainId, entry.placed)
-    // Cache the position only for the newest version. A report on an old release must not overwrite the cached positions that the upgrade rules use.
+    // Cache a peer's position in the wave order only for the newest version. The upgrade rules use the same cache, so a report on an older
+    // release must not overwrite it.
     if (isNewest && placed !== entry.placed) entry.placed = placed
     peers.push({ peer, place: placed.place, labels, groups, status, cohort, entry })
   })
@@ -127,8 +131,8 @@ function earliestStartMs({ listed }: ParticipantCohort): number {
 }
 
 /**
- * Estimates when the last wave ends. Each remaining wave takes the time of one trial, or of several if a group's limit lets only some of
- * its peers upgrade together.
+ * Estimates when the last wave ends. Each remaining wave normally takes as long as one trial. It takes several trials if it contains more
+ * members of a group than may be down at the same time.
  */
 function estimateEndMs(
   waves: readonly CohortInWave[][],

@@ -20,7 +20,7 @@ export interface TrustDocumentSubmission {
   readonly descriptor?: Uint8Array
 }
 
-/** A signed announcement. `ageMs` says how long ago its peer was last known to be up, and is 0 for a live peer (§13). */
+/** A signed announcement. `ageMs` is the time since the announcing peer was last known to be up. It is 0 if that peer is up now (§13). */
 export interface ExportedAnnouncement {
   readonly envelope: Uint8Array
   readonly ageMs: number

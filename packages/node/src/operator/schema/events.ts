@@ -14,7 +14,10 @@ export const controlEventSchema = z.discriminatedUnion('type', [
     phase: z.enum(versionPhases),
     reason: z.string().optional()
   }),
-  /** Progress within a phase, for example transformed entries, or a stage of the switch to another host process. */
+  /**
+   * Progress within a phase of an upgrade. Examples are the number of entries transformed so far, or the stage that the switch to another
+   * host process has reached.
+   */
   z.object({
     type: z.literal('stage'),
     at,

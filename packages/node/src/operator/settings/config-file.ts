@@ -30,7 +30,7 @@ export class ServiceConfigFile {
     return this.#values
   }
 
-  /** The names of the values, sorted. */
+  /** Returns the names of the configuration values, sorted. */
   names(): string[] {
     return listNames(this.#values)
   }
@@ -87,8 +87,8 @@ function listNames(values: ConfigValues): string[] {
 }
 
 /**
- * Adds values, and records the .env file that they were imported from. A value that was set by hand earlier gets no such record. It
- * overrides the variable of a compose file, and the service may depend on that.
+ * Adds values, and records the .env file from which they were imported. A value that the operator has earlier set by hand is not recorded
+ * as imported. Unlike an imported value, it overrides the variable of a compose file, and the service may depend on that override.
  */
 function withValues(stored: ConfigValues, set: ConfigValues, envFile: string | undefined): ConfigValues {
   const values = new Map(Object.entries({ ...stored, ...set }))

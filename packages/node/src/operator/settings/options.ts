@@ -54,11 +54,11 @@ export interface PeerOptions {
    */
   readonly visitor?: { readonly pass: () => string | undefined }
   /**
-   * The invitation or ticket to join with. It identifies the network and lists addresses of its peers. Needed at the first start, unless
-   * this peer created the network.
+   * The invitation or ticket to join with. It identifies the network and lists addresses of its peers. Needed when the peer starts for the
+   * first time, unless this peer created the network.
    */
   readonly ticket?: string
-  /** The class that the peer runs, or `none` for a member without a service. It can be left out if the network has only one. */
+  /** The class that the peer runs, or `none` for a member without a service. It can be left out if the network has only one class. */
   readonly className?: string
   readonly groups?: readonly string[]
   /** The name under which operators see this peer. Default: the name of the data directory, or of the machine. */
@@ -83,7 +83,7 @@ export interface PeerOptions {
   readonly timing?: Partial<Timing>
   /**
    * Which release of Instar this process is: the installed one, the current update, or a candidate on trial. The `instar` command sets it,
-   * because it can restart the peer as another release. Without it, the peer installs no updates.
+   * because it can restart the peer as another release. If this option is absent, the peer installs no updates.
    */
   readonly runsAs?: 'installed' | 'current' | 'candidate'
   /** For tests: kills the process at a chosen moment; see `parseFaults`. Default: the environment variable INSTAR_FAULTS. */
@@ -237,7 +237,10 @@ export async function disablePublicAccess(path: string): Promise<string[]> {
   return closed
 }
 
-/** Applies the options that simply replace a field to the stored configuration. A listener that is switched off becomes undefined. */
+/**
+ * Returns the stored configuration with some of the options applied: those that simply replace a field. A listener that is switched off
+ * becomes undefined.
+ */
 function withOptions(stored: StoredConfig, options: PeerOptions): StoredConfig {
   const { listen = stored.listen ?? defaultListenAddresses, announce = stored.announce ?? [] } = options
   const { http = stored.http ?? false, tcp = stored.tcp ?? false } = options

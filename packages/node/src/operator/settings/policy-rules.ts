@@ -30,7 +30,10 @@ export function listPolicyRules(state: Readonly<PeerState>, file: object): reado
     })
 }
 
-/** Removes the policy rules that the given release of the `instar` command does not know. The command of Instar 0.2.0 fails on an unknown rule. */
+/**
+ * Removes the policy rules that the given release of the `instar` command does not know. The `instar` command of release 0.2.0 fails if it
+ * receives an unknown rule.
+ */
 export function filterRulesForRelease(
   release: string,
   rules: readonly PolicyRuleStatus[]

@@ -40,18 +40,21 @@ export async function assertDirectoryHasPeer(dataDirectory: string): Promise<voi
 
 /** A mount that the operator has added. */
 export interface StoredMount {
-  /** The name of its configuration value. */
+  /** The name of the configuration value that defines this mount. */
   readonly name: string
   readonly source: string
   readonly target: string
-  /** Undefined if all processes get the mount. */
+  /** The process that has this mount. Undefined if all processes have it. */
   readonly process: string | undefined
   readonly isWritable: boolean
 }
 
 /** The operator's settings for a program. These are the configuration values that are not secret. */
 export interface StoredProgramSettings {
-  /** The grants, the flags that mark volumes as kept (never copied), and the bindings of folders and endpoints. */
+  /**
+   * The grants (extra rights in the sandbox), the flags that mark volumes as kept (never copied), and the locations and addresses that the
+   * operator has chosen for folders and endpoints.
+   */
   readonly values: Readonly<Record<string, string>>
   readonly mounts: readonly StoredMount[]
 }

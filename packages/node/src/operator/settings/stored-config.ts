@@ -32,7 +32,7 @@ export const addedSettings: readonly FormatFeature[] = [
   { field: 'policy.ask', since: '0.3.0' },
   { field: 'policy.channel', since: '0.3.0' },
   { field: 'replay', since: '0.4.0' },
-  // These are prefixes of value names in `service-config.json`.
+  // These entries are not fields of `config.json`, but prefixes of the names of values in `service-config.json`.
   ...['env', 'grant', 'kept', 'mount'].map(field => ({ field, since: '0.4.0' }))
 ]
 
@@ -241,14 +241,14 @@ function schemaAt(path: readonly string[]): z.ZodType {
 
 /**
  * Returns the fields of a schema by name.
- * @param wanted the field to return if the schema is a record that accepts any name of a certain form
+ * @param wanted the name of the field that the caller looks for. It is needed for a record schema, which has no fixed list of field names
  */
 function listSchemaFields(schema: unknown, wanted = ''): ReadonlyMap<string, z.ZodType> {
   if (schema instanceof z.ZodOptional) return listSchemaFields(schema.unwrap(), wanted)
   if (schema instanceof z.ZodUnion) return new Map(schema.options.flatMap(each => [...listSchemaFields(each)]))
   if (schema instanceof z.ZodRecord && schema.keyType instanceof z.ZodEnum)
     return new Map(schema.keyType.options.map(name => [String(name), schema.valueType as z.ZodType]))
-  // The only record whose keys are not an enum has version numbers as its keys.
+  // Only one record in the settings has keys that are not an enum. Its keys are version numbers.
   if (schema instanceof z.ZodRecord)
     return new Map([
       [z.safeParse(schema.keyType, wanted).success ? wanted : '<version>', schema.valueType as z.ZodType]

@@ -21,7 +21,10 @@ import {
 import type { AdmissionStatus, CertificateStatus } from '../schema/status.js'
 
 const membersShownMax = 20
-/** The maximum number of excluded peers that the status lists in full. An admission document that is not split into pages always has fewer. */
+/**
+ * The maximum number of excluded (revoked or gone) peers that the status lists in full. Only an admission document that is split into pages
+ * can exclude more peers than this.
+ */
 const excludedShownMax = 1000
 
 type OwnAdmission = Pick<AdmissionService, 'ownCertificate' | 'ownAdmission'>
@@ -68,8 +71,8 @@ function listExcluded(
     each.upToEpoch === undefined ? 'revoked' : 'gone'
   )
   return {
-    // The sample includes the revocations in the admission document itself, because they precede those in its pages. The `instar` command
-    // of 0.4.0 must see them, or it would declare those peers gone.
+    // This truncated list still includes all revocations in the main admission document, because they come before the revocations in the
+    // document's extra pages. The `instar` command of release 0.4.0 must see them, or it would declare those revoked peers gone.
     excluded: [...new Set([...own, ...revoked.slice(0, excludedShownMax), ...gone.slice(0, membersShownMax)])],
     excludedCounts: { revoked: revoked.length, gone: gone.length }
   }

@@ -34,7 +34,10 @@ import {
 import type { AwaitedApproval } from '../schema/approval.js'
 import { listDisplayedVersions } from './update-progress.js'
 
-/** Describes a version that waits for this operator's approval, because of the rule `ask`, its schedule, its pause or a loss of data. */
+/**
+ * Describes a version that waits for this operator's approval. An approval can be required by the policy rule `ask`, by the version's
+ * schedule, by a long pause of calls, or by a loss of data.
+ */
 export function describeAwaitedApproval(
   state: Readonly<PeerState>,
   progress: VersionProgress
@@ -46,7 +49,8 @@ export function describeAwaitedApproval(
   const chainId = chainIdPrefixOf(log, version) ?? ''
   if (instar !== undefined)
     return { chainId, notes, pause: 'the peer and its service restart once', back: describeInstarUpdate(instar).back }
-  // If the peer must roll back before it can install a revert, no upgrade from its version exists yet. Use the descriptor's first class then.
+  // A peer may have to roll back before it can install a revert. Until then, the revert has no upgrade from the peer's version, so describe
+  // the descriptor's first class upgrade instead.
   const upgrade = (lineage && findClassUpgrade(log, lineage, version)) ?? classes[0]
   const skips = [...planVersionSkips(state, version)].flatMap(([each, later]) => (later <= version ? each : []))
   const here =
@@ -69,8 +73,8 @@ export function describeAwaitedApproval(
   const declared = drops.length === 0 ? [] : [`the authors drop ${drops.join(', ')}`]
   const loss = revert ?? ([...counted, ...declared].join(';\n') || undefined)
   return {
-    // An approval covers only the data losses that the operator has seen (R28), so hash them into `chainId`. This also works with older
-    // `instar` commands, which show `loss` and send `chainId` back.
+    // An approval covers only the data losses that the operator has seen (R28). So include the losses in the hash `chainId`, which the
+    // operator's approval must repeat. This also works with older `instar` commands, which show `loss` and send `chainId` back.
     chainId:
       counted.length === 0 ? chainId : hash('sha256', JSON.stringify([chainId, counted])).slice(0, chainId.length),
     notes,
@@ -83,7 +87,8 @@ export function describeAwaitedApproval(
 }
 
 /**
- * Throws if the version or its data losses have changed since the operator saw the approval request with this `chainId`.
+ * Throws if an operator's approval is outdated, because the version or its data losses have changed since the operator saw the approval
+ * request. `chainId` identifies the request that the operator saw.
  * @throws InstarError BadInput
  */
 export function assertApprovalIsCurrent(
@@ -129,8 +134,8 @@ function waitsForApproval(state: Readonly<PeerState>, progress: VersionProgress)
 }
 
 /**
- * Describes how long calls will wait during the switch. The rehearsal measures that, but a peer with the rule `ask` rehearses only after
- * the approval, so it may be unknown.
+ * Describes how long calls will wait during the switch. The rehearsal measures this pause. A peer with the policy rule `ask` rehearses only
+ * after the approval, so the pause may still be unknown.
  */
 function describeExpectedPause(
   state: Readonly<PeerState>,

@@ -11,8 +11,8 @@ import {
 } from '@instar/core'
 
 /**
- * A group of peers with the same admission, the same liveness and equal values in the fields that `isAlike` compares. They can differ in
- * everything else, such as labels, the texts of their reasons, and the peers they wait for.
+ * A group of similar peers. They agree in whether they are admitted, in whether they are live, and in the announcement fields that
+ * `isAlike` compares. They can differ in everything else, such as labels, the texts of their reasons, and the peers they wait for.
  */
 export interface Cohort {
   /** The announcement of the cohort's first peer, which stands for all its peers. */

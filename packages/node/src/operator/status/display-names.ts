@@ -22,7 +22,8 @@ export class PeerDisplayNames {
       const { peer, name = details.nameOf(peer) } = entry.announcement
       this.#compare(count++, peer, isAdmitted(state, entry, now), name)
     }
-    // Compare this peer last. If the roster has shrunk, this peer then moves to another index, which invalidates the cache.
+    // Compare this peer last. If the roster has shrunk, this peer's entry then moves to another index, so the comparison detects the change
+    // and invalidates the cache.
     this.#compare(count++, state.config.peer, true, state.config.name)
     this.#claims.length = count
     return (this.#displayNames ??= toDisplayNames(this.#claims))
@@ -37,8 +38,8 @@ export class PeerDisplayNames {
 }
 
 /**
- * Builds the display names. Any peer can announce any name, so the end of its id is appended, unless it is admitted and the only peer with
- * that name.
+ * Builds the display names. Any peer can announce any name, so the end of the peer's id is appended to its name. The plain name is shown
+ * only for an admitted peer whose name no other peer uses.
  */
 function toDisplayNames(claims: readonly NameClaim[]): Record<string, string> {
   const isShared = new Map([['', true]])

@@ -109,7 +109,7 @@ export class ControlEventFeed {
 
 /**
  * Returns the time between two status events. With more peers, the status changes more often and takes longer to build. The interval grows
- * fastest for the first peers, because the status lists those in full and only counts the rest.
+ * fastest while there are few peers, because the status lists a limited number of peers in full and only counts the rest.
  */
 function statusIntervalMs(knownPeers: number): number {
   return Math.max(statusEveryMs, Math.min(100 * (knownPeers - 4), 5000), knownPeers)

@@ -35,7 +35,8 @@ export class ServiceExceptionLog {
     const parsed = reportSchema.safeParse(report)
     if (!parsed.success) return
     const { bundle = object.bundle, message, stack } = parsed.data
-    // Attribute the error to the version that delivered the code. A past simulation object serves an old version, but its code came with a later one.
+    // Attribute the error to the version that delivered the code. For example, a past simulation object serves an old version, but a later
+    // version delivered its code.
     const brought = versions.findLast(({ descriptor }) =>
       descriptor.classes.flatMap(listUpgradeModules).some(code => code.bundle === bundle)
     )

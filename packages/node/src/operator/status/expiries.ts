@@ -19,7 +19,8 @@ import type { ProblemRecord } from '../schema/problem.js'
 import { selectFirstSorted } from './select-first.js'
 
 // Lists the trust documents, tokens and memberships that expire. An entry is due for renewal a month before it expires, and stays due until
-// a person renews or removes it. The timestamp is an exception, because each release renews it. It is due only during a roll-out.
+// a person renews or removes it. The signed timestamp is an exception: each release renews it, so it is reported as due only during a
+// roll-out.
 
 const dayMs = 86_400_000
 const renewalLeadMs = 31 * dayMs
@@ -51,7 +52,7 @@ export function listExpiries(
   }
   for (const { name, expires, lifeMs = defaultTokenLifetimeMs } of effectiveAdmissionRules(trusted).tokens.values()) {
     const times = timed(Date.parse(expires), computeLeadMs(lifeMs))
-    // A short-lived or expired token may be meant to end. So `instar network renew` skips it, and it must be renewed by name.
+    // The authors may want a short-lived or expired token to lapse. So `instar network renew` skips such a token, and it must be renewed by name.
     if (lifeMs < defaultTokenLifetimeMs || Date.parse(expires) <= wallMs)
       times.renew = `instar service token renew ${name} --keys <dir>`
     all.push({ kind: 'token', name, what: `the token ${name}`, ...times })

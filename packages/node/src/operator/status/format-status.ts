@@ -40,8 +40,8 @@ export function toDisplayPhase({ phase, code }: { readonly phase: Phase; readonl
 type AnnouncedWait = Pick<Announcement['versions'][number], 'version' | 'reason' | 'wait'>
 
 /**
- * Whether a member's last announcement says that it waits for a wave that has since committed. That can happen in a large network, where
- * members do not announce each new wait.
+ * Whether a member's last announcement says that the member waits for a wave, although that wave has since committed the version. This can
+ * happen in a large network, where members do not announce each new wait.
  */
 export function isWaitOutdated(
   { roster, announced, config }: Readonly<PeerState>,
@@ -78,7 +78,7 @@ export function describeSuperseded(log: VersionLog, version: number, channel?: s
 }
 
 function formatProgress(progress: VersionStatus['progress']): string | undefined {
-  // Show a stage of a switch or a rehearsal only together with a count, because its internal name alone means nothing to users.
+  // Show the stage of a switch or a rehearsal only if it has a progress count, because the stage's internal name alone means nothing to users.
   if (progress?.done === undefined) return progress?.stage === 'downloading' ? progress.stage : undefined
   const { stage, done, total, bytes, share, leftMs } = progress
   if (stage === 'downloading') return describeDownload(progress)

@@ -26,8 +26,8 @@ export function listGroupLimits(state: Readonly<PeerState>, now: Now): PeerStatu
 }
 
 /**
- * Reports each group in which so many members are unreachable that no member may upgrade. Also reports if this peer's program does not
- * catch up with its cluster (R18).
+ * Reports each group in which so many members are unreachable that no member may upgrade. Also reports a problem if this peer's replicated
+ * program does not catch up with its cluster (R18).
  */
 export function listGroupProblems(state: Readonly<PeerState>, now: Now, { isOwnOnly = false } = {}): string[] {
   const view = buildSlotView(state, now)

@@ -44,7 +44,10 @@ export function listHaltsAndForks(trust: TrustState): HaltsAndForks {
   }
 }
 
-/** Describes each halted or forked version in one sentence, and says what to do about it. With `isOwnOnly`, only a halt of the running code counts. */
+/**
+ * Describes each halted or forked version in one sentence, and says what to do about it. With `isOwnOnly`, forks are left out, and a halt
+ * is reported only if it concerns the running code.
+ */
 export function listHaltAndForkProblems(
   state: Readonly<PeerState>,
   stops: HaltsAndForks,
@@ -106,8 +109,8 @@ function listMissingUpgradeProblems(state: Readonly<PeerState>): ProblemRecord[]
 }
 
 /**
- * After a change of channel, a peer may have to wait for a suitable release. That is the operator's choice, so it is a problem only once
- * the peer misses newer releases.
+ * Reports if this peer misses new releases after a change of its channel. Such a peer may have to wait for a suitable release. The operator
+ * has chosen that wait, so it becomes a problem only when the peer misses newer releases.
  */
 function listMissedReleaseProblems(state: Readonly<PeerState>): ProblemRecord[] {
   const [wait, channel] = [describeChannelWait(state), followedChannel(state)]

@@ -36,7 +36,10 @@ import { resolveAnnouncedReason, toDisplayPhase } from './format-status.js'
 
 /** The maximum number of peers listed in the status. The rest are only counted, to keep the status small. */
 const listedPeersMax = 40
-/** The number of status entries reserved for each category of peer, so that many fake failing peers cannot hide the silent peers. */
+/**
+ * The number of entries in the status's peer list that are reserved for each category of peer. Without this reservation, many fake failing
+ * peers could push the silent peers off the list.
+ */
 const reservedPerCategory = 5
 /** The maximum total length of the explanations (`reason`) shown for one peer. An announcement can contain up to 16 KiB of such text. */
 const reasonCharactersMax = 300
@@ -50,7 +53,10 @@ type Spread = VersionStatus['spread']
 export interface PeerSurvey {
   readonly peerCounts: PeerCounts
   readonly peers: NeighbourStatus[]
-  /** The number of peers for each version. Old versions that this peer no longer serves are left out. */
+  /**
+   * For each version, the numbers of peers that have reached each stage of its roll-out. Old versions that this peer no longer serves are
+   * left out.
+   */
   readonly spread: ReadonlyMap<number, Spread>
 }
 
@@ -115,8 +121,8 @@ export function surveyPeers(
 }
 
 /**
- * Returns a function that tests whether this peer is waiting for another peer. That is true if the other peer is in `awaited`, or does not
- * serve the next version yet (§1).
+ * Returns a function that tests whether this peer is waiting for another peer. This peer waits for the peers in `awaited`, and for live
+ * peers that do not serve the next version yet (§1).
  */
 function createIsAwaited(
   { versions, running, lineage }: Readonly<PeerState>,
@@ -136,7 +142,10 @@ function createIsAwaited(
 
 type ShownVersion = Omit<Announcement['versions'][number], 'chainId'>
 
-/** Returns the versions that a peer announces. Its past failures are included as long as they can block an upgrade or a commit here. */
+/**
+ * Returns the versions that another peer announces. That peer's past failures are included as long as they can block an upgrade or a commit
+ * at this peer.
+ */
 function listAnnouncedVersions(
   { log, running }: Readonly<PeerState>,
   announcement: Announcement
@@ -172,7 +181,10 @@ function addCohortToSpread(
   }
 }
 
-/** Selects a few peers from each category, then fills the remaining slots from the most important categories. */
+/**
+ * Selects the peers to list in the status. It takes a few peers from each category, and then fills the rest of the list from the most
+ * important categories.
+ */
 function selectListedPeers(byKind: ReadonlyMap<PeerCategory, readonly RosterEntry[]>): readonly RosterEntry[] {
   const groups = categories.map(kind => byKind.get(kind) ?? [])
   let remaining = listedPeersMax - groups.reduce((sum, { length }) => sum + Math.min(length, reservedPerCategory), 0)
@@ -234,8 +246,8 @@ function truncateReasons(peer: NeighbourStatus): NeighbourStatus {
 }
 
 /**
- * Returns the failure and wait flags of an announced version. A failure counts as excused if a signed resume covers it, even if the
- * announcing peer has not received that resume yet.
+ * Returns the failure and wait flags of an announced version. A failure is excused (`isExcused`) if the authors have signed an `instar
+ * resume` that covers it, even if the announcing peer has not received that resume yet.
  */
 export function extractVersionFlags(
   { resumed }: Readonly<PeerState>,

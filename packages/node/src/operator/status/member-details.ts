@@ -28,8 +28,8 @@ const storedSchema = z.array(z.tuple([z.string(), z.object({ name: z.string(), e
 const retry = { retryMinMs: 500, retryMaxMs: 300_000 }
 const concurrentRequestsMax = 8
 /**
- * How long a response without program output is cached, because the dashboard polls. The time is short, because the output may become
- * available soon.
+ * How long a member's response is cached if it contains no program output. The cache is needed because the dashboard polls. The time is
+ * short, because the output may become available soon.
  */
 const responseTtlMs = 2000
 
@@ -41,7 +41,7 @@ export class MemberDetails {
   readonly #init: MemberDetailsInit
   #names = new Map<string, { readonly name: string; readonly epoch: number }>()
   readonly #responses = new WeakMap<Announcement, { readonly details: PeerSupportDetails; readonly atMs: number }>()
-  /** The failed attempts to fetch a member's name, for the backoff. Each new announcement of the member resets them. */
+  /** The failed attempts to fetch a member's name, from which the backoff is computed. Each new announcement of the member resets the count. */
   readonly #attempts = new WeakMap<Announcement, { readonly count: number; readonly nextMs: number }>()
   #isSaved = true
   #isRunning = false
@@ -59,19 +59,22 @@ export class MemberDetails {
     this.changed()
   }
 
-  /** Stops fetching names. Stop the sync at the same time, because that aborts the open requests that this method waits for. */
+  /**
+   * Stops fetching names. The caller must stop the sync at the same time, because stopping the sync aborts the open requests that this
+   * method waits for.
+   */
   async stop(): Promise<void> {
     this.#isRunning = false
     clearTimeout(this.#timer)
     await this.#round
   }
 
-  /** Whether this peer is a support member, or belongs to an author. */
+  /** Whether this peer may read the details of other members. It may if it is a support member, or belongs to an author. */
   mayRead(): boolean {
     return this.#init.credentials.mayReadDetails()
   }
 
-  /** Returns the name that a member of a private network has given to this peer. */
+  /** Returns the name of a member of a private network, as fetched from that member. */
   nameOf(peer: string): string | undefined {
     return this.mayRead() ? this.#names.get(peer)?.name : undefined
   }

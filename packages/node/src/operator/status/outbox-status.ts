@@ -15,7 +15,7 @@ export function toCallSummary<Call extends { readonly queuedMs: number }>({
   return { ...call, queued: new Date(queuedMs).toISOString() }
 }
 
-/** Returns a warning if the outbox is almost full, and a warning if a ban holds up queued calls. */
+/** Returns a warning if the outbox is almost full, and a warning if queued calls wait because their receiver has banned the method. */
 export function listOutboxProblems(outbox: OutboxStats | undefined): string[] {
   if (outbox === undefined) return []
   const { waiting, fullest, bannedBy } = outbox
@@ -33,7 +33,7 @@ export function listOutboxProblems(outbox: OutboxStats | undefined): string[] {
   return problems
 }
 
-/** Describes the queued calls that are disallowed or keep failing. */
+/** Describes the queued calls that their receiver rejects as `Disallowed`, or that keep failing. */
 export function describeStalledCalls(
   outbox: OutboxStats | undefined,
   nowMs: number
@@ -52,7 +52,10 @@ function describeStalledCall({ id, peer, method, lastError, reason, waiting }: S
   return `The outbox holds ${formatCount(waiting, 'call')} for peer ${shortenPeerId(peer)}, because a call of ${method} gets \`${lastError}\`: ${stripFullStop(reason)}. ${next} \`instar service outbox --remove ${id}\` makes that call a dead letter.`
 }
 
-/** Returns the problems of the dead-letter queue by their codes. Calls that a receiver has declined or the operator has removed are not a problem. */
+/**
+ * Returns the problems of the dead-letter queue, keyed by problem code. A dead letter is not a problem if its receiver has declined the
+ * call, or if the operator has removed the call from the outbox.
+ */
 export function listDeadLetterProblems(stats: DeadLetterStats | undefined): Record<string, string> {
   const { undelivered = 0, discarded = 0 } = stats ?? {}
   return {

@@ -87,7 +87,10 @@ export function listBundleDownloadProblems(
   })
 }
 
-/** Reports live peers that make no progress: those that this peer waits for, or else those with a local problem that their operator must fix. */
+/**
+ * Reports live peers that make no progress. It reports the stuck peers that this peer waits for. If there are none, it reports the peers
+ * with a local problem that their operator must fix.
+ */
 export function listStuckPeerProblems(
   state: Readonly<PeerState>,
   now: Now,
@@ -120,7 +123,8 @@ function findBlockedMembers(state: Readonly<PeerState>, cohorts: readonly Cohort
 }
 
 function findAnnouncedBlocker({ peer, versions }: Announcement) {
-  // Skip versions that wait at a gate. For those, the announced reason describes the gate, and not a local problem.
+  // Skip versions that wait at a gate (a check before the switch, such as the schedule). Their announced reason describes the gate, and not
+  // a local problem.
   const problems = versions.filter(each => each.wait === undefined).flatMap(listAnnouncedProblems)
   const problem = problems.find(each => isLocalBlockerCode(each.code))
   return problem && { ...problem, peer }
@@ -131,7 +135,7 @@ function findAnnouncedBlocker({ peer, versions }: Announcement) {
  * committed the version.
  */
 function listRemoteFailureProblems(state: Readonly<PeerState>, version: number, now: Now): ProblemRecord[] {
-  // Skip updates of Instar here, because the peers that wait for an update already report its failures.
+  // Skip updates of Instar here. If an update fails at other peers, the peers that wait for the update already report those failures.
   if (isOffUpgradePath(state, version) || findInstarUpdate(state.log, version) !== undefined) return []
   const failed = listPeersWithAlarmingFailures(state, version, now)
   const inconclusive =
@@ -173,7 +177,7 @@ function listDeadlineWarnings(
   if (deadline === undefined) return []
   const { version, atMs, then, needsApproval } = deadline
   const leftMs = atMs - now.wallMs
-  // After the deadline, `listOverdueVersions` reports the upgrade.
+  // Warn only shortly before the deadline. After the deadline, `listOverdueVersions` reports the upgrade instead.
   if (leftMs <= 0 || leftMs > deadlineWarningMs) return []
   const details = { version, at: toIsoTime(atMs), cause: then }
   if (needsApproval) return [{ code: 'due', ...details }]

@@ -7,8 +7,8 @@ import type { MemberDetails } from './member-details.js'
 const reasonsMax = 16
 
 /**
- * Builds what this peer shares with a support member: the full texts of its reasons, the last lines of its failed program, and the errors
- * of its class.
+ * Builds the details that this peer shares with a support member (a member that may read other peers' errors). These are the full texts of
+ * the reasons that this peer announces, the last output lines of its failed program, and the errors of its class.
  */
 export function buildSharedOutput(
   state: Readonly<PeerState>,
@@ -63,7 +63,8 @@ function explainMissingOutput(mayRead: boolean, details: PeerSupportDetails | un
   const where = 'For the full error, run `instar why` at that peer'
   if (!mayRead) return `Only support members may read the output of other peers. ${where}.`
   if (details === undefined) return `That peer does not respond now. ${where}, or try again here when it is back.`
-  // A peer sends its name to every support member. A missing name therefore means that it does not recognise this peer as one.
+  // A peer sends its name to every support member. A missing name therefore means that the other peer does not recognise this peer as a
+  // support member.
   if (details.name === undefined)
     return `That peer does not know yet that this one is a support member. ${where}, or try again here later.`
   return `That peer does not share its output. ${where}, or restart it with --set shareOutput=true.`

@@ -184,7 +184,7 @@ export class StatusReporter {
     return withMemberNames(buildPeerStatus(engine.state, sources, sampleClocks()), init.details)
   }
 
-  /** Returns only the status's list of versions. It does not count the other peers, because that is slow in a large network. */
+  /** Returns only the `versions` field of the status. It does not count the other peers at each version, because that is slow in a large network. */
   ownVersions(): PeerStatus['versions'] {
     return listVersionStatuses(this.#init.engine.state, this.#versionSources(), sampleClocks())
   }
@@ -200,8 +200,8 @@ export class StatusReporter {
   }
 
   /**
-   * Reports a full disk under a program. The program writes its own files, so the peer may see no failed write. The operator must still
-   * know, because a full disk exempts the program's errors and prolongs its trial.
+   * Reports that the disk with a program's data is full. The program writes its own files, so the peer may see no failed write. The
+   * operator must still be told, because while the disk is full, the program's trial ignores errors and lasts longer.
    */
   #findFullDiskProblem(): string | undefined {
     const { dataWatch, driver, stateDirectory } = this.#init
@@ -248,7 +248,8 @@ export class StatusReporter {
   }
 
   recordPause(version: number | undefined, pauseMs: number): void {
-    // Do not overwrite a recorded pause with zero. A switch without a pause would otherwise hide the pause of an earlier rollback.
+    // Do not overwrite a version's recorded pause (the time for which calls waited) with zero. A switch without a pause would otherwise
+    // hide the pause of an earlier rollback.
     if (version !== undefined && (pauseMs > 0 || !this.#pausesMs.has(version))) this.#pausesMs.set(version, pauseMs)
   }
 

@@ -79,7 +79,7 @@ type ServiceFields = 'endpoints' | 'programLimits' | 'warnings' | 'setAside' | '
 
 /** The status data that comes from outside the core. */
 export interface StatusSources extends Readonly<Pick<PeerStatus, OwnFields | ServiceFields>>, SwitchStageDetail {
-  /** Whether to leave out the problems that other members cause, and that only the authors can fix. */
+  /** Whether to leave out the problems that are caused by other members and can be fixed only by the authors. */
   readonly isOwnOnly: boolean
   /** Whether the members of a private network reject this peer as a non-member. */
   readonly isRefused: boolean
@@ -161,7 +161,8 @@ export function buildPeerStatus(state: Readonly<PeerState>, from: StatusSources,
     versions: listVersionStatuses(state, from, now, spread),
     needed,
     ...omitUndefined({
-      // Run the search only if some member is at least two versions behind. It scans all members, and would otherwise find nothing.
+      // Search for a member that still needs old code only if some member is at least two versions behind. The search scans all members,
+      // and would otherwise find nothing.
       keeps: cohorts.some(each => each.announcement.floor < state.running - 1)
         ? describeCodeKeptForMember(state)
         : undefined
@@ -193,7 +194,10 @@ function toBanned({ peer, reason, sinceMs, untilMs }: BannedPeer): NonNullable<P
 
 type VersionSources = Pick<StatusSources, 'fetches' | 'pausesMs' | 'building' | 'rehearsal' | keyof SwitchStageDetail>
 
-/** Describes the versions that this peer has not retired. Without `spread`, their counts of other peers are 0. */
+/**
+ * Describes the versions that this peer has not retired. `spread` gives the numbers of other peers for each version. If it is omitted,
+ * those numbers are 0.
+ */
 export function listVersionStatuses(
   state: Readonly<PeerState>,
   from: VersionSources,
@@ -222,7 +226,8 @@ function buildVersionStatus(
   const announced = listed?.versions.find(each => each.version === version)
   const local = findOperatorStop(state, version)
   const stop = local?.scope === 'unapproved' ? undefined : local
-  // Show a hold or policy rule only while it still has an effect. The policy does not stop an upgrade that has already begun.
+  // Show an operator's hold (a local stop of the version) or policy rule only while it still has an effect. The policy does not stop an
+  // upgrade that has already begun.
   const isPending = isNotYetInstalled(state, progress) && phase !== 'committed'
   const isInForce = phase !== 'superseded' && (isPending || (phase === 'trial' && stop?.scope === 'version'))
   return {
@@ -265,7 +270,8 @@ export function resolveDisplayPhase(
   }
   const { log, running } = state
   const failure = areBothVersionsDown(state, version) ? cause : undefined
-  // If the version waits for an approval that the peer would refuse, show why instead. An example is an earlier version that cannot be skipped.
+  // If the version waits for an approval, but the peer would refuse that approval, show the reason for the refusal instead. One such reason
+  // is an earlier version that cannot be skipped.
   const blocker = reasonCodeOf(reason) === 'approval' ? findApprovalBlocker(state, version) : undefined
   const replaced =
     phase === 'committed' && version < running ? describeSuperseded(log, version, followedChannel(state)) : undefined
@@ -301,7 +307,7 @@ function describeProgress(
   { version, phase }: VersionProgress,
   from: VersionSources
 ): VersionStatus['progress'] {
-  // A peer that has just joined downloads the version that it runs.
+  // The running version can be downloading too, because a peer that has just joined must first fetch its code.
   const mayDownload = from.fetches.size > 0 && (phase === 'fetching' || version === state.running)
   const bundles = mayDownload ? listVersionBundles(versionEntryOf(state.log, version).descriptor) : []
   const [fetch] = bundles.flatMap(id => from.fetches.get(id) ?? [])

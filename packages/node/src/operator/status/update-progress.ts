@@ -1,5 +1,5 @@
-// An update of Instar changes no class, so every peer advances past its version number immediately. The status must instead show the
-// progress of installing that release of Instar.
+// An update of Instar changes no class, so every peer advances past the update's version number immediately. That says nothing about the
+// installation, so the status shows the progress of installing the new release of Instar instead.
 
 import {
   type AnnouncementContent,
@@ -42,9 +42,9 @@ export function listDisplayedVersions(state: Readonly<PeerState>): VersionProgre
     const passed = shown.get(version)
     const createdMs = Date.parse(versionEntryOf(state.log, version).descriptor.createdAt)
     if (!pending.includes(update)) {
-      // This release of Instar is installed, so show its version as committed. That holds even if an earlier version of the service keeps
-      // the peer from advancing to it.
-      // It also holds if a multi-version upgrade includes the version, and would commit it only at the end of its trial.
+      // This release of Instar is installed, so show the update's version as committed. Do so even if an earlier version of the service
+      // keeps the peer from advancing to the update's version.
+      // Also do so if the update's version is part of a multi-version upgrade, which would commit it only at the end of the trial.
       const isInMultiVersionUpgrade = passed !== undefined && ['known', 'introduced', 'waiting'].includes(passed.phase)
       if (
         (version > state.running || isInMultiVersionUpgrade) &&
@@ -61,15 +61,16 @@ export function listDisplayedVersions(state: Readonly<PeerState>): VersionProgre
 }
 
 /**
- * Returns the versions that another peer announces. For an update of Instar, the entry shows the progress of the installation, unless that
- * has finished.
+ * Returns the versions that another peer announces. The entry for an update of Instar shows the progress of its installation, for as long
+ * as the installation is unfinished.
  */
 export function listVersionsWithUpdates(
   log: VersionLog,
   announced: AnnouncementContent
 ): AnnouncementContent['versions'] {
   const { versions, updates } = announced
-  // Keep committed entries even for an update, because a peer announces a committed version only to report a problem of its service.
+  // Keep a committed entry even if its version is an update of Instar. A peer announces a committed version only to report a problem of its
+  // service, so the entry is about the service.
   const ofService = versions.filter(({ version, phase }) => phase === 'committed' || !findInstarUpdate(log, version))
   return [...ofService, ...(updates?.versions ?? [])]
 }
@@ -82,7 +83,10 @@ export function isRollOutParticipant(log: VersionLog, announced: AnnouncementCon
   )
 }
 
-/** Returns the status field `runs`, the version whose code serves calls. It is omitted if it equals `running`. */
+/**
+ * Returns the status field `runs`: the version whose code serves calls. That version is lower than `running` if `running` is an update of
+ * Instar that is not installed yet. The field is omitted if the two are equal.
+ */
 export function toVersionInUseField(log: VersionLog, running: number, instar: string): { runs?: number } {
   const runs = versionInUse(log, running, instar)
   return runs === running ? {} : { runs }

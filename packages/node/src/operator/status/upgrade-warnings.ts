@@ -19,7 +19,7 @@ export function listUpgradeWarnings(state: Readonly<PeerState>, traces: StateMet
   return traces === undefined ? warnings : [...warnings, ...listRollbackTraceWarnings(state, traces)]
 }
 
-/** Warns of each database that the operator has bound as shared. */
+/** Returns a warning for each database that the operator has configured as shared, because no rollback or backup covers such a database. */
 export function listSharedDatabaseWarnings(values: ConfigValues): string[] {
   return Object.keys(values)
     .filter(name => name.startsWith('database.') && toDatabaseBinding(values[name])?.isOwn === false)
@@ -30,8 +30,8 @@ export function listSharedDatabaseWarnings(values: ConfigValues): string[] {
 }
 
 /**
- * Warns that an exact rollback has left the newer version's changes in the data, until a later attempt is committed. On a second attempt,
- * some software trusts the outdated files from the first one.
+ * Warns that an exact rollback, which restores no snapshot, has left the newer version's changes in the data. The warning lasts until a
+ * later attempt to upgrade is committed. It matters because some software reuses the outdated files of the first attempt in the second one.
  */
 function listRollbackTraceWarnings(
   { host, oldStates = [] }: Readonly<PeerState>,

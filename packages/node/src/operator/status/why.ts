@@ -61,8 +61,8 @@ import { buildWaitChain, toUntilField } from './wait-chain.js'
 import { resolveAnnouncedReason, toDisplayPhase } from './format-status.js'
 
 /**
- * Explains why this peer is in its current state. For another peer, uses what that peer has announced (R18). Each gate lists at most `limit`
- * peers, because an upgrade may be waiting for thousands.
+ * Explains why this peer is in its current state. For another peer, uses what that peer has announced (R18). Each gate (a check before the
+ * switch) lists at most `limit` of the peers that it waits for, because an upgrade may be waiting for thousands.
  *
  * @throws InstarError BadInput for an unknown peer
  */
@@ -99,7 +99,7 @@ function listOwnFacades({ host, log, lineage, running }: Readonly<PeerState>): F
 }
 
 /**
- * Describes what the peer would lose if it rolled the version back, and which failures cause a rollback. Undefined if the version is
+ * Describes which data the peer would lose if it rolled the version back, and which failures cause a rollback. Undefined if the version is
  * committed.
  */
 export function describeRollbackTerms(
@@ -201,7 +201,7 @@ function explainOwnVersion(
   }
 }
 
-/** Peers install versions in order (R4). Returns which earlier version keeps this one from being installed, if there is one. */
+/** Describes the earlier version that keeps `version` from being installed, if there is one. Peers install versions in order (R4). */
 function describeBlockingVersion(
   state: Readonly<PeerState>,
   { version, phase, reason }: VersionProgress
@@ -230,7 +230,7 @@ function describeBlockingVersion(
 
 /**
  * A schedule's decision lists only a sample of the peers that it waits for. This function lists all of them, so that one `instar member
- * revoke --blocking` can exclude them.
+ * revoke --blocking` command can exclude them.
  */
 function withAllAwaitedPeers(
   state: Readonly<PeerState>,
@@ -249,7 +249,8 @@ function explainGate(
   limit: number
 ): GateExplanation {
   if (state.open) return { gate, open: true, reason: 'open', waitsForCount: 0, waitsFor: [] }
-  // Omit the schedule's next evaluation time while the `settled` check is the cause, because that check polls at its own, shorter interval.
+  // Omit the schedule's next evaluation time while the upgrade waits for the program's `settled` check, which fails while the program has
+  // work in progress. That check is polled at its own, shorter interval.
   const isScheduled = gate === 'schedule' && reasonCodeOf(state.why) !== 'unsettled'
   const lookAgainAtMs = (isScheduled ? progress.schedule?.lookAgainAtMs : undefined) ?? Infinity
   return {

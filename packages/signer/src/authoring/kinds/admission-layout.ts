@@ -1,6 +1,8 @@
-// Decides which removals (revocations and gone members) stay in the admission document, and which overflow to its pages (§5). Releases
-// before 0.5.0 read only the document, so it is filled by priority. First come the revocations that it already lists, then further
-// revocations, and then gone members, with the newly declared ones first.
+// Decides which removals (revocations and members declared gone) stay in the admission document, and which move to its overflow pages (§5).
+// Releases before 0.5.0 cannot read the pages, so the document itself holds the most important removals, in this order:
+// 1. the revocations that the document already lists
+// 2. other revocations
+// 3. members declared gone, the newly declared ones first
 
 import {
   admissionPagesMax,
@@ -24,7 +26,7 @@ import {
 import type { TrustState } from '../../trust/state.js'
 import { cannotProposeError } from '../proposal-rules.js'
 
-/** The fields of an admission change that remove peers or certificates, or that undo such a removal. */
+/** The fields of an admission change that revoke certificates, exclude peers, or undo a revocation or exclusion. */
 interface RemovalChange {
   readonly revoke?: readonly string[]
   readonly forget?: readonly string[]
@@ -33,7 +35,7 @@ interface RemovalChange {
   readonly forgetPages?: readonly string[]
 }
 
-/** The next admission document, and its pages in the order in which a peer accepts them. */
+/** The next admission document and its overflow pages. The pages are in the order in which a peer accepts them. */
 export interface AdmissionLayout {
   readonly body: JsonObject
   readonly pages: readonly AdmissionPage[]
@@ -42,20 +44,21 @@ export interface AdmissionLayout {
 type BuildBody = (removals: readonly AdmissionRemoval[]) => JsonObject
 
 /**
- * The extra bytes that an admission document may use for the link to its pages. They come from the space reserved for signatures, which
- * even 16 signatures do not fill. So the link fits into a document that is already full.
+ * The extra bytes that an admission document may use for the link to its overflow pages. These bytes are taken from the space reserved for
+ * signatures, which has that much to spare even with 16 signatures. So the link fits even into a document that is otherwise full.
  */
 export const pageLinkBytesMax = 384
 /**
- * Entries for gone members must leave this many bytes of the document free. Instar 0.4.0 cannot create pages, and can use this space to
- * publish about 60 revocations.
+ * Entries that declare members gone must leave this many bytes of the admission document free. The reserve is for Instar 0.4.0, which
+ * cannot create overflow pages. It lets that release still publish about 60 revocations.
  */
 const revocationReserveBytes = 4096
 const bytesMax = documentBodyBytesMax('admission')
 
 /**
- * Applies a change, and splits the resulting removals between the admission document and its pages. Pages that this peer lacks stay linked,
- * so a missing page does not prevent a revocation.
+ * Applies a change to the list of removals (revocations and members declared gone). Then splits that list between the admission document
+ * and its overflow pages. If this peer lacks a page, the new document still links to that page. So the peer can propose a revocation even
+ * while a page is missing.
  * @throws InstarError BadInput
  */
 export function paginateAdmissionDocument(
@@ -67,7 +70,7 @@ export function paginateAdmissionDocument(
   const { exclude = [], forget = [], readmit = [], forgetPages = [] } = change
   const onlyRevokes = exclude.every(isRevocation) && forget.length + readmit.length + forgetPages.length === 0
   if (onlyRevokes) {
-    // Instar 0.4.0 builds the same body for this change, so a signer with that release can sign the proposal too.
+    // If the change only revokes, first try the body that Instar 0.4.0 would build. A signer who runs that release can then sign the proposal too.
     const body = build([
       ...applyChange(listRemovals(document), change),
       ...(document.links ?? []).map(pageLinkToExclusion)
@@ -91,7 +94,7 @@ export function paginateAdmissionDocument(
   return { body: build([...inside, pageLinkToExclusion({ hash: pages[0].hash, hasRevocations })]), pages }
 }
 
-/** Returns the list of removals after a change, with the new removals first. */
+/** Returns the list of removals (revocations and members declared gone) after a change. The new removals come first. */
 function applyChange(before: readonly AdmissionRemoval[], change: RemovalChange): AdmissionRemoval[] {
   const { revoke = [], exclude = [], forget = [], readmit = [] } = change
   const next = new Map([...exclude, ...revoke].map(each => [toKey(each), each]))
@@ -111,7 +114,8 @@ function selectUnpagedRemovals(
   build: BuildBody
 ): AdmissionRemoval[] {
   const link = pageLinkToExclusion({ hash: '0'.repeat(64), hasRevocations: true })
-  // Measure with the longest possible document number. Otherwise a later number with one more digit could push a revocation out of the document.
+  // Measure the size with the longest possible document number. Otherwise a later document whose number has one more digit could become too
+  // large, and a revocation would have to move to an overflow page.
   const measure = (removals: readonly AdmissionRemoval[]) =>
     encodeCanonicalJson({ ...build([...removals, link]), version: Number.MAX_SAFE_INTEGER }).byteLength
   if (measure([]) > bytesMax + pageLinkBytesMax)
@@ -134,15 +138,16 @@ function selectUnpagedRemovals(
       if (room < 0) break
       inside.push(each)
     }
-    // The estimate above ignores the list's path, hash and length. Drop entries until the measured size fits.
+    // The size estimate above ignores the TUF metadata of each list (its path, hash and length). So measure the real size, and drop entries
+    // until the document fits.
     while (inside.length > countBefore && measure(inside) > limit) inside.pop()
   }
   return inside
 }
 
 /**
- * Keeps each existing removal on its page, and adds new removals to the first page. After a change, peers then usually need to fetch only
- * the first page.
+ * Distributes removals (revocations and members declared gone) over the overflow pages. Each existing removal stays on its page, and new
+ * removals go to the first page. So after a change, peers usually need to fetch only the first page.
  */
 function fillPages(
   removals: readonly AdmissionRemoval[],

@@ -60,13 +60,16 @@ const serials = z.array(serialNumberSchema)
 const changeSchema = z.strictObject({
   /** Serial numbers of certificates and invitations to revoke. */
   revoke: serials.exactOptional(),
-  /** Revoked serial numbers to remove from the list. */
+  /** Serial numbers to remove from the revocation list. */
   forget: serials.exactOptional(),
   /** Peers to exclude, either permanently or until they restart. A new exclusion replaces any earlier exclusion of the same peer. */
   exclude: z.array(exclusionSchema).exactOptional(),
   /** Ids of peers whose exclusion ends. */
   readmit: z.array(z.string()).exactOptional(),
-  /** Hashes of missing pages to unlink. The removals that those pages contain no longer apply. */
+  /**
+   * Hashes of overflow pages that are missing, and to which the admission document should no longer link. The revocations and exclusions on
+   * those pages then no longer apply.
+   */
   forgetPages: z.array(sha256HexSchema).exactOptional(),
   /** Tokens to add. Each replaces an earlier token with the same name. */
   tokens: z.array(tokenSchema).max(256).exactOptional(),
@@ -74,9 +77,9 @@ const changeSchema = z.strictObject({
   revokeTokens: z.array(z.string()).max(2000).exactOptional(),
   /** The complete new configurations of groups. Build them with {@link buildNextGroupConfiguration}. */
   groups: z.array(groupConfigurationSchema).max(256).exactOptional(),
-  /** Ids of members that become support members. */
+  /** Ids of members that become support members (members that may read the errors that other peers share). */
   mark: z.array(peerIdSchema).max(256).exactOptional(),
-  /** Ids of members that stop being support members. */
+  /** Ids of members that stop being support members (members that may read the errors that other peers share). */
   unmark: z.array(z.string()).max(256).exactOptional()
 })
 
@@ -126,7 +129,8 @@ function buildNextAdmission(
     ...(tokens.length === 0 ? [] : [[tokensTargetPath, { format: 1, tokens }] as const]),
     ...[...configurations.values()].map(each => [groupTargetPath(each.group), { ...each }] as const)
   ]
-  // A revoked peer also stops being a support member. Otherwise `member revoke --undo` would silently restore its support rights.
+  // A revoked peer also stops being a support member (a member that may read the errors that other peers share). Otherwise `member revoke
+  // --undo` would silently restore its support rights.
   const revokedNow = (change.exclude ?? []).flatMap(({ peer, upToEpoch }) => (upToEpoch === undefined ? peer : []))
   const removed = new Set([...(change.unmark ?? []), ...revokedNow])
   const readers = [...support, ...(change.mark ?? [])].filter(peer => !removed.has(peer))
@@ -144,7 +148,7 @@ function buildNextAdmission(
   })
 }
 
-/** A proposed admission document: `document` is its content without the pages, and `rules` is its content merged with them. */
+/** A proposed admission document. `document` is the content without the overflow pages. `rules` is the content merged with the overflow pages. */
 interface ProposedAdmission {
   readonly document: AdmissionMetadata
   readonly rules: AdmissionMetadata
@@ -152,8 +156,8 @@ interface ProposedAdmission {
 }
 
 /**
- * Rebuilds the pages of a proposed admission document from the declared change. A proposal contains only the hash of its pages, so they
- * cannot hide an undeclared change.
+ * Rebuilds the overflow pages of a proposed admission document from the change that the proposal declares. A proposal contains only the
+ * hash of its pages, not their content. So the pages cannot hide an undeclared change.
  */
 export function rebuildAdmissionPages(
   trusted: TrustState,
@@ -175,15 +179,18 @@ export function rebuildAdmissionPages(
 export interface AdmissionOverflow {
   readonly hasNewPages: boolean
   readonly hasRevocations: boolean
-  /** How many revocations move from the document to a page. That happens only if tokens, groups or support members need the space. */
+  /**
+   * How many revocations move from the admission document to an overflow page. Revocations move only if tokens, groups or support members
+   * need their space in the document.
+   */
   readonly displacedCount: number
-  /** Whether the document or a page excludes a peer with this epoch. */
+  /** Whether the admission document or one of its overflow pages excludes this peer. `epoch` is the number of times that the peer has started. */
   excludes(peer: string, epoch: number): boolean
 }
 
 /**
- * Reports which entries of a proposed admission document are in pages, which releases before 0.5.0 cannot read. Returns undefined if the
- * document has no pages.
+ * Reports which entries of a proposed admission document are stored in overflow pages. Releases before 0.5.0 cannot read those pages.
+ * Returns undefined if the document has no pages.
  */
 export function findAdmissionOverflow(
   trusted: TrustState,
@@ -221,7 +228,8 @@ function applyTokenChanges(trusted: TrustState, change: AdmissionChange): readon
 }
 
 /**
- * Checks that a group's new configuration builds on its current one. Otherwise it would undo a change that its signers have not seen.
+ * Checks that a group's new configuration builds on its current one. Otherwise the new configuration would undo a change that its signers
+ * have not seen.
  */
 function assertFollowsCurrentGroup(trusted: TrustState, group: GroupConfiguration): void {
   const next = buildNextGroupConfiguration(trusted, group)

@@ -73,7 +73,8 @@ function buildNextHaltBody(
   const changed = new Set(orders.map(each => each.version))
   for (const order of orders) {
     const named = trusted.named.run[order.version - 1]
-    // Skip the chain id check if no trusted document lists the version. That happens right after the authors' keys are rotated.
+    // Check the order's chain id (the hash of the version's history) only if a trusted document lists the version. Right after a rotation
+    // of the authors' keys, no trusted document does.
     if (named !== undefined && named.chainId !== order.chainId)
       throw cannotProposeError(`its order is for version ${order.version} of another history`)
   }
@@ -89,8 +90,8 @@ function buildNextHaltBody(
 }
 
 /**
- * Picks the entry to evict from a full halt document: the `resume` order with the lowest version. Evicting it affects only peers that
- * received the halt but missed the resume.
+ * Picks the entry to evict from a full halt document: the `resume` order with the lowest version. Evicting that order affects only peers
+ * that received the version's `halt` order but missed its `resume` order.
  */
 function selectOrderToEvict(current: ReadonlyMap<number, HaltOrder>, changed: ReadonlySet<number>): number | undefined {
   const free = [...current.values()].filter(each => !changed.has(each.version) && each.order === 'resume')

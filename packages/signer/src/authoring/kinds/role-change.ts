@@ -48,7 +48,7 @@ export function applyRoleKeyChange(
 function assertThreshold(role: string, { keyIds, threshold }: RoleKeys): void {
   // More than half of the authors must sign. Otherwise two separate groups of authors could sign two descriptors for one version (§5).
   const lowest = role === 'targets' ? Math.floor(keyIds.length / 2) + 1 : 1
-  // The threshold for snapshots and timestamps must be 1, because a single peer signs them automatically.
+  // For the snapshot and timestamp roles, the signature threshold must be 1, because a single peer signs these documents automatically.
   const highest = role === 'snapshot' || role === 'timestamp' ? Math.min(1, keyIds.length) : keyIds.length
   if (Number.isSafeInteger(threshold) && threshold >= lowest && threshold <= highest) return
   throw cannotProposeError(
@@ -112,8 +112,8 @@ export function describeRoleChange(role: MetadataRole, before: RawRoleKeys, afte
 }
 
 /**
- * Warns if one dishonest holder of a root or targets key could do harm. A role with only one key gets no warning, because its owners chose
- * that on purpose.
+ * Warns if one dishonest holder of a root or targets key could do harm. A role with only one key gets no warning, because the network's
+ * owners chose a single key on purpose.
  */
 function describeWeakThreshold(role: MetadataRole, { keyIds, threshold }: RawRoleKeys): readonly string[] {
   const keys = keyIds.length
@@ -133,7 +133,10 @@ function describePossibleHarm(role: 'root' | 'targets', keys: number, threshold:
     : 'have two descriptors signed for one version, and so fork it at every peer'
 }
 
-/** Lists a role's unchanged keys, so that new signers can review keys that they have not approved before. */
+/**
+ * Lists a role's keys although they are unchanged. After a rotation of the authors' keys, the new signers have never approved these keys,
+ * and so must review them.
+ */
 export function describeUnchangedRole(role: string, held: RawRoleKeys): readonly string[] {
   return [`${role}: ${describeThreshold(held)}, as before`, ...held.keyIds.map(each => `  keeps: ${each}`)]
 }

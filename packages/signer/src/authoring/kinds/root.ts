@@ -30,7 +30,10 @@ import {
  */
 type ForkDecisionEntry = Readonly<z.infer<typeof decisionSchema>>
 
-/** A change of the root document: its keys, its thresholds, and its decisions on forks. An empty change only renews the document. */
+/**
+ * A change of the root document: its keys, its thresholds, and its decisions on forks (versions with two conflicting descriptors). An empty
+ * change only renews the document.
+ */
 export interface RootChange {
   readonly roles: Readonly<Partial<Record<TopLevelRole, RoleKeyChange>>>
   readonly decisions: readonly ForkDecisionEntry[]

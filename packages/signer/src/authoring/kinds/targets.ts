@@ -37,8 +37,8 @@ import {
 export interface TargetsChange {
   readonly roles: Readonly<Partial<Record<DelegatedRole, RoleKeyChange>>>
   /**
-   * The highest version to keep in the new targets document. Use it to drop versions that were added with stolen author keys. Allowed only
-   * after the author keys have been replaced.
+   * The highest version to keep in the new targets document. Use it to drop versions that were added with stolen author keys. This field is
+   * allowed only after the authors' keys have been replaced.
    */
   readonly upTo?: number
 }
@@ -72,7 +72,7 @@ function buildNextTargetsBody(
 
 /**
  * Returns the versions that must be signed again after the authors' keys were replaced. These are the versions in the old targets document,
- * with the root's fork decisions applied.
+ * adjusted by the root key holders' decisions on forks (versions with two conflicting descriptors).
  *
  * @throws InstarError ProposalConflict if there is a fork that the root has not decided
  */
@@ -120,12 +120,16 @@ function delegationOf(signed: JsonObject, role: DelegatedRole): RawRoleKeys | un
   return found === undefined ? undefined : extractRawRoleKeys(jsonField(delegations, 'keys'), found)
 }
 
-/** Returns a targets document's entries plus any other versions that this peer knows. Omits versions rejected by a fork decision. */
+/**
+ * Returns a targets document's entries plus any other versions that this peer knows. Omits versions that the root key holders rejected when
+ * they resolved a fork (two conflicting descriptors for one version).
+ */
 export function mergeKnownTargets({ named, targets }: TrustState, signed: JsonObject): JsonObject {
   const before = jsonField(signed, 'targets')
   const known = named.run.map(each => [each.version, each] as const)
   const { run, decisions } = named
-  // When the root resolves a fork by rejecting both descriptors, that version and all later versions become invalid.
+  // The root key holders can resolve a fork (two conflicting descriptors for one version) by rejecting both descriptors. The forked version
+  // and all later versions then become invalid.
   const end = Math.min(...[...decisions.keys()].filter(version => version > run.length))
   const versions = [...(targets?.model.upgrades.keys() ?? [])]
   const lost = new Set(versions.filter(version => decisions.has(version) || version >= end).map(upgradeTargetPath))

@@ -66,7 +66,7 @@ export const upgradeProposalRules: ProposalRules<UpgradeChange> = {
   parse: parseUpgrade
 }
 
-/** Returns the next version number and the chain id of the latest version. A new descriptor must contain both. */
+/** Returns the next version number and the latest version's chain id (the hash of its history). A new descriptor must contain both. */
 export function nextVersionFields({
   network,
   named
@@ -77,8 +77,8 @@ export function nextVersionFields({
 /**
  * Builds the next targets document from the current entries, any other versions that this peer knows (§6), and the new version.
  *
- * @throws InstarError NotTrusted if this peer lacks an earlier version, ProposalConflict if the version already exists or the network is
- * forked, BadInput if the manifests do not match the descriptor
+ * @throws InstarError NotTrusted if this peer lacks an earlier version, ProposalConflict if the version already exists or a version has two
+ *   conflicting descriptors (a fork), BadInput if the manifests do not match the descriptor
  */
 function buildNextTargetsBody(
   trusted: TrustState,
@@ -312,7 +312,7 @@ function describeLastMember({ schedule: { beforeLast } }: ClassUpgrade): readonl
   return [`  the last member of each group waits ${wait}`]
 }
 
-/** Lists every field of a program. Values are shown as JSON, so that the signer sees where each argument begins and ends. */
+/** Lists every field of a program's definition. Values are shown as JSON, so that the signer sees where each argument begins and ends. */
 function describeProgram({ endpoints, processes = {}, ...main }: Program): readonly string[] {
   return [
     "  PROGRAM: its commands run in each peer's sandbox, or without one with all rights of the peer's user",
@@ -382,7 +382,7 @@ function describeSourceVersion(upgrade: ClassUpgrade, descriptor: Descriptor): s
     : `, for peers that run version ${sourceVersionOf(upgrade, descriptor.version)}`
 }
 
-/** Describes how quickly peers start serving the new version, and the version's system requirements (§2b). */
+/** Describes whether peers start serving the new version in waves or all at once, and lists the version's system requirements (§2b). */
 function describeIntroduction(upgrade: ClassUpgrade): readonly string[] {
   const { probationMs, future, needs } = upgrade
   const pace = isIntroducedInWaves(upgrade)

@@ -16,7 +16,7 @@ import { inspectValidator } from './shapes/inspect.js'
 import { listUnionOptions, type ShapeOfKind } from './shapes/shape.js'
 import { createUnionOptionFinder, isObjectWithFields, type PlainObject } from './values.js'
 
-/** `up` converts from the old version to the new one. */
+/** `up` converts from the old version to the new one, and `down` converts back. */
 export type ConversionDirection = 'up' | 'down'
 /** A function that returns a converted value without modifying its input. It rethrows errors from the author's converters. */
 export type ValueConverter = (value: unknown) => unknown
@@ -28,15 +28,15 @@ export const identityConverter: ValueConverter = value => value
 
 const sides = { up: ['old', 'new'], down: ['new', 'old'] } as const
 
-/** Compiles the type pairs that one linker has found into converter functions, and caches them. */
+/** Compiles the pairs of old and new types that a `ShapeLinker` has found into converter functions, and caches those functions. */
 export class ConverterCompiler {
   readonly #linker: ShapeLinker
   readonly #keepsUndeclared: boolean
   readonly #compiled = { up: new Map<ShapeLink, ValueConverter>(), down: new Map<ShapeLink, ValueConverter>() }
 
   /**
-   * @param use determines what happens to fields that a type does not declare. Stored entries keep them, because they are data. Calls drop
-   *   them, as their own validator would, because they can be secrets.
+   * @param use determines what happens to fields that a type does not declare. With `stored`, such fields are kept, because they are stored
+   *   data. With `calls`, they are dropped, as a validator would drop them, because they can contain secrets.
    */
   constructor(linker: ShapeLinker, use: 'calls' | 'stored') {
     this.#linker = linker
@@ -62,7 +62,7 @@ export class ConverterCompiler {
     const compiled = this.#compiled[direction]
     const known = compiled.get(link)
     if (known !== undefined) return known
-    // Register a forwarding function first, because a recursive type refers to its own converter while that is being compiled.
+    // Register a forwarding function first, because a recursive type refers to its own converter before that converter has been compiled.
     compiled.set(link, value => converter(value))
     const converter = listLinksRecursively(link).some(changesValues) ? this.#create(link, direction) : identityConverter
     compiled.set(link, converter)

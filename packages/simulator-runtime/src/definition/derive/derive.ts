@@ -45,7 +45,7 @@ export {
 
 /** Metadata about how the code of an upgrade was derived. The build and `instar upgrade check` read it. */
 export interface Derivation {
-  /** The methods that both versions have, except those that are written by hand in both directions. */
+  /** The methods that both versions have. It omits those for which the author has written both the past and the future simulation by hand. */
   readonly methods: readonly MethodPair[]
   readonly toOldCall: CallDowngrader
   /** Set if the author converts the state with a hand-written transform, instead of the `stored` option. */
@@ -70,7 +70,7 @@ export interface DerivedSimulations {
   readonly derivation: Derivation
 }
 
-/** The options of `defineUpgrade` from which its code is derived. A program has no `stored`. */
+/** The options of `defineUpgrade` from which the upgrade's code is derived. An upgrade of a program has no `stored` option. */
 export interface DeriveOptions extends DerivedMethodOptions {
   readonly changes: readonly Change[]
   readonly stored?: StoredTypes
@@ -173,7 +173,7 @@ export function serialiseContractTypes(contract: Contract): ContractTypes {
   }
 }
 
-/** Compares the methods of two contracts. The new one is an extension if it has additions and no differences. */
+/** Compares the methods of two contracts. If the result has additions and no differences, the new contract is an extension of the old one. */
 export function compareContractTypes(
   old: ContractTypes,
   next: ContractTypes

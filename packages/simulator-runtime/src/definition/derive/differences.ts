@@ -23,7 +23,10 @@ export interface ContractDifference {
   readonly what: string
   /** A stub of the code that would cover the difference, with `…` for the parts that the author must fill in. */
   readonly stub: string
-  /** True if a validator cannot be inspected or only its code differs, so that there may be no difference. */
+  /**
+   * True if the two types may in fact be equal. That is the case if a validator cannot be inspected, or if the only difference is a rule
+   * written as a function.
+   */
   readonly isUncertain: boolean
 }
 
@@ -35,8 +38,8 @@ export interface ContractTypeComparison {
 }
 
 /**
- * A top-level type to compare: the arguments or the result of a method, or a stored type. Only arguments may accept more values without a
- * change, because a peer can refuse those values.
+ * A top-level type to compare: the arguments or the result of a method, or a stored type. If the new type accepts more values, it needs a
+ * `change(…)`. Arguments are the exception, because a peer that runs the old version can refuse the additional values.
  */
 export interface RootTypeLink {
   readonly link: ShapeLink
@@ -57,7 +60,7 @@ interface Owner {
   readonly field?: Partial<OldAndNew<string>> | undefined
 }
 
-/** Lists the additions within these top-level types, and the differences that no change covers. */
+/** Compares the old and the new form of these top-level types. Lists what the new types add, and the differences that no `change(…)` covers. */
 export function compareRootTypes(
   roots: readonly RootTypeLink[],
   changes: readonly TypeChange[]
@@ -116,7 +119,7 @@ function describeAddition({ kind, field }: ShapeDifference): string {
 /**
  * Collects the differences within one top-level type, each with its path.
  *
- * @param sameShapeChanges the changes whose two types have the same shape, such as dollars and cents
+ * @param sameShapeChanges the changes whose two types have the same shape, such as a change from dollars to cents
  */
 function collectFindings({ link: root, name, role }: RootTypeLink, sameShapeChanges: readonly TypeChange[]): Finding[] {
   const findings: Finding[] = []
@@ -127,8 +130,8 @@ function collectFindings({ link: root, name, role }: RootTypeLink, sameShapeChan
   }
 
   /**
-   * @param isCovered whether the `up` function of an enclosing type may convert these values. A mismatch is still reported unless that
-   *   function returns the field
+   * @param isCovered true if an enclosing type has an `up` function, which may convert these values. Even then, a mismatch is reported if
+   *   that function does not return the field
    */
   function visit(link: ShapeLink, steps: string, outer: Owner, isCovered: boolean): void {
     if (isCovered && listUnionOptions(link.old).filter(each => each.kind !== 'literal').length > 1) return
@@ -149,8 +152,9 @@ function collectFindings({ link: root, name, role }: RootTypeLink, sameShapeChan
 }
 
 /**
- * Finds places where a change between two types of the same shape applies in only one version, such as after copying the new type. The
- * values would stay unconverted, and no validator would notice.
+ * Finds places where a `change(…)` between two types of the same shape (such as dollars and cents) matches in only one of the two versions.
+ * This happens, for example, if the author uses a copy of the new type. The values there would stay unconverted, and no validator would
+ * notice.
  */
 function findPartlyAppliedChanges(link: ShapeLink, sameShapeChanges: readonly TypeChange[]): ShapeDifference[] {
   if (link.change !== undefined || link.parts.some(each => each.role === 'option' && each.link.change)) return []
@@ -207,7 +211,10 @@ function writeStub(findings: readonly Finding[]): string {
   return `${start}{\n  up: ${converter(olds, news)},\n  down: ${converter(news, olds)}\n})`
 }
 
-/** Guesses a rename: returns the new field that probably replaces the only old field that is gone. The new field can be optional. */
+/**
+ * Guesses whether a field was renamed. If exactly one old field is gone, returns the new field that probably replaces it. The new field can
+ * be optional.
+ */
 function findRenamed(link: ShapeLink, [old = '', ...otherOlds]: string[], required: string[]): string | undefined {
   const [next = '', ...others] = required.length > 0 ? required : link.notes.flatMap(each => each.field?.new ?? [])
   const objects = findObjectShapes(link)

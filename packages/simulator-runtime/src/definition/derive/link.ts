@@ -41,7 +41,7 @@ export interface ShapeLink extends OldAndNew<ValidatorShape> {
   readonly notes: ShapeDifference[]
 }
 
-/** A nested pair of shapes within a link, such as a field or a list item. */
+/** A part of a linked pair of shapes, such as a field or a list item, together with the link between that part's old and new shape. */
 export interface NestedShapeLink {
   readonly role: 'field' | 'item' | 'keys' | 'rest' | 'option'
   /** The segment that this part adds to a path, such as `.title`. */
@@ -62,13 +62,19 @@ export interface ShapeDifference {
   /** The description of the difference, as text that follows the path, such as "is gone". */
   readonly what: string
   readonly step?: string
-  /** Set if the only difference is a rule written as a function, such as `refine`. A patch may change such code. */
+  /**
+   * Set if the only difference is a rule written as a function, such as `refine`. A patch (an upgrade that keeps the contract) may change
+   * such a function.
+   */
   readonly isInCode?: boolean
   /** The field that only one of the shapes has. */
   readonly field?: Partial<OldAndNew<string>>
 }
 
-/** Pairs old and new shapes into links, given the changes of one upgrade. The link of each pair is cached. */
+/**
+ * Creates links. A link pairs an old type's shape with the corresponding new shape, and records which of the upgrade's changes applies to
+ * the pair. The link of each pair is cached.
+ */
 export class ShapeLinker {
   readonly changes: readonly TypeChange[]
   readonly #links = new Map<ValidatorShape, Map<ValidatorShape, ShapeLink>>()
@@ -194,8 +200,8 @@ export class ShapeLinker {
 }
 
 /**
- * Returns the old and the new object shape if a link is converted field by field. Returns undefined otherwise, such as for a change of a
- * record, which converts the whole value.
+ * Returns the old and the new object shape of a linked pair of types, if their values are converted field by field. Otherwise returns
+ * undefined. For example, a `change(…)` of a record type converts the value as a whole.
  */
 export function findObjectShapes(
   link: OldAndNew<ValidatorShape> & { readonly change: unknown }
@@ -206,7 +212,10 @@ export function findObjectShapes(
   return isWhole ? undefined : { old, new: next }
 }
 
-/** Returns the name that a field or a method has in the new version, or `undefined` if another one is renamed to its name. */
+/**
+ * Returns the name that an old field or method has in the new version. Returns `undefined` if it is not renamed itself, and another field
+ * or method takes over its name.
+ */
 export function resolveRenamedName(renamed: Readonly<Record<string, string>>, name: string): string | undefined {
   if (Object.hasOwn(renamed, name)) return renamed[name]
   return Object.values(renamed).includes(name) ? undefined : name
@@ -249,7 +258,7 @@ function describeNewPart(shape: ValidatorShape): ShapeDifference {
   return isOptionalShape(shape) ? { kind: 'added', what: 'is new' } : { kind: 'mismatch', what: 'is new and required' }
 }
 
-/** Scores how likely an old and a new option of a union correspond to each other. Returns 0 if they cannot. */
+/** Scores how likely it is that an option of the old union corresponds to an option of the new union. Returns 0 if the two cannot correspond. */
 function scoreSimilarity(old: ValidatorShape, next: ValidatorShape): number {
   if (isSameValidator(old, next)) return 4
   if (old.kind !== next.kind || ('name' in old && formatShape(old) !== formatShape(next))) return 0
@@ -264,7 +273,10 @@ function scoreSimilarity(old: ValidatorShape, next: ValidatorShape): number {
   return 1 + shared.length / (1 + Object.keys({ ...old.fields, ...next.fields }).length)
 }
 
-/** Whether `outer` certainly accepts all values of `inner`. This is decided only if `inner` is a literal or `outer` accepts anything. */
+/**
+ * Whether `outer` certainly accepts all values of `inner`. The check is conservative: it can return true only if `inner` is a literal, or
+ * if `outer` accepts anything.
+ */
 function acceptsAllValues(outer: ValidatorShape, inner: ValidatorShape): boolean {
   if (outer.kind === 'any') return true
   if (inner.kind !== 'literal') return false

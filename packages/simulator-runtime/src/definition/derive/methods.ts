@@ -1,4 +1,5 @@
-// Pairs the methods of two contracts, and derives the direct simulation objects from their converters.
+// Pairs the methods of two contracts, and derives the simulation objects from the methods' converters. These simulation objects are
+// `direct`: each receives only the calls to its own version.
 
 import type { StandardSchemaV1 } from '@standard-schema/spec'
 import type { Contract } from '../../contract/contract.js'
@@ -29,14 +30,20 @@ export interface DerivedMethodOptions extends Partial<Record<Role, MethodsByHand
   readonly renamed?: Readonly<Record<string, string>>
 }
 
-/** The old and the new name of a method, with the links or converters of its types. */
+/**
+ * The old and the new name of a method. For its arguments and its result, it also has either a link (the paired old and new type) or the
+ * converters.
+ */
 export interface MethodPair<T = ConverterPair> extends OldAndNew<string> {
   readonly args: T
   readonly result: T
   readonly byHand: Readonly<Record<Role, boolean>>
 }
 
-/** Pairs the methods of two contracts, and compares them. A method that is written by hand for both versions is not compared. */
+/**
+ * Pairs the methods of two contracts, and compares them. Skips a method for which the author has written both the past and the future
+ * simulation by hand.
+ */
 export function pairContractMethods(
   contracts: OldAndNew<ContractShape>,
   linker: ShapeLinker,
@@ -156,15 +163,15 @@ function createArgumentConverter(role: Role, pair: MethodPair, inputs: OldAndNew
   const { served, delegate, inward, outward } = roles[role]
   const [own, other] = [served, delegate].map(side => inputs[side].get(pair[side])) as [Validator, Validator]
 
-  // For a caller of the new version, also refuse values that `down` has added. For a caller of the old version, values that `up` adds are
-  // fine, because old stored entries get them too.
+  // Compare the arguments with their round trip. For a caller of the new version, values that the round trip has added also count as a
+  // difference. For a caller of the old version, added values are fine, because the conversion adds the same values to old stored entries.
   const findDifference = (args: Arguments, returned: Arguments): string | undefined =>
     findLostItemPath(args, returned) ?? (role === 'future' ? findLostItemPath(returned, args) : undefined)
 
   function assertRoundTrip(args: Arguments, converted: Arguments): MaybePromise<void> {
     const returned = pair.args[outward](converted) as Arguments
     if (findDifference(args, returned) === undefined) return
-    // The missing part may be a default, which the validator fills in again.
+    // The round trip may have dropped only a value that equals its default. The validator fills in defaults, so validate and compare again.
     return andThen(own.validate(returned), valid => {
       const lost = findDifference(args, valid.issues ? returned : (valid.value as Arguments))
       if (lost !== undefined)

@@ -68,7 +68,8 @@ function inferNewShape(
 
   function listSuccessors(shape: ValidatorShape): ValidatorShape[] {
     const changed = changes.filter(each => isBasedOnType(shape, each.old)).map(each => each.new)
-    // Infer a counterpart from the contracts only for objects, because contracts reuse a type such as `z.string()` in unrelated places.
+    // Look up the new type in the contracts only if the old type is an object. A simple type such as `z.string()` is reused in unrelated
+    // places, so its counterpart there proves nothing.
     if (changed.length === 0 && shape.kind !== 'object') return []
     const linked = known.filter(each => each.old === shape).map(each => each.change?.new ?? each.new)
     return [...new Set([...changed, ...linked])]
@@ -84,7 +85,7 @@ function inferNewShape(
     const copy = {} as ValidatorShape
     inferred.set(shape, copy)
     Object.assign(copy, mapNestedShapes(shape, infer))
-    // Keep the validator if nothing changes within it.
+    // If no nested type changes, keep the original shape with its validator instead of the copy.
     if (listShapesRecursively(shape).every(each => listSuccessors(each).every(next => next === each)))
       inferred.set(shape, shape)
     return inferred.get(shape) as ValidatorShape
@@ -98,7 +99,10 @@ function inferNewShape(
     : root
 }
 
-/** Whether an object may be a copy or a variant of a changed type, which the author expects to change too. */
+/**
+ * Whether an object type looks like a copy or a variant of a changed type. If so, the author may wrongly expect the `change(…)` to apply to
+ * this type too.
+ */
 function resemblesChangedType(shape: ValidatorShape, link: ShapeLink): boolean {
   const objects = findObjectShapes(link)
   if (objects === undefined || shape.kind !== 'object') return false
@@ -129,9 +133,9 @@ export function createStoredTypeLookup(roots: readonly RootTypeLink[], linker: S
 }
 
 /**
- * Returns the path of the first part of `original` that `restored` lacks, unless a change declares that loss.
+ * Returns the path of the first part of `original` that `restored` lacks. Ignores any loss that a `change(…)` declares.
  *
- * @param outer the links that can apply to the value. A union has several
+ * @param outer the pairs of old and new types that can apply to the value. There are several if the value's type is a union
  */
 function findUndeclaredLoss(outer: readonly ShapeLink[], original: unknown, restored: unknown): string | undefined {
   const links = [...outer]
@@ -140,7 +144,8 @@ function findUndeclaredLoss(outer: readonly ShapeLink[], original: unknown, rest
   const lost = findLostValuePath(original, restored)
   if (lost === undefined || links.some(each => each.change?.loses !== undefined)) return undefined
   if (lost === '') return lost
-  // The old class may already store a field that only the new type declares. `up` keeps its value.
+  // Ignore removed and added fields. An added field is ignored because the old class may already store it, although only the new type
+  // declares it. `up` then keeps the stored value.
   const declared = links.flatMap(({ change, notes }) => [
     ...Object.keys({ ...change?.removed, ...change?.added }),
     ...notes.flatMap(({ kind, field }) => (kind === 'added' ? (field?.new ?? []) : []))
@@ -157,10 +162,10 @@ function findUndeclaredLoss(outer: readonly ShapeLink[], original: unknown, rest
 }
 
 /**
- * Checks a real state for misspelt names in the `stored` option. A name counts as misspelt if it matches no entry, while an entry with a
- * similar name has its type.
+ * Checks the names in the `stored` option for misspellings, using a peer's real state. A name counts as misspelt if it matches no entry,
+ * but an entry with a similar name fits the type that is declared for it.
  *
- * @throws TypeError, so that the rehearsal stops the upgrade
+ * @throws TypeError if a name is misspelt, so that the rehearsal (a dry run) stops the upgrade
  */
 export async function assertNoMisspeltStoredNames(
   names: readonly string[],
@@ -194,7 +199,7 @@ export async function assertNoMisspeltStoredNames(
 
 /**
  * Returns the entry-by-entry transform for the stored types. The transform throws if an entry does not survive a round trip through `up`
- * and `down`, so that the rehearsal stops the upgrade.
+ * and `down`, so that the rehearsal (a dry run) stops the upgrade.
  */
 export function deriveEntriesTransform(findStored: StoredTypeLookup): EntriesTransform {
   return {
@@ -264,7 +269,10 @@ export function describeReverseLosses(roots: readonly RootTypeLink[]): string {
   return losses.join('; ') || 'nothing'
 }
 
-/** Returns the converted value as JSON. It validates the value as the class will read it. */
+/**
+ * Converts a value, and returns the result as JSON. The result is validated after a round trip through JSON, because the class will read it
+ * in that form.
+ */
 async function convertAndValidate(type: StoredType, direction: 'up' | 'down', value: unknown): Promise<string> {
   const json = JSON.stringify(type[direction](value) ?? null)
   const problem = await type.validate(direction === 'up' ? 'new' : 'old', JSON.parse(json))
@@ -277,10 +285,11 @@ async function validateAgainstOldType(type: StoredType, entry: MappedEntry): Pro
   return value === undefined ? 'it is not JSON' : type.validate('old', value)
 }
 
-/** Writes an entry under its original key bytes. The value is `json` if given, and otherwise the entry's own. */
+/** Writes an entry under its original key bytes. The value is `json` if given, and otherwise the entry's original value. */
 function putEntry(state: MappingWrites, entry: MappedEntry, json?: string): Promise<void> {
   const { key, value } = entry.decode<Uint8Array>({ keyEncoding: 'view', valueEncoding: 'view' })
-  // Build the key's prefix by hand. A key such as `!a b!c` looks as if it were in a sublevel, but `sublevel` would refuse that name.
+  // Build the key's prefix by hand. A key such as `!a b!c` looks as if it were in a sublevel, but the method `sublevel()` would refuse the
+  // name `a b`.
   const prefix = Array.from(entry.sublevel.map(name => `!${name}!`).join(''), each => each.charCodeAt(0))
   const valueEncoding = json === undefined ? 'view' : 'utf8'
   return state.put(Uint8Array.from([...prefix, ...key]), json ?? value, { keyEncoding: 'view', valueEncoding })
@@ -302,7 +311,7 @@ function tryOrUndefined<T>(run: () => T): T | undefined {
   try {
     return run()
   } catch {
-    // Each caller handles the missing value.
+    // Ignore the error, because every caller handles an `undefined` result.
     return undefined
   }
 }

@@ -43,7 +43,7 @@ export function findLostValuePath(given: unknown, other: unknown): string | unde
   return undefined
 }
 
-/** Like {@link findLostValuePath}, but `other` may have more items. */
+/** Like {@link findLostValuePath}, but for two arrays. The array `other` may be longer than `given`. */
 export function findLostItemPath(given: readonly unknown[], other: readonly unknown[]): string | undefined {
   for (let i = 0; i < given.length; i++) {
     const lost = findLostValuePath(given[i], other[i])
@@ -58,7 +58,10 @@ export function formatFirstIssue([issue]: readonly StandardSchemaV1.Issue[]): st
   return `${path === '' ? '' : `${path}: `}${issue?.message ?? 'invalid'}`
 }
 
-/** Validates a value against a shape, and returns the first validation error. A shape without its own validator uses the validators of its parts. */
+/**
+ * Validates a value against a shape, and returns the first validation error. If the shape has no validator of its own, the validators of
+ * its parts are used.
+ */
 export function validateAgainstShape(shape: ValidatorShape, value: unknown): MaybePromise<string | undefined> {
   if (shape.source !== undefined)
     return andThen(
@@ -148,8 +151,9 @@ export function listDiscriminatorFields(
 }
 
 /**
- * Returns a validator whose output can be validated again. It fills in defaults and trims as `validator` does, but leaves the input of each
- * transform as it is. Otherwise a transform would run once for each version through which a call passes.
+ * Returns a variant of `validator` that skips the schema's value transforms (such as zod's `.transform`), so that its output can be
+ * validated again. The variant still fills in defaults and trims, as `validator` does. Without it, a value would be transformed once for
+ * each version through which a call passes.
  */
 export function withoutTransforms(validator: StandardSchemaV1, shape: ValidatorShape): StandardSchemaV1['~standard'] {
   const standard = validator['~standard']

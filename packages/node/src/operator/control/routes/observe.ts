@@ -55,7 +55,7 @@ export const readOnlyRoutes: readonly ControlRoute[] = [
         .describe('How many members to list. This peer is listed in any case.')
     }),
     answer: 'RollOut',
-    // Before 0.5.0, the `instar` command sends no limit and counts the listed members itself, so it needs the complete list.
+    // An `instar` command older than 0.5.0 sends no limit, and computes its totals from the listed members. So return the complete list to it.
     handle: (control, { query, release }) =>
       control.rollOut(query.version, satisfiesRuntime('>=0.5.0', release) ? query.limit : Infinity)
   }),
@@ -130,7 +130,7 @@ export const readOnlyRoutes: readonly ControlRoute[] = [
 
 const encodedNames = new WeakMap<object, Buffer>()
 
-/** Encodes each list of names only once, because 10,000 names have 600 kB. */
+/** Caches the JSON encoding of each list of peer names, because 10,000 names take 600 kB. */
 function encodeNames(names: Record<string, string>): Buffer {
   const encoded = encodedNames.get(names) ?? Buffer.from(JSON.stringify({ names }))
   encodedNames.set(names, encoded)

@@ -41,7 +41,7 @@ type Inspect = (nested: ArkNode) => ValidatorShape
 
 /** Reads the structure of arktype validators. arktype uses a single node for all types with the same structure and description. */
 export const arktypeShapeReader: ShapeReader<ArkNode> = {
-  // A type from another scope is a copy of the node, so only the hash identifies it.
+  // Identify a node by its hash, because arktype copies the node when a type is used in another arktype scope.
   identities: node => [node.kind === 'alias' ? node : node.hash],
   describe(node, inspect) {
     switch (node.kind) {

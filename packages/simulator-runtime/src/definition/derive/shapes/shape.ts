@@ -18,7 +18,7 @@ type Structure =
   | { readonly kind: 'literal'; readonly name: string }
   /** `name` is a result of `typeof`, or a class such as `Date`. */
   | { readonly kind: 'scalar'; readonly name: string }
-  /** An object or a record. It keeps undeclared fields only if it has `rest`. */
+  /** An object or a record. Its validator keeps undeclared fields only if the shape has `rest`, which describes the values of those fields. */
   | { readonly kind: 'object'; readonly fields: Fields; readonly keys?: ValidatorShape; readonly rest?: ValidatorShape }
   /** An array or a tuple. */
   | { readonly kind: 'list'; readonly items: readonly ValidatorShape[]; readonly rest?: ValidatorShape }
@@ -45,7 +45,10 @@ export interface ShapeConstraints {
 /** The validator from which a shape was read. */
 interface Source {
   readonly validator: StandardSchemaV1
-  /** The identity of the validator, followed by those of the validators from which it was derived by adding a description or a condition. */
+  /**
+   * The identity of this validator, followed by the identities of its base validators. A base validator is one from which this validator
+   * was created by adding a description or a condition.
+   */
   readonly identities: readonly unknown[]
 }
 
@@ -87,7 +90,10 @@ export function optionalShape(shape: ValidatorShape): ValidatorShape {
   return unionShape(shape, literalShape(undefined))
 }
 
-/** Returns the shape of an intersection. Only objects with different fields can be merged. */
+/**
+ * Returns the shape of an intersection type. The parts can be merged only if they are objects with no field in common. Otherwise the shape
+ * is `opaque`.
+ */
 export function intersectionShape(parts: readonly ValidatorShape[]): ValidatorShape {
   const fields = parts.flatMap(each => (each.kind === 'object' ? Object.entries(each.fields) : []))
   const isPlain = parts.every(each => each.kind === 'object' && each.rest === undefined)
@@ -121,7 +127,7 @@ export function mapValues<A, B>(record: Readonly<Record<string, A>>, map: (value
   return Object.fromEntries(Object.entries(record).map(([key, value]) => [key, map(value)]))
 }
 
-/** Returns a copy of a shape without its source, in which `map` has replaced each directly nested shape. */
+/** Returns a copy of a shape in which each directly nested shape is replaced by the result of `map`. The copy has no `source` field. */
 export function mapNestedShapes(
   { source: _source, ...shape }: ValidatorShape,
   map: (nested: ValidatorShape) => ValidatorShape
@@ -177,7 +183,10 @@ export function isNullishShape(shape: ValidatorShape): boolean {
   return shape.kind === 'literal' && (shape.name === 'null' || shape.name === 'undefined')
 }
 
-/** Whether one object has all the field validators of the other, as after `extend`, `pick` or `omit`. */
+/**
+ * Whether one of two object types reuses all field validators of the other. This is the case if one was created from the other with
+ * `extend`, `pick` or `omit`.
+ */
 export function sharesFieldValidators(a: ValidatorShape, b: ValidatorShape): boolean {
   if (a.kind !== 'object' || b.kind !== 'object') return false
   const shared = Object.keys(a.fields).filter(key => a.fields[key] === b.fields[key])

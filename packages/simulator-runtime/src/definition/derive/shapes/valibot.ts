@@ -38,7 +38,7 @@ export const valibotShapeReader: ShapeReader<ValibotNode> = {
   identities: node => [node, ...(node.pipe === undefined ? [] : valibotShapeReader.identities(node.pipe[0]))],
   describe(node, inspect) {
     const constraints = flattenPipe(node).slice(1).map(describeAction)
-    // The actions after a transformation do not describe the input.
+    // In a valibot pipe, the actions after a transformation check the transformed value. Ignore them, because a shape describes only the input.
     const end = constraints.findIndex(each => each.transforms)
     return {
       ...describeStructure(node, inspect),

@@ -155,7 +155,7 @@ function describeCheck({
     case 'overwrite':
       return { rules: [normalisationRule] }
     default: {
-      // The pattern of a built-in format, such as `email`, changes between releases of zod.
+      // Ignore the pattern of a built-in format such as `email`, because that pattern changes between releases of zod.
       const detail = ['regex', 'starts_with', 'ends_with', 'includes'].includes(format ?? '') ? pattern : value
       return { rules: [`${format ?? check} ${String(detail ?? '')}`.trim()] }
     }
