@@ -33,11 +33,11 @@ const limitSections = {
     'invitationLifetimeMaxMs'
   ],
   Bundles: ['bundleBytesMax', 'bundleFilesMax', 'imageBytesMax', 'imageEntriesMax', 'manifestBytesMax', 'bundleLimits'],
-  Assets: ['assetBytesMax', 'assetFilesMax', 'assetRetentionMs', 'assetReleasesMax'],
+  Assets: ['assetBytesMax', 'assetFilesMax', 'assetRetentionMs', 'retainedAssetReleasesMax'],
   'Known peers': ['admittedPeersMax', 'unadmittedPeersMax'],
   Connections: ['connectionLimits', 'yamuxLimits', 'pingLimits', 'rollCallLimits'],
   'Address lookups': ['lookupLimits'],
-  Relays: ['relayLimits', 'relayedPerConnectionMax'],
+  Relays: ['relayLimits', 'circuitsPerRelayConnectionMax'],
   'Bans of peers': ['banLimits'],
   Gossip: ['gossipLimits'],
   Sync: ['syncLimits']

@@ -11,9 +11,9 @@ import { basename, join } from 'node:path'
 import { gzipSync } from 'node:zlib'
 import { createControlClient } from '@instar/cli'
 import { CallError, instarVersion } from '@instar/core'
-import { readControlAccess } from '@instar/node/control'
+import { readControlApiAccess } from '@instar/node/control'
 import { encodeHello } from '@instar/rpc'
-import { summariseTrustHeads, restoreTrust } from '@instar/signer'
+import { summariseTrustHeads, restoreTrustState } from '@instar/signer'
 import { encodeValue } from '@instar/simulator-runtime/codec'
 import { privateKeyFromProtobuf } from '@libp2p/crypto/keys'
 import {
@@ -22,7 +22,7 @@ import {
   shortenEnvelope
 } from '../packages/network/dist/overlay/announcement-envelope.js'
 import { compressZstd } from '../packages/network/dist/overlay/compression.js'
-import { buildHeadMessage } from '../packages/network/dist/overlay/head-message.js'
+import { buildTrustUpdateMessage } from '../packages/network/dist/overlay/head-message.js'
 import { encodeMessageContainer } from '../packages/network/dist/overlay/container.js'
 import { encodeSyncMessage } from '../packages/network/dist/sync/messages.js'
 import { computeRosterDigest } from '../packages/network/dist/sync/digest.js'
@@ -82,11 +82,11 @@ async function runPrivateProgram(instar) {
   await instar.committed('customer', 2)
   await instar.until('customer', 'knows all versions', ({ newest }) => newest === 4)
 
-  const control = createControlClient(await readControlAccess(join(instar.home, 'vendor')))
+  const control = createControlClient(await readControlApiAccess(join(instar.home, 'vendor')))
   const { documents, descriptors } = await control.trustDocuments()
   const announcements = await control.announcements()
   const { certificate } = readStoredAnnouncement(announcements[0].envelope)
-  const heads = summariseTrustHeads(restoreTrust(network, documents))
+  const heads = summariseTrustHeads(restoreTrustState(network, documents))
   const empty = { version: 0, chainId: network, peers: [], digest: [], known: [], announcements: [], certificates: [] }
   const output = {
     version: 2,
@@ -131,9 +131,9 @@ function described(network, messages) {
 }
 
 async function messagesOf({ network, peer, addresses, running: { version, chainId } }) {
-  const control = createControlClient(await readControlAccess(join(home, 'one')))
+  const control = createControlClient(await readControlApiAccess(join(home, 'one')))
   const documents = Object.values(await control.trustDocuments()).flat()
-  const trusted = restoreTrust(network, documents)
+  const trusted = restoreTrustState(network, documents)
   const heads = summariseTrustHeads(trusted)
   const [{ envelope }] = await control.announcements()
   const peers = [{ peer, addresses, lastSeenMs: Date.now() }]
@@ -150,8 +150,8 @@ async function messagesOf({ network, peer, addresses, running: { version, chainI
     ['announcement', await withOptionalFields(envelope)],
     ['shortAnnouncement', shortenEnvelope(envelope, envelope)],
     ['compressed', compressZstd(envelope, Infinity)],
-    ['compressed', compressZstd(buildHeadMessage(trusted), Infinity)],
-    ['heads', buildHeadMessage(trusted)],
+    ['compressed', compressZstd(buildTrustUpdateMessage(trusted), Infinity)],
+    ['heads', buildTrustUpdateMessage(trusted)],
     ['sync', encodeSyncMessage({ type: 'hello', network, version, chainId, clockMs: Date.now(), heads, ...carried })],
     ['sync', encodeSyncMessage({ type: 'compare', bucketCount: 2, buckets: [1], known: carried.known })],
     [

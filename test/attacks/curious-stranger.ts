@@ -11,7 +11,7 @@ import { onTestFinished } from 'vitest'
 import { encodeRollCall } from '../../packages/network/src/liveness/roll-call-streams.js'
 import { sealAnnouncement } from '../../packages/network/src/overlay/announcement-envelope.js'
 import { createNode } from '../../packages/network/src/overlay/libp2p-node.js'
-import { announcementTopicName, headTopicName } from '../../packages/network/src/overlay/topics.js'
+import { announcementTopicName, trustHeadsTopicName } from '../../packages/network/src/overlay/topics.js'
 import { SyncMessageStream } from '../../packages/network/src/sync/message-stream.js'
 import {
   encodeSyncMessage,
@@ -27,7 +27,7 @@ const rollCallProtocol = '/instar/roll-call/1'
 export async function startProbingStranger(ticket: string) {
   const { network, addresses } = parseTicket(ticket)
   const identity = await generateKeyPair('Ed25519')
-  const topics = [headTopicName(network), announcementTopicName(network)]
+  const topics = [trustHeadsTopicName(network), announcementTopicName(network)]
   const node = await createNode({
     identity,
     topics,

@@ -18,7 +18,7 @@ import {
 } from '../../packages/simulator-runtime/src/index.js'
 import { createTestObject, type TestObjectInit } from '../../packages/simulator-runtime/src/testing/index.js'
 import * as twins from '../../packages/simulator-runtime/test/fixtures/twins.js'
-import type { SubscriptionsInit } from '../../packages/gateway/src/rpc/watch/subscriptions.js'
+import type { SubscriptionManagerInit } from '../../packages/gateway/src/rpc/watch/subscriptions.js'
 import { createSubscriptions } from '../../packages/gateway/test/rpc/watch/watch-kit.js'
 
 const plain = query(z.tuple([]), z.unknown())
@@ -78,7 +78,7 @@ const notesClass = defineClass(notes, Notes)
 
 async function serve(
   versions: TestObjectInit['versions'] = [notesClass, notesClass],
-  init: Partial<SubscriptionsInit> = {}
+  init: Partial<SubscriptionManagerInit> = {}
 ) {
   const directory = await mkdtemp(join(tmpdir(), 'instar-watch-'))
   const clock = { nowMs: 0 }

@@ -15,19 +15,19 @@ import {
 import { createLocalNetwork, LocalPeer, runInstar } from '@instar/local-network'
 import {
   authorizedKeyIds,
+  buildNextDescriptorHeader,
+  buildPublishableDocuments,
   createHaltOrder,
   createKeystore,
   createNetwork,
   createProposal,
   effectiveAdmissionRules,
   effectiveHaltOrders,
-  finishProposals,
   forkDecisionsOf,
   listTrustedUpgrades,
   listUnresolvedForks,
-  nextVersionFields,
   refreshTimestamp,
-  restoreTrust,
+  restoreTrustState,
   signatureThresholdOf,
   signProposal,
   trustFreshUntilMs,
@@ -385,7 +385,7 @@ async function createWorld(who: Readonly<Record<string, Partial<Record<MetadataR
   await mkdir(join(folder, 'peer'), { mode: 0o700 })
   const peer = await startFakePeer(join(folder, 'peer'), created.network)
   await peer.submit({ documents: Object.values(created.documents), descriptor: created.descriptor })
-  const state = async () => restoreTrust(created.network, (await peer.trustDocuments()).documents)
+  const state = async () => restoreTrustState(created.network, (await peer.trustDocuments()).documents)
   const env = { INSTAR_DATA: join(folder, 'peer') }
   expect(await runStep('instar network export --mirror mirror', { folder, env, more: () => [] })).toMatchObject({
     code: 0
@@ -442,7 +442,7 @@ async function signed<P extends Proposal>(
 }
 
 async function hand(at: World, proposal: Proposal, trusted: TrustState): Promise<void> {
-  const { documents, descriptor } = await finishProposals([proposal], trusted, onlineKeysOf(at), Date.now(), {
+  const { documents, descriptor } = await buildPublishableDocuments([proposal], trusted, onlineKeysOf(at), Date.now(), {
     timestampMs: far.timestamp
   })
   await at.peer.submit({ documents, ...omitUndefined({ descriptor }) })
@@ -461,7 +461,7 @@ function halting(trusted: TrustState, order: 'halt' | 'resume'): Proposal {
 }
 
 function upgradeOf(trusted: TrustState, title: string) {
-  const descriptor = descriptorAt(nextVersionFields(trusted), title)
+  const descriptor = descriptorAt(buildNextDescriptorHeader(trusted), title)
   return createProposal('upgrade', { descriptor, manifests: [manifest] }, { trusted, nowMs: Date.now() })
 }
 

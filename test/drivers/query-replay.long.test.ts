@@ -4,8 +4,8 @@ import { mkdirSync, readdirSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { HostPlan } from '@instar/core'
-import { ScratchFolder } from '@instar/disk'
-import { QuerySample } from '@instar/gateway'
+import { ScratchFolderManager } from '@instar/disk'
+import { RecentQuerySampler } from '@instar/gateway'
 import { ClassDriver } from '@instar/host'
 import { encodeValue } from '@instar/simulator-runtime/codec'
 import { pino } from 'pino'
@@ -39,8 +39,8 @@ async function replay({ running = good, next = good, past = '', stateBytes = 0 }
     network: 'ab'.repeat(32),
     stateDirectory: join(folder, 'state'),
     onExit: () => undefined,
-    scratch: new ScratchFolder(join(folder, 'scratch')),
-    sample: new QuerySample(now, () => undefined),
+    scratch: new ScratchFolderManager(join(folder, 'scratch')),
+    sample: new RecentQuerySampler(now, () => undefined),
     log: pino({ level: 'trace' }, { write: line => void reached.push(line) }),
     onException: report => reached.push(report),
     outgoing: ({ peer }) => Promise.resolve(encodeValue(reached.push(peer)))

@@ -2,8 +2,8 @@
 
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { routelessBundleId, type HostPlan, type ObjectPlan } from '@instar/core'
-import { dataPaths, ScratchFolder } from '@instar/disk'
+import { defaultModuleBundleId, type HostPlan, type ObjectPlan } from '@instar/core'
+import { dataPaths, ScratchFolderManager } from '@instar/disk'
 import type { Driver, ServiceExit } from '@instar/driver'
 import { ClassDriver } from '@instar/host'
 import { createLiveEnvironment, FolderVolumes, ProgramDriver, ProgramRunner } from '@instar/program'
@@ -50,7 +50,7 @@ function createClassDriver(folder: string, exits: ServiceExit[], modulePath: (re
   const shared = {
     network,
     log,
-    scratch: new ScratchFolder(paths.scratch),
+    scratch: new ScratchFolderManager(paths.scratch),
     onExit: (exit: ServiceExit) => void exits.push(exit)
   }
   const outgoing = () => Promise.reject(new Error('this test calls no other peer'))
@@ -103,7 +103,7 @@ const asProgram: DriverUnderTest = {
   name: 'programs',
   probe: '`ready`',
   codeOf: (version, isBroken) => ({
-    bundle: routelessBundleId,
+    bundle: defaultModuleBundleId,
     entry: 'program.mjs',
     program: {
       bundle: `${version}`,

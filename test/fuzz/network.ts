@@ -1,18 +1,18 @@
 import { computeBundleId, descriptorHash, sha256Hex, type BundleManifest, type Descriptor } from '@instar/core'
 import {
-  acceptInvitation,
+  buildNextDescriptorHeader,
+  buildPublishableDocuments,
+  createCertificateFromInvitation,
   createEmptyTrustState,
   createHaltOrder,
   createInvitation,
   createNetwork,
   createProposal,
   encodeProposal,
-  finishProposals,
   issueCertificate,
   type Keystore,
   type MetadataRole,
   metadataRoles,
-  nextVersionFields,
   type Proposal,
   type Signer,
   signProposal,
@@ -99,7 +99,7 @@ export async function createFuzzedNetwork(): Promise<FuzzedNetwork> {
   const state = first.reduce(fed, createEmptyTrustState(created.network))
   const proposals = await createSignedProposals(state, keystore)
   const online = { snapshot: firstSigner(keystore, 'snapshot'), timestamp: firstSigner(keystore, 'timestamp') }
-  const finished = await finishProposals(proposals, state, online, nowMs)
+  const finished = await buildPublishableDocuments(proposals, state, online, nowMs)
   const descriptors = finished.descriptor === undefined ? [] : [finished.descriptor]
   return {
     network: created.network,
@@ -127,7 +127,7 @@ async function createAdmissionSamples(
   return {
     certificates: [
       await issueCertificate({ ...terms, peer: somePeer }, signers),
-      await acceptInvitation(bearer, { network, peer: somePeer, nowMs })
+      await createCertificateFromInvitation(bearer, { network, peer: somePeer, nowMs })
     ],
     invitation: bearer.document
   }
@@ -145,7 +145,7 @@ async function signCertificateBody(signer: Signer, body: Uint8Array): Promise<Ui
 async function createSignedProposals(trusted: TrustState, keystore: Keystore): Promise<readonly Proposal[]> {
   const init = { trusted, nowMs }
   const order = createHaltOrder(trusted, { version: 1, order: 'halt', reason: 'it loses writes', nowMs })
-  const descriptor = createSampleDescriptor(nextVersionFields(trusted))
+  const descriptor = createSampleDescriptor(buildNextDescriptorHeader(trusted))
   const token = { name: 'shop', key: 'ab'.repeat(32), expires: '2030-01-01T00:00:00.000Z', methods: ['add'] }
   const revoke = [deriveBytes('a serial number').toString('hex', 0, 16)]
   const proposals: readonly Proposal[] = [

@@ -8,7 +8,7 @@ import { instarVersion, parseTicket } from '@instar/core'
 import { sealAnnouncement } from '@instar/network'
 import { openDataDirectory, type DataDirectory } from '@instar/network/store'
 import { createPeer } from '@instar/node'
-import { acceptInvitation } from '@instar/signer'
+import { createCertificateFromInvitation } from '@instar/signer'
 import { generateKeyPair } from '@libp2p/crypto/keys'
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'
 import { expect, onTestFinished, test } from 'vitest'
@@ -43,7 +43,9 @@ async function createStoppedPeer(fixture: string) {
     for (let i = 0; i < membersCount; i++) {
       const key = await generateKeyPair('Ed25519')
       const [peer, nowMs] = [peerIdFromPrivateKey(key).toString(), Date.now()]
-      const certificate = Buffer.from(await acceptInvitation(bearer, { network, peer, nowMs })).toString('base64')
+      const certificate = Buffer.from(await createCertificateFromInvitation(bearer, { network, peer, nowMs })).toString(
+        'base64'
+      )
       const envelope = await sealAnnouncement(
         { format: 1, network, peer, epoch: 1, seq: 1, certificate, ...content },
         key

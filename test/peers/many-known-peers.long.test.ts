@@ -2,7 +2,7 @@ import { request, type IncomingMessage } from 'node:http'
 import { setTimeout as pause } from 'node:timers/promises'
 import type { Announcement } from '@instar/core'
 import { createLocalNetwork, runInstar, type LocalNetwork, type LocalPeer } from '@instar/local-network'
-import { readControlAccess } from '@instar/node/control'
+import { readControlApiAccess } from '@instar/node/control'
 import { generateKeyPair } from '@libp2p/crypto/keys'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { sealAnnouncement } from '../../packages/network/src/overlay/announcement-envelope.js'
@@ -74,7 +74,7 @@ async function restingCpuPercent(pid: number): Promise<number> {
 }
 
 async function openEvents(): Promise<IncomingMessage> {
-  const { socketPath, authorization } = await readControlAccess(peer.dataDirectory)
+  const { socketPath, authorization } = await readControlApiAccess(peer.dataDirectory)
   return new Promise((resolve, fail) => {
     request({ socketPath, path: '/v1/events', headers: { authorization } }, resolve).on('error', fail).end()
   })

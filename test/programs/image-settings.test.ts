@@ -6,9 +6,9 @@ import { createImageBuildContext } from '../../packages/images/test/workplace.js
 import { resolveProgramSettings } from '../../packages/cli/src/authoring/program-folder.js'
 import { buildProgramFromImages, withImageWorkspace } from '../../packages/cli/src/authoring/program-images.js'
 import type { Io } from '../../packages/cli/src/io.js'
-import type { ProgramCommandSettings } from '../../packages/cli/src/options/program.js'
+import type { ProgramCliSettings } from '../../packages/cli/src/options/program.js'
 
-async function release(config: object, given: ProgramCommandSettings = {}, earlier?: Program) {
+async function release(config: object, given: ProgramCliSettings = {}, earlier?: Program) {
   const workplace = createImageBuildContext()
   const path = workplace.newPath()
   const layer = { 'etc/passwd': 'app:x:7:8::/home/app:/bin/sh', 'etc/group': 'staff:x:50:' }
@@ -75,7 +75,7 @@ describe('the release of an image', () => {
   })
 
   it('inherits what the author has chosen, but no transform', async () => {
-    const chosen: ProgramCommandSettings = {
+    const chosen: ProgramCliSettings = {
       ready: '/up',
       config: ['TOKEN'],
       endpoints: { port: { kind: 'http', port: 1 } },

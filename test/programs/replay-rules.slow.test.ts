@@ -8,14 +8,14 @@ import type { RouteOmissionCause } from '@instar/core'
 import { toRoutePattern, type SampledRead } from '@instar/driver'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import {
-  addLeftOutRoutes,
-  reclassifyExpiredTokens,
+  addOmittedRoutesToResult,
+  reclassifyLockOutIfTokensExpired,
   recordReplayBaselines,
   replayReads
 } from '../../packages/driver/src/replay/replay.js'
 import type { AdmittedRequest } from '../../packages/gateway/src/http/admitted-request.js'
 import { parseRequestHead } from '../../packages/gateway/src/http/request-head.js'
-import { ReadSample } from '../../packages/gateway/src/replay/read-sample.js'
+import { RecentReadSampler } from '../../packages/gateway/src/replay/read-sample.js'
 
 /** A status, a page, a JSON value, or what else the server does. */
 type Reply = number | string | unknown[] | Record<string, unknown> | typeof hangs | typeof blocks | typeof isSlow
@@ -48,7 +48,7 @@ async function serve(site: Site) {
   return { connect: () => Promise.resolve(connect((server.address() as AddressInfo).port, '127.0.0.1')) }
 }
 
-function add(sample: ReadSample, url: string, given: Record<string, string> = { cookie: 'secret' }): void {
+function add(sample: RecentReadSampler, url: string, given: Record<string, string> = { cookie: 'secret' }): void {
   const headers = { host: 'shop.example', ...given }
   const head = parseRequestHead({ method: 'GET', url, headers })
   const headersWithout = (dropped: ReadonlySet<string>) =>
@@ -72,11 +72,11 @@ async function differences(
   changes: Site,
   { passMs = pace.passMs, headers, later }: Variant = {}
 ): Promise<string[]> {
-  const sample = new ReadSample(() => 0)
+  const sample = new RecentReadSampler(() => 0)
   for (const url of Object.keys(old)) add(sample, url, headers)
   const baselines = await recordReplayBaselines(sample.reads(), async work => work(await serve(old)), pace)
   const replay = await replayReads(baselines, await serve({ ...old, ...changes }), { ...pace, passMs }, false)
-  const confirmed = await reclassifyExpiredTokens(
+  const confirmed = await reclassifyLockOutIfTokensExpired(
     replay,
     baselines,
     async work => work(await serve({ ...old, ...later })),
@@ -251,7 +251,7 @@ describe('a stranger', () => {
 
 it('says which routes it has left out, and why', async () => {
   const site = { '/a': 'text', '/b': 401, '/c': 500, '/d': firstThen('text', 404), '/e': 'text' }
-  const sample = new ReadSample(() => 0)
+  const sample = new RecentReadSampler(() => 0)
   for (const url of Object.keys(site)) add(sample, url)
   const causes = new Map<SampledRead, RouteOmissionCause>()
   const baselines = await recordReplayBaselines(
@@ -261,7 +261,7 @@ it('says which routes it has left out, and why', async () => {
     (read, cause) => causes.set(read, cause)
   )
   const replay = await replayReads(baselines.slice(0, 1), await serve(site), pace, false)
-  expect(addLeftOutRoutes(replay, sample.reads(), causes).leftOut).toEqual([
+  expect(addOmittedRoutesToResult(replay, sample.reads(), causes).leftOut).toEqual([
     { cause: 'refused', count: 1, routes: ['/b'] },
     { cause: 'fails', count: 2, routes: ['/c', '/d'] },
     { cause: 'late', count: 1, routes: ['/e'] }
@@ -270,7 +270,7 @@ it('says which routes it has left out, and why', async () => {
 
 describe('the sample', () => {
   it('keeps two callers of a route with their queries, and neither assets nor logouts', async () => {
-    const sample = new ReadSample(() => 0)
+    const sample = new RecentReadSampler(() => 0)
     for (const cookie of ['ada', 'ada', 'ben', 'eve']) add(sample, `/a/1?${cookie}`, { cookie, 'if-none-match': '1' })
     for (const url of ['/app.3f.js', '/user/logout', '/?do=sign_out']) add(sample, url)
     const echo = ({ cookie, 'if-none-match': tag }: IncomingHttpHeaders) => (tag === undefined ? cookie! : 304)
@@ -283,7 +283,7 @@ describe('the sample', () => {
     ['/a', { authorization: 'AWS4-HMAC-SHA256 Credential=ann, SignedHeaders=instar-token;range, Signature=1' }],
     ['/a?X-Amz-SignedHeaders=instar-token%3Brange&X-Amz-Signature=1', {}]
   ] as const)('keeps the headers that a signature covers, except those of the peer: %s', async ([url, signature]) => {
-    const sample = new ReadSample(() => 0)
+    const sample = new RecentReadSampler(() => 0)
     const given = { range: 'bytes=0-9', 'accept-encoding': 'gzip', 'instar-token': 'secret' }
     add(sample, url, { ...given, ...signature })
     const target = await serve({ [url]: headers => Object.keys(given).filter(name => name in headers) })
@@ -292,7 +292,7 @@ describe('the sample', () => {
 
   it('shows no credentials, and replays nothing that is older than a week', () => {
     let nowMs = 0
-    const sample = new ReadSample(() => nowMs)
+    const sample = new RecentReadSampler(() => nowMs)
     add(sample, '/a?secret')
     expect(sample.reads()).toHaveLength(1)
     expect(JSON.stringify(sample.reads()) + inspect([sample, sample.reads()], { depth: 9 })).not.toContain('secret')

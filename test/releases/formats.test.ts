@@ -3,7 +3,7 @@
 
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { instarVersion, isLaterRelease, toReleaseSeries, withRequiredRuntime, type Descriptor } from '@instar/core'
+import { instarVersion, isLaterRelease, toReleaseSeries, withMinimumInstarVersion, type Descriptor } from '@instar/core'
 import { expect, test } from 'vitest'
 import * as z from 'zod'
 import { bundleManifestSchema } from '../../packages/core/src/bundle/manifest.js'
@@ -11,7 +11,7 @@ import { descriptorSchema } from '../../packages/core/src/descriptor/descriptor.
 import { descriptorFeatures, type FormatFeature } from '../../packages/core/src/descriptor/features.js'
 import { classUpgrade, descriptor } from '../../packages/core/test/descriptors.js'
 import { addedSettings, storedConfigSchema } from '../../packages/node/src/operator/settings/stored-config.js'
-import { certificateSchema, confirmationSchema } from '../../packages/signer/src/admission/certificate.js'
+import { certificateSchema, witnessConfirmationSchema } from '../../packages/signer/src/admission/certificate.js'
 import { invitationSchema } from '../../packages/signer/src/admission/invitation.js'
 import { admissionSchemas } from '../../packages/signer/src/metadata/admission.js'
 import { haltOrderSchema } from '../../packages/signer/src/metadata/halt.js'
@@ -104,7 +104,7 @@ test('a descriptor needs the newest release among the features that it uses', ()
   ]
   const runtimeWith = (more: object): Descriptor['runtime'] => {
     const program = { files: {}, run: ['x'], config: [], ...more }
-    return withRequiredRuntime(descriptor([], { classes: [classUpgrade(1), classUpgrade(1, { program })] }), known)
+    return withMinimumInstarVersion(descriptor([], { classes: [classUpgrade(1), classUpgrade(1, { program })] }), known)
       .runtime
   }
   expect(runtimeWith({ endpoints: { web: { kind: 'tcp' } } })).toBe('>=0.0.0')
@@ -116,7 +116,7 @@ const frozen = {
   halt: haltOrderSchema,
   ...admissionSchemas,
   certificate: certificateSchema,
-  confirmation: confirmationSchema,
+  confirmation: witnessConfirmationSchema,
   invitation: invitationSchema,
   manifest: bundleManifestSchema
 }

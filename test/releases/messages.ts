@@ -2,12 +2,12 @@
 
 import { invariant, parseDescriptor, parseTicket, type Verdict } from '@instar/core'
 import { openAnnouncement } from '@instar/network'
-import { effectiveAdmissionRules, isPrivateNetwork, restoreTrust } from '@instar/signer'
+import { effectiveAdmissionRules, isPrivateNetwork, restoreTrustState } from '@instar/signer'
 import { decodeValue } from '@instar/simulator-runtime/codec'
 import { claimedSignerOf } from '../../packages/network/dist/overlay/announcement-envelope.js'
 import { decompress } from '../../packages/network/dist/overlay/compression.js'
 import { decodeMessageContainer } from '../../packages/network/dist/overlay/container.js'
-import { readHeadMessage } from '../../packages/network/dist/overlay/head-message.js'
+import { readTrustUpdateMessage } from '../../packages/network/dist/overlay/head-message.js'
 import { decodeSyncMessage } from '../../packages/network/dist/sync/messages.js'
 import { decodeRollCall } from '../../packages/network/dist/liveness/roll-call-streams.js'
 import { parseConnectionLabel } from '../../packages/gateway/dist/members/connection-label.js'
@@ -20,11 +20,11 @@ const readers = {
   announcement: (bytes, network) => accepted(openAnnouncement(bytes, network)),
   shortAnnouncement: bytes => ({ signer: claimedSignerOf(bytes) }),
   compressed: bytes => ({ plain: Buffer.from(decompress(bytes, Infinity)).toString('base64') }),
-  heads: bytes => accepted(readHeadMessage(accepted(decodeMessageContainer(bytes)))),
+  heads: bytes => accepted(readTrustUpdateMessage(accepted(decodeMessageContainer(bytes)))),
   sync: bytes => accepted(decodeSyncMessage(bytes)),
   descriptor: bytes => accepted(parseDescriptor(bytes)),
   trust(bytes, network) {
-    const trusted = restoreTrust(network, accepted(decodeMessageContainer(bytes)).parts)
+    const trusted = restoreTrustState(network, accepted(decodeMessageContainer(bytes)).parts)
     return { isPrivate: isPrivateNetwork(trusted), marked: [...effectiveAdmissionRules(trusted).support] }
   },
   tunnelLabel: bytes => parseConnectionLabel(bytes),

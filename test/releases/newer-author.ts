@@ -2,8 +2,8 @@
 
 import { join } from 'node:path'
 import { type Descriptor, type Json, sha256Hex, toCanonicalJson } from '@instar/core'
-import { readControlAccess } from '@instar/node/control'
-import { loadKeystore, nextVersionFields, type TrustState } from '@instar/signer'
+import { readControlApiAccess } from '@instar/node/control'
+import { buildNextDescriptorHeader, loadKeystore, type TrustState } from '@instar/signer'
 import { createControlClient } from '../../packages/cli/src/control/control-client.js'
 import { fetchVerifiedTrust } from '../../packages/cli/src/trust/fetch-trust.js'
 
@@ -12,7 +12,7 @@ import { fetchVerifiedTrust } from '../../packages/cli/src/trust/fetch-trust.js'
  * after each publication.
  */
 export async function createNewerAuthor(home: string, peer: string) {
-  const client = createControlClient(await readControlAccess(join(home, peer)))
+  const client = createControlClient(await readControlApiAccess(join(home, peer)))
   const keystore = await loadKeystore(join(home, 'keys'))
 
   /** Signs the next document of a role, with unknown data in the places that §16 allows. */
@@ -43,7 +43,7 @@ export async function createNewerAuthor(home: string, peer: string) {
     /** Publishes the next version. `change` gets the descriptors so far, and returns the fields of the new descriptor. */
     async publish(change: (earlier: readonly Descriptor[]) => object): Promise<void> {
       const { trusted, upgrades } = await fetchVerifiedTrust(client, Date.now())
-      const place = nextVersionFields(trusted.state)
+      const place = buildNextDescriptorHeader(trusted.state)
       const descriptor = toCanonicalJson({ ...change(upgrades.map(each => each.descriptor)), ...place })
       const entry = { length: descriptor.length, hashes: { sha256: sha256Hex(descriptor) } }
       const targets = await signNext(trusted.state, 'targets', { [`upgrades/${place.version}`]: entry })

@@ -4,12 +4,12 @@ import {
   previewCleanUp,
   satisfiesRuntime,
   sha256Hex,
-  withRequiredRuntime,
+  withMinimumInstarVersion,
   type ClassUpgrade,
   type Descriptor,
   type Program
 } from '@instar/core'
-import { planStepsPerMember, type ReleaseSource, type SourceVersionOptions } from '@instar/planner'
+import { predictMigrationStepsPerMember, type ReleaseSource, type SourceVersionOptions } from '@instar/planner'
 import { describe, expect, it } from 'vitest'
 import { listMigrationCommands } from '../../packages/program/src/processes/migrations.js'
 import type { ProgramJob } from '../../packages/program/src/launch/environment.js'
@@ -187,7 +187,7 @@ describe('a step', () => {
     const { descriptor } = await draft({}, [{ ...unchangedFolderSource, from: 3 }])
     // The drafting would inherit the accepted step.
     world.sign(first, { ...descriptor, steps: descriptor.steps!.map(each => ({ ...each, accepted: [] })) })
-    expect(planStepsPerMember(world.log, world.status(first))[0]?.plan.obstacle).toContain(
+    expect(predictMigrationStepsPerMember(world.log, world.status(first))[0]?.plan.obstacle).toContain(
       'does not read the step 1-step'
     )
     await take({ does: 'return', thenMs })
@@ -267,7 +267,7 @@ describe('a migration of Instar 0.3.0', () => {
       const [version, previous] = [world.log.length + 1, world.log.at(-1)!.chainId]
       const classes = upgrades.map(each => ({ ...plain.classes[0]!, program, transform: 'whole' as const, ...each }))
       world.sources.set(version, { ...world.sourcesAt(1), needs: [id] })
-      world.sign(first, withRequiredRuntime({ ...plain, version, previous, classes, ...fields }))
+      world.sign(first, withMinimumInstarVersion({ ...plain, version, previous, classes, ...fields }))
       world.pass(thenMs)
     }
     publish(channel === 'stable' ? {} : { channels: { [channel]: 1 } }, {

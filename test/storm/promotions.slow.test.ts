@@ -1,5 +1,5 @@
 // What `instar promote` asks, shows and refuses, and what a halt of the promoted version concerns.
-import { findVersionsRelatedToHalt, type ReleaseSource } from '@instar/planner'
+import { findVersionsToHaltTogether, type ReleaseSource } from '@instar/planner'
 import { expect, it } from 'vitest'
 import { toBuiltProgram } from './sources.js'
 import type { StormStep } from './steps.js'
@@ -71,7 +71,7 @@ it('lets a halt find the waiting promotion of a beta, and the other pending rele
     promote,
     release({ channel: 'beta', schedule: 'manual' }, 0)
   ])
-  const copies = () => findVersionsRelatedToHalt(2, author.knowledge(first))
+  const copies = () => findVersionsToHaltTogether(2, author.knowledge(first))
   expect(copies()).toEqual({ promotions: [3], others: [{ version: 4, steps: ['1-step'] }] })
   await take({ does: 'peer approve', back: 1, thenMs })
   expect(copies().promotions).toEqual([])

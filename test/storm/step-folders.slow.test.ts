@@ -6,7 +6,7 @@ import { writeProgramFiles } from '@instar/bundler'
 import { bundleFolderOf } from '@instar/node/control'
 import type { PlannerContext } from '@instar/planner'
 import { afterAll, beforeAll, expect, it } from 'vitest'
-import { buildProgramFolder } from '../../packages/cli/src/authoring/build-program.js'
+import { buildProgramFromFolder } from '../../packages/cli/src/authoring/build-program.js'
 import {
   type AuthoringContext,
   buildNextVersion,
@@ -14,7 +14,7 @@ import {
 } from '../../packages/cli/src/authoring/build-upgrade.js'
 import { resolveProgramSettings } from '../../packages/cli/src/authoring/program-folder.js'
 import type { Io } from '../../packages/cli/src/io.js'
-import type { ProgramCommandSettings } from '../../packages/cli/src/options/program.js'
+import type { ProgramCliSettings } from '../../packages/cli/src/options/program.js'
 import type { SimulatedAuthor } from './author.js'
 import { release, runStormSteps, thenMs } from './stories.js'
 
@@ -28,11 +28,11 @@ beforeAll(async () => {
 })
 afterAll(() => rm(cwd, { recursive: true }))
 
-const build = (settings: ProgramCommandSettings) =>
-  buildProgramFolder(resolveProgramSettings('app', { run: ['./serve', '{data}'], ...settings }), join(cwd, 'app'))
+const build = (settings: ProgramCliSettings) =>
+  buildProgramFromFolder(resolveProgramSettings('app', { run: ['./serve', '{data}'], ...settings }), join(cwd, 'app'))
 
 /** Builds the folder as the next release. Only a refusal can be tested, because the storm has no trust documents for a proposal. */
-function tryRelease(author: SimulatedAuthor, knowledge: PlannerContext, program: ProgramCommandSettings) {
+function tryRelease(author: SimulatedAuthor, knowledge: PlannerContext, program: ProgramCliSettings) {
   const view = { ...knowledge, published: { ...knowledge.published, prefetchPrograms: () => undefined } }
   const { nowMs, schedule, ...terms } = author.terms({})
   const options = { ...terms, schedule: schedule.strategy, data: 'peer', program }

@@ -5,7 +5,7 @@ import {
   createFailureReason,
   findInstarUpdate,
   findMonitoredVersion,
-  previousVersionOnPath,
+  previousVersionOnUpgradePath,
   toLocalTime,
   type CoreEvent,
   type Descriptor,
@@ -142,7 +142,7 @@ export class World {
 
   /** Returns the sources of the code that a version runs. An update of Instar keeps the code before it. */
   sourcesAt(version: number): AuthorSources {
-    return this.sources.get(version) ?? this.sourcesAt(previousVersionOnPath(this.log, {}, version))
+    return this.sources.get(version) ?? this.sourcesAt(previousVersionOnUpgradePath(this.log, {}, version))
   }
 
   machineOf(peer: SimulatedPeer): SimulatedMachine {

@@ -1,13 +1,13 @@
 import {
-  acceptInvitation,
   confirmCertificate,
+  createCertificateFromInvitation,
   createEmptyTrustState,
   createInvitation,
+  dropConfirmationByRevokedWitness,
   isCertificateRevoked,
   issueCertificate,
   parseCertificate,
   verifyCertificate,
-  withoutRevokedWitness,
   type TrustState
 } from '@instar/signer'
 import { generateKeyPair } from '@libp2p/crypto/keys'
@@ -15,7 +15,7 @@ import { peerIdFromPrivateKey } from '@libp2p/peer-id'
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { propertyRuns } from '../property-budget.js'
-import { excludedTargetPath, revokedTargetPath } from '../../packages/signer/src/metadata/admission.js'
+import { excludedPeersTargetPath, revokedSerialsTargetPath } from '../../packages/signer/src/metadata/admission.js'
 import {
   applyDocuments,
   createTestNetwork,
@@ -25,8 +25,8 @@ import {
 } from '../../packages/signer/test/network-kit.js'
 import {
   AdmissionChecker,
-  CachedVerification,
-  toAdmission
+  CachedCertificateVerification,
+  toPeerAdmission
 } from '../../packages/network/src/admission/admission-checker.js'
 
 const peer = '12D3KooWEyoppNCUx8Yx66oV9fJnriXwCcXwDDUA2kj6vnc6iDEp'
@@ -37,7 +37,7 @@ const witness = { peer: peerIdFromPrivateKey(key).toString(), sign: (bytes: Uint
 const terms = { network, peer, class: 'Set1', nowMs, lifeMs: 30 * dayMs, witnesses: [witness.peer] }
 const { bearer, invitation } = await createInvitation(terms, keys)
 const direct = await issueCertificate(terms, keys)
-const provisional = await acceptInvitation(bearer, terms)
+const provisional = await createCertificateFromInvitation(bearer, terms)
 const forged = Buffer.from(Buffer.from(direct).toString().replace('Set1', 'Set2'))
 const certificates = [
   direct,
@@ -52,9 +52,9 @@ const states = [
   state,
   createEmptyTrustState(network),
   { ...(await createTestNetwork({ admission: 1 })).state, network },
-  await changed(revokedTargetPath, { serials: [invitation.serial] }),
-  await changed(revokedTargetPath, { serials: [parseCertificate(direct, network).serial] }),
-  await changed(excludedTargetPath, { peers: [{ peer: witness.peer }] })
+  await changed(revokedSerialsTargetPath, { serials: [invitation.serial] }),
+  await changed(revokedSerialsTargetPath, { serials: [parseCertificate(direct, network).serial] }),
+  await changed(excludedPeersTargetPath, { peers: [{ peer: witness.peer }] })
 ]
 const toText = (bytes: Uint8Array): string => Buffer.from(bytes).toString('base64')
 
@@ -65,7 +65,7 @@ function judgeWithoutCache(trusted: TrustState, bytes: Uint8Array) {
   if (verdict.value.peer !== peer) return 'NotAdmitted'
   return isCertificateRevoked(trusted, verdict.value)
     ? 'CertificateRevoked'
-    : toAdmission(withoutRevokedWitness(trusted, verdict.value))
+    : toPeerAdmission(dropConfirmationByRevokedWitness(trusted, verdict.value))
 }
 
 test('cached and stored results equal a new verification, through revocations, other keys and restarts', () => {
@@ -73,11 +73,11 @@ test('cached and stored results equal a new verification, through revocations, o
   fc.assert(
     fc.property(fc.constantFrom(...certificates), steps, (bytes, history) => {
       let trusted = state
-      let verification = new CachedVerification()
+      let verification = new CachedCertificateVerification()
       const checker = new AdmissionChecker(() => trusted)
       for (const [index, restarts] of history) {
         trusted = states[index]!
-        if (restarts) verification = new CachedVerification(verification.verifiedUnder)
+        if (restarts) verification = new CachedCertificateVerification(verification.verifiedUnder)
         for (const cache of [verification, undefined]) {
           const judged = checker.evaluateAdmission({ peer, epoch: 1, certificate: toText(bytes), verification: cache })
           expect(judged.by === 'nothing' ? judged.code : judged).toEqual(judgeWithoutCache(trusted, bytes))
@@ -90,12 +90,12 @@ test('cached and stored results equal a new verification, through revocations, o
 
 test('a repeat reads no certificate, and a stored result skips the signatures', () => {
   const checker = new AdmissionChecker(() => state)
-  const verification = new CachedVerification()
+  const verification = new CachedCertificateVerification()
   const first = checker.evaluateAdmission({ peer, epoch: 1, certificate: toText(direct), verification })
   expect(
     checker.evaluateAdmission({ peer, epoch: 1, certificate: () => expect.fail('it was read'), verification })
   ).toBe(first)
-  const stored = new CachedVerification(verification.verifiedUnder)
+  const stored = new CachedCertificateVerification(verification.verifiedUnder)
   expect(checker.evaluateAdmission({ peer, epoch: 1, certificate: toText(forged), verification: stored }).by).toBe(
     'certificate'
   )

@@ -4,13 +4,13 @@ import { generateKeyPair } from '@libp2p/crypto/keys'
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'
 import { expect, it } from 'vitest'
 import {
-  acceptInvitation,
   confirmCertificate,
+  createCertificateFromInvitation,
   createEmptyTrustState,
   createInvitation,
   verifyCurrentCertificate
 } from '../../packages/signer/src/index.js'
-import { excludedTargetPath, revokedTargetPath } from '../../packages/signer/src/metadata/admission.js'
+import { excludedPeersTargetPath, revokedSerialsTargetPath } from '../../packages/signer/src/metadata/admission.js'
 import {
   applyDocuments,
   createTestNetwork,
@@ -29,7 +29,7 @@ const keys = keystore.keysFor('admission')
 const [witness, guest, thief] = [await createPeer(), await createPeer(), await createPeer()]
 const terms = { network, class: 'Set1', nowMs, lifeMs: 30 * dayMs, witnesses: [witness.peer] }
 const { bearer, invitation } = await createInvitation(terms, keys)
-const provisional = await acceptInvitation(bearer, { network, peer: guest.peer, nowMs })
+const provisional = await createCertificateFromInvitation(bearer, { network, peer: guest.peer, nowMs })
 const confirmed = (await confirmCertificate(state, provisional, witness, nowMs))!
 
 function inTenYears(bytes: Uint8Array, trusted = state): string {
@@ -53,7 +53,7 @@ it('another peer cannot confirm, even in the name of the witness', async () => {
 
 it('a confirmation fits no other certificate', async () => {
   const read = (bytes: Uint8Array) => JSON.parse(Buffer.from(bytes).toString()) as object
-  const other = await acceptInvitation(bearer, { network, peer: thief.peer, nowMs })
+  const other = await createCertificateFromInvitation(bearer, { network, peer: thief.peer, nowMs })
   expect(inTenYears(Buffer.from(JSON.stringify({ ...read(confirmed), ...read(other) })))).toBe('BadSignature')
 })
 
@@ -67,9 +67,9 @@ it('a verified invitation does not vouch for a changed copy, or under other admi
 })
 
 it.each([
-  ['its invitation is revoked', 'CertificateRevoked', revokedTargetPath, { serials: [invitation.serial] }],
-  ['its witness is revoked', 'CertificateExpired', excludedTargetPath, { peers: [{ peer: witness.peer }] }],
-  ['its witness is gone', 'accept', excludedTargetPath, { peers: [{ peer: witness.peer, upToEpoch: 1 }] }]
+  ['its invitation is revoked', 'CertificateRevoked', revokedSerialsTargetPath, { serials: [invitation.serial] }],
+  ['its witness is revoked', 'CertificateExpired', excludedPeersTargetPath, { peers: [{ peer: witness.peer }] }],
+  ['its witness is gone', 'accept', excludedPeersTargetPath, { peers: [{ peer: witness.peer, upToEpoch: 1 }] }]
 ])('if %s, a confirmed certificate gets the verdict %s', async (_what, expected, path, value) => {
   const trusted = applyDocuments(state, [await signAdmission(2, keys, [[path, { format: 1, ...value }]])])
   expect(inTenYears(confirmed, trusted)).toBe(expected)

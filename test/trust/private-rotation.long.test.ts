@@ -1,6 +1,6 @@
 import { writeFile } from 'node:fs/promises'
 import { LocalPeer } from '@instar/local-network'
-import { authorizedKeyIds, restoreTrust } from '@instar/signer'
+import { authorizedKeyIds, restoreTrustState } from '@instar/signer'
 import { expect, test } from 'vitest'
 import { fixtureModule } from '../fixtures/modules.js'
 import { AuthorWorkspace, quickReleaseOptions } from '../fixtures/releases.js'
@@ -10,7 +10,7 @@ test('the members of a private network find each other again after the admission
   const [first, present, absent] = await author.start(`--private --class ${fixtureModule('relay')}`, 3)
   await absent!.stop()
   const { documents } = await first.control.trustDocuments()
-  const [stolen] = authorizedKeyIds(restoreTrust((await first.status()).network, documents), 'admission')
+  const [stolen] = authorizedKeyIds(restoreTrustState((await first.status()).network, documents), 'admission')
 
   await author.succeed('keys create --role admission --keys door --no-passphrase')
   await writeFile(author.path('door.json'), await author.succeed('keys export --keys door'))

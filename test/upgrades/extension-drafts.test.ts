@@ -1,6 +1,6 @@
 // The planner with the types of real contracts. `zod/mini` has no JSON Schemas, so only the types show these changes.
 import { summarizeContract } from '@instar/bundler/contracts'
-import { additionsTextLengthMax } from '@instar/core'
+import { extensionDescriptionLengthMax } from '@instar/core'
 import { computeReleasePosition, draftUpgrade, hashContract, type BuiltClass } from '@instar/planner'
 import { command, defineContract } from '@instar/simulator-runtime'
 import { expect, it } from 'vitest'
@@ -68,7 +68,7 @@ it('counts the additions that do not fit into the descriptor', async () => {
   const many = Object.fromEntries(Array.from({ length: 99 }, (_, i) => [`label${i}`, label]))
   const { adds = '' } = await draft(classWith(taking({ name, ...many })))
   expect(adds).toMatch(/^the field .*, \d+ more additions$/)
-  expect(adds.length).toBeLessThanOrEqual(additionsTextLengthMax)
+  expect(adds.length).toBeLessThanOrEqual(extensionDescriptionLengthMax)
 })
 
 it('does not repeat the transform of an upgrade that is released again', async () => {

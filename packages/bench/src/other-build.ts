@@ -13,7 +13,7 @@ export type InstarBuild = typeof localNetwork & {
   readonly fixture: (name: string) => string
 }
 
-export const ownCloneDirectory = join(import.meta.dirname, '../../..')
+export const thisRepositoryRoot = join(import.meta.dirname, '../../..')
 const otherBuild = 'other build'
 
 /** Returns the label for results that were measured in another checkout of Instar (`--against`). */
@@ -41,13 +41,13 @@ export function compareWithOtherBuild({
 }
 
 /** Loads the built code of a clone of Instar, by default of this clone. */
-export async function loadInstarBuild(clone = ownCloneDirectory): Promise<InstarBuild> {
+export async function loadInstarBuild(clone = thisRepositoryRoot): Promise<InstarBuild> {
   const fixture = (name: string): string => join(clone, `packages/bench/dist/fixtures/${name}.js`)
   return { ...(await importFromClone<typeof localNetwork>(clone, 'local-network/dist/index.js')), clone, fixture }
 }
 
 /** Returns the benchmark subjects to compare: one for this build of Instar, and one for the clone that `--against` names, if any. */
-export async function createSubjectPerBuild(
+export async function loadBuildsToCompare(
   name: string,
   against?: string
 ): Promise<{ name: string; build: InstarBuild }[]> {

@@ -24,7 +24,7 @@ import { createProjectFileValidator } from './project-files.js'
 import { extractAuthorCode } from './source-map.js'
 
 /** The options for bundling a module's assets, such as the files of its web page. */
-export interface AssetsInit extends Omit<BuildBundleInit, 'outDir'> {
+export interface AddAssetsToBundleInit extends Omit<BuildBundleInit, 'outDir'> {
   /** The folder of the assets, relative to the folder of `entry`. */
   readonly folder: string
   /** The file that defines the class, relative to the folder of `entry`. Default: `entry`. */
@@ -42,7 +42,10 @@ const privateKeyPattern = /^-----BEGIN [A-Z ]*PRIVATE KEY-----\r?\n[\w+/]{40}/m
  *
  * @throws InstarError BundleBuildFailed
  */
-export async function addAssetsToBundle({ entry, files }: BuiltBundle, init: AssetsInit): Promise<BuiltBundle> {
+export async function addAssetsToBundle(
+  { entry, files }: BuiltBundle,
+  init: AddAssetsToBundleInit
+): Promise<BuiltBundle> {
   const base = realpathSync(dirname(resolve(init.entry)))
   const folder = resolve(base, init.folder)
   try {
@@ -87,7 +90,7 @@ export function mayHaveAssets({ entry, files }: BuiltBundle): boolean {
 }
 
 /** Builds the assets, and returns the files that a peer's HTTP gateway serves, sorted by path. */
-async function buildAssets(root: string, init: AssetsInit) {
+async function buildAssets(root: string, init: AddAssetsToBundleInit) {
   const found = loadFolder(root, init)
   const prefix = `${pinnedAssetUrlPrefix}${assetsIdPlaceholder}`
   const pages = [...found].flatMap(([path, bytes]) =>
@@ -118,7 +121,7 @@ async function buildAssets(root: string, init: AssetsInit) {
  * Loads the files below `root` into a map that is keyed by URL path. Skips hidden files and installed packages, and throws if a file
  * probably holds a secret.
  */
-function loadFolder(root: string, { entry, onFolder }: AssetsInit): Map<string, Buffer> {
+function loadFolder(root: string, { entry, onFolder }: AddAssetsToBundleInit): Map<string, Buffer> {
   const validateFile = createProjectFileValidator(resolve(entry))
   const files = new Map<string, Buffer>()
   let bytesTotal = 0

@@ -5,7 +5,7 @@ import { build, type BuildFailure, type BuildOptions, type BuildResult, type Plu
 import { bundleBytesMax, encodeBundleManifest, InstarError } from '@instar/core'
 import { writeBundle, type Bundle } from './bundle-files.js'
 import { computeNativeSha256, createSingleFileManifest } from './file-hashes.js'
-import { createProjectFilesOnlyPlugin, listInstarModuleFolders } from './project-files.js'
+import { createImportRestrictionPlugin, listInstarModuleFolders } from './project-files.js'
 import { createProtoModulesPlugin } from './proto-modules.js'
 import { ignoreInputSourceMapsPlugin, toSourceMapComment } from './source-map.js'
 
@@ -130,7 +130,7 @@ export async function runEsbuild(source: string, options: BuildOptions): Promise
       // Short lines make the positions in stack traces useful.
       lineLimit: 160,
       ...options,
-      plugins: [createProjectFilesOnlyPlugin(source), ...(options.plugins ?? [])],
+      plugins: [createImportRestrictionPlugin(source), ...(options.plugins ?? [])],
       outfile: 'bundle.mjs',
       write: false,
       metafile: true

@@ -7,7 +7,7 @@ const overlapBytes = 1024
  * Finds the files of a release that contain the absolute path of their build folder, as the scripts of a conda environment do. Such a
  * release may work only on its author's machine, where it would use unsigned files.
  */
-export class BuildPathScanner {
+export class HardcodedBuildPathScanner {
   readonly #folders: readonly string[]
   readonly #found = new Map<string, string>()
   readonly #interpreters = new Map<string, string>()

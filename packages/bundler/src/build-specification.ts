@@ -3,7 +3,7 @@ import { resolve } from 'node:path'
 import { build, type BuildFailure, type Plugin } from 'esbuild'
 import { InstarError, messageOf } from '@instar/core'
 import { createBaseCompilerOptions } from './build-bundle.js'
-import { createProjectFilesOnlyPlugin } from './project-files.js'
+import { createImportRestrictionPlugin } from './project-files.js'
 
 /** Leaves `@instar/check` out of the built module, because the specification and the checker must share one instance of that package. */
 const externalCheckPackagePlugin: Plugin = {
@@ -27,7 +27,7 @@ export async function buildSpecification(entry: string, outFile: string): Promis
   try {
     await build({
       ...createBaseCompilerOptions(source),
-      plugins: [externalCheckPackagePlugin, createProjectFilesOnlyPlugin(source)],
+      plugins: [externalCheckPackagePlugin, createImportRestrictionPlugin(source)],
       outfile: outFile
     })
   } catch (cause) {

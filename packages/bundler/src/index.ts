@@ -1,5 +1,5 @@
 export { withReleaseFolder } from './archive.js'
-export { addAssetsToBundle, mayHaveAssets, type AssetsInit } from './assets.js'
+export { addAssetsToBundle, mayHaveAssets, type AddAssetsToBundleInit } from './assets.js'
 export {
   buildBundle,
   createModuleBundle,
@@ -11,7 +11,7 @@ export { buildScheduleBundle, toScheduleEntryName } from './build-schedule.js'
 export { buildSpecification } from './build-specification.js'
 export { loadBundleManifest, readBundle, verifyBundle, writeBundle, type Bundle } from './bundle-files.js'
 export { compareContracts, type ContractSummary } from './contract-facts.js'
-export { inspectModule, prepareInspection, type PreparedInspection } from './inspect-module.js'
+export { inspectModule, prepareModuleInspection, type PreparedModuleInspection } from './inspect-module.js'
 export { computeNativeSha256, hashFile } from './file-hashes.js'
 export type { DeclaredCallSummary, ModuleMetadata } from './module-metadata.js'
 export type { ProgramMetadata } from './program-metadata.js'

@@ -2,10 +2,10 @@ import { dirname, isAbsolute, join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import type { ClassDefinition, UpgradeDefinition } from '@instar/simulator-runtime'
 import { describeConfinedFailure, installSourceMappedTraces, lockDown } from '@instar/simulator-runtime/confinement'
-import { extractModuleMetadata, type InspectReply, type ModuleMetadata } from './module-metadata.js'
+import { extractModuleMetadata, type ModuleInspectionReply, type ModuleMetadata } from './module-metadata.js'
 
 /** Imports a module and summarizes its default export. Runs in the child process that `inspectModule` starts. */
-async function inspect(): Promise<InspectReply> {
+async function inspect(): Promise<ModuleInspectionReply> {
   try {
     const module = (await import(url)) as { default: ClassDefinition | UpgradeDefinition }
     const facts = { ...extractModuleMetadata(module.default), ...locateAssets(module.default) }

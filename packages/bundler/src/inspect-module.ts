@@ -4,7 +4,7 @@ import { fileURLToPath } from 'node:url'
 import { InstarError } from '@instar/core'
 import { forkConfined } from '@instar/simulator-runtime/confinement'
 import { addDetectedCapabilities } from './capabilities.js'
-import type { InspectReply, ModuleMetadata } from './module-metadata.js'
+import type { ModuleInspectionReply, ModuleMetadata } from './module-metadata.js'
 
 const ownPackage = fileURLToPath(new URL('..', import.meta.url))
 /**
@@ -30,11 +30,11 @@ export async function inspectModule(
   path: string,
   options: { readonly timeoutMs?: number } = {}
 ): Promise<ModuleMetadata> {
-  return prepareInspection(path).run(options.timeoutMs)
+  return prepareModuleInspection(path).run(options.timeoutMs)
 }
 
 /** A child process that has been started in advance to inspect one module. Call `run` or `cancel`, or the process keeps waiting. */
-export interface PreparedInspection {
+export interface PreparedModuleInspection {
   /** Inspects the module, as {@link inspectModule} does. Call this at most once. */
   readonly run: (timeoutMs?: number) => Promise<ModuleMetadata>
   readonly cancel: () => void
@@ -44,16 +44,16 @@ export interface PreparedInspection {
  * Starts the process of {@link inspectModule} in advance, because starting it takes longer than the inspection. The module need not exist
  * yet, but its folder must.
  */
-export function prepareInspection(path: string): PreparedInspection {
+export function prepareModuleInspection(path: string): PreparedModuleInspection {
   const module = resolve(path)
-  const outcome: { reply?: InspectReply; late?: boolean } = {}
+  const outcome: { reply?: ModuleInspectionReply; late?: boolean } = {}
   const child = forkConfined({
     module: childModule,
     args: [module],
     package: ownPackage,
     read: [dirname(module)],
     heapMiB,
-    onMessage: message => (outcome.reply = message as InspectReply)
+    onMessage: message => (outcome.reply = message as ModuleInspectionReply)
   })
   const cancel = (): void => void child.process.kill('SIGKILL')
   return { run, cancel }

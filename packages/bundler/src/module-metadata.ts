@@ -6,7 +6,7 @@ import {
   type SimulationModel,
   type StateKind,
   type TransformKind,
-  validateDrops,
+  validateDeclaredLosses,
   validateHealthPolicy
 } from '@instar/core'
 import type {
@@ -76,7 +76,7 @@ export interface DeclaredCallSummary {
   readonly version?: number
 }
 
-export type InspectReply = { readonly facts: ModuleMetadata } | { readonly flaw: string }
+export type ModuleInspectionReply = { readonly facts: ModuleMetadata } | { readonly flaw: string }
 
 /**
  * Extracts the metadata from a module's default export. `instanceof` would not work here, because each bundle contains its own copy of
@@ -213,7 +213,7 @@ function inspectReverse({ reverse, map }: Partial<UpgradeDefinition>): Pick<Modu
 
 function inspectDrops({ drops }: Partial<UpgradeDefinition>): Pick<ModuleMetadata, 'drops'> {
   if (drops === undefined) return {}
-  const problem = validateDrops(drops)
+  const problem = validateDeclaredLosses(drops)
   if (problem !== undefined) throw new TypeError(`its list \`drops\` is not valid: ${problem}`)
   return { drops }
 }

@@ -2,7 +2,7 @@ import { realpathSync } from 'node:fs'
 import { basename, dirname, join, relative, resolve, sep } from 'node:path'
 import { build, type OutputFile, type Plugin } from 'esbuild'
 import { createSourceReporterPlugin, toBuildFailedError, type BuildBundleInit } from './build-bundle.js'
-import { createProjectFilesOnlyPlugin, listInstarModuleFolders } from './project-files.js'
+import { createImportRestrictionPlugin, listInstarModuleFolders } from './project-files.js'
 
 interface PageScriptsInit extends Omit<BuildBundleInit, 'outDir'> {
   /** The absolute path of the assets. */
@@ -49,7 +49,7 @@ export async function compilePageScripts(init: PageScriptsInit): Promise<Map<str
     chunkNames: 'chunk.[hash]',
     loader: Object.fromEntries(copiedTypes.map(type => [`.${type}`, 'file'])),
     nodePaths: listInstarModuleFolders(),
-    plugins: [keepAbsoluteUrls, createProjectFilesOnlyPlugin(entry), createSourceReporterPlugin(init.onSource)],
+    plugins: [keepAbsoluteUrls, createImportRestrictionPlugin(entry), createSourceReporterPlugin(init.onSource)],
     logLevel: 'silent'
   }).catch((cause: unknown) => {
     throw toBuildFailedError(root, cause)

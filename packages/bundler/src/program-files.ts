@@ -13,7 +13,7 @@ import {
 } from '@instar/core'
 import { isInsideFolder } from '@instar/disk'
 import { withReleaseFolder } from './archive.js'
-import { BuildPathScanner } from './build-path-scanner.js'
+import { HardcodedBuildPathScanner } from './build-path-scanner.js'
 import type { Bundle } from './bundle-files.js'
 import { computeNativeSha256, hashFile } from './file-hashes.js'
 import { createProjectFileValidator, isReadableByOthers } from './project-files.js'
@@ -63,7 +63,7 @@ export async function readProgramFiles(named: string, module?: string): Promise<
       module === undefined ? undefined : createProjectFileValidator(module, !isFolder && isReadableByOthers(module))
     const problem = isFolder ? undefined : validateFile?.(source)
     if (problem !== undefined) throw new Error(problem)
-    const search = new BuildPathScanner(isFolder ? [resolve(path), source] : [])
+    const search = new HardcodedBuildPathScanner(isFolder ? [resolve(path), source] : [])
     const { manifest, ownerOnly } = await withReleaseFolder(source, folder =>
       scanFolder(folder, search, isFolder ? validateFile : undefined)
     )
@@ -118,7 +118,7 @@ function createPrivateFolderCheck(root: string): (path: string) => boolean {
 
 async function scanFolder(
   folder: string,
-  search: BuildPathScanner,
+  search: HardcodedBuildPathScanner,
   validateFile?: (path: string, found: Stats) => string | undefined
 ): Promise<{ readonly manifest: BundleManifest; readonly ownerOnly: ReadonlySet<string> }> {
   const ownerOnly = new Set<string>()

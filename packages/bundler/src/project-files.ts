@@ -21,7 +21,7 @@ export function listInstarModuleFolders(): string[] {
  *
  * @param source absolute path of the module
  */
-export function createProjectFilesOnlyPlugin(source: string): Plugin {
+export function createImportRestrictionPlugin(source: string): Plugin {
   const validateFile = createProjectFileValidator(source)
   return {
     name: 'only-project-files',

@@ -4,8 +4,13 @@ import { join } from 'node:path'
 import { assertNodeVersion, omitUndefined } from '@instar/core'
 import type { ArgumentsByMethod } from './arguments/call-pools.js'
 import type { CallsSpecification } from './calls-specification.js'
-import { emptyCheckCoverage, mergeCoverage } from './coverage/gaps.js'
-import { fromTestPath, InProcessHistoryChecker, type GeneratedTest, type HistoryChecker } from './history-checker.js'
+import { emptyTestCoverage, mergeCoverage } from './coverage/gaps.js'
+import {
+  InProcessHistoryChecker,
+  resolveGeneratedTestId,
+  type GeneratedTest,
+  type HistoryChecker
+} from './history-checker.js'
 import type { NetworkSpecification } from './network-specification.js'
 import { determinismAdvice, type CheckCounts, type CheckFailure, type CheckReport } from './report.js'
 import type { Specification } from './specification.js'
@@ -125,7 +130,7 @@ async function runCheckInFolder(folder: string, init: CheckUpgradeInit, seed: nu
 
 function planGeneratedTests({ budget = {}, path }: CheckUpgradeInit, hasNetwork: boolean): readonly GeneratedTest[] {
   if (path !== undefined) {
-    const unit = fromTestPath(path)
+    const unit = resolveGeneratedTestId(path)
     if (unit.kind !== 'network' || hasNetwork) return [unit]
     throw new TypeError(`The path ${path} is a history of a network. Add the specification that defines the network.`)
   }
@@ -186,7 +191,7 @@ async function runGeneratedTests(
   const timeMs = init.budget?.timeMs ?? defaultBudget.timeMs
   const startMs = performance.now()
   let next = 0
-  let coverage = emptyCheckCoverage
+  let coverage = emptyTestCoverage
   let unrepeated: CheckFailure | undefined
   const failures: FailedTest[] = []
   await Promise.all(

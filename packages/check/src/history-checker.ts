@@ -2,7 +2,7 @@ import { join } from 'node:path'
 import { invariant } from '@instar/core'
 import { createSeededRandom } from '@instar/simulator-runtime/internal'
 import type { ArgumentsByMethod } from './arguments/call-pools.js'
-import { emptyCheckCoverage } from './coverage/gaps.js'
+import { emptyTestCoverage } from './coverage/gaps.js'
 import { defaultTimeZone, runInTimeZone } from './history/clock.js'
 import { HistoryGenerator } from './history/generate.js'
 import { checkConvertersInMemory } from './history/check-converters.js'
@@ -11,7 +11,7 @@ import { formatHistoryTranscript, type HistoryResult } from './history/result.js
 import { shrinkHistory } from './history/shrink.js'
 import type { TestHistory } from './history/steps.js'
 import { runNetworkHistory, type NetworkHistoryResult } from './network/run-network.js'
-import { generateScenario, shrinkScenario, type NetworkScenario } from './network/scenario.js'
+import { generateNetworkScenario, shrinkNetworkScenario, type NetworkScenario } from './network/scenario.js'
 import { deriveHistorySeed } from './random.js'
 import type { SampleCallSource } from './reference/equivalent-calls.js'
 import { areEqualValues } from './plain-values.js'
@@ -75,12 +75,12 @@ const reloadPeriod = 10
  */
 const singleMemberPeriod = 13
 
-export function formatTestPath({ kind, number }: GeneratedTest): string {
+export function formatGeneratedTestId({ kind, number }: GeneratedTest): string {
   return `${{ rehearsal: 's', history: '', network: 'n' }[kind]}${number}`
 }
 
 /** Returns the generated test that an id identifies. A report gives this id in its `path` field. @throws TypeError if the text is not such an id */
-export function fromTestPath(path: string): GeneratedTest {
+export function resolveGeneratedTestId(path: string): GeneratedTest {
   const [, kind, digits] = /^([sn]?)(\d+)$/.exec(path) ?? []
   if (digits === undefined) throw new TypeError(`${path} is not a path from a report.`)
   return { kind: kind === 's' ? 'rehearsal' : kind === 'n' ? 'network' : 'history', number: Number(digits) }
@@ -110,12 +110,12 @@ export class InProcessHistoryChecker implements HistoryChecker {
         calls,
         events,
         coverage,
-        failure: failure && { ...failure, seed: this.#init.seed, path: formatTestPath(unit) }
+        failure: failure && { ...failure, seed: this.#init.seed, path: formatGeneratedTestId(unit) }
       }
     }
     const { specifications, derived } = this.#init.lineage
     if (unit.kind === 'rehearsal' && specifications.size + derived.size === 0)
-      return { calls: 0, events: 0, coverage: emptyCheckCoverage, failure: undefined }
+      return { calls: 0, events: 0, coverage: emptyTestCoverage, failure: undefined }
     const result = await this.#run(unit, await this.#generateHistory(unit))
     const { calls, events, coverage } = result
     return { calls, events, coverage, failure: this.#toCheckFailure(unit, result) }
@@ -152,13 +152,13 @@ export class InProcessHistoryChecker implements HistoryChecker {
     if (failure === undefined) return undefined
     let shortest = failure
     const endMs = performance.now() + networkShrinkTimeoutMs
-    await shrinkScenario(ran, async simpler => {
+    await shrinkNetworkScenario(ran, async simpler => {
       const result = performance.now() > endMs ? undefined : await this.#runNetwork(unit, simpler)
       if (result?.failure?.kind !== failure.kind) return undefined
       shortest = result.failure
       return result.ran
     })
-    return { ...shortest, seed: this.#init.seed, path: formatTestPath(unit) }
+    return { ...shortest, seed: this.#init.seed, path: formatGeneratedTestId(unit) }
   }
 
   #runNetwork(unit: GeneratedTest, given?: NetworkScenario): Promise<NetworkHistoryResult> {
@@ -167,7 +167,7 @@ export class InProcessHistoryChecker implements HistoryChecker {
     invariant(specification !== undefined, 'only a check with a network has histories of a network')
     const scenario =
       given ??
-      generateScenario(
+      generateNetworkScenario(
         lineage.versions,
         specification,
         createSeededRandom(deriveHistorySeed(Math.imul(seed, 65_537), unit.number))
@@ -208,7 +208,7 @@ export class InProcessHistoryChecker implements HistoryChecker {
       ...result.flaw,
       transcript: formatHistoryTranscript(result),
       seed: this.#init.seed,
-      path: formatTestPath(unit)
+      path: formatGeneratedTestId(unit)
     }
   }
 }

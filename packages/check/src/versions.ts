@@ -3,7 +3,7 @@ import {
   compareContractTypes,
   deriveExtension,
   serialiseContractTypes,
-  UnexplainedDifferences,
+  UnexplainedDifferencesError,
   type DerivedSimulations
 } from '@instar/simulator-runtime/derive'
 import {
@@ -27,7 +27,7 @@ export type VersionDefinitions = TestVersions
 export type CheckedClass = ClassDefinition & { readonly members: readonly string[] }
 
 /** A derived upgrade, or an extension (an upgrade that only adds to the contract). Instar generates the simulation objects of both. */
-export interface DerivedUpgradeStep extends DerivedSimulations {
+export interface DerivedUpgradeOrExtension extends DerivedSimulations {
   /** The version that this upgrade or extension leads to. */
   readonly version: number
   readonly isExtension: boolean
@@ -51,7 +51,7 @@ export interface CheckedVersions {
    * The derived upgrades and extensions, by version. An upgrade with a specification is left out, because the check then uses the
    * specification instead.
    */
-  readonly derived: ReadonlyMap<number, DerivedUpgradeStep>
+  readonly derived: ReadonlyMap<number, DerivedUpgradeOrExtension>
   /** The versions that need a specification and have none. */
   readonly unspecified: readonly number[]
 }
@@ -96,7 +96,7 @@ export function prepareCheckedVersions(
         areSameContracts(each.from, specification.from) &&
         // A derived upgrade often has the same method names as the upgrade after it. So compare the types too, in order to match the
         // specification to the right upgrade.
-        (each.derivation === undefined ? areSameContracts : haveSameTypes)(each.to.contract, specification.to)
+        (each.derivation === undefined ? areSameContracts : haveSameContractTypes)(each.to.contract, specification.to)
     )
     if (at === -1) {
       throw new TypeError(
@@ -120,10 +120,10 @@ export function prepareCheckedVersions(
 function assertNoChangedTypes(old: Contract, next: Contract): void {
   const { differences } = compareContractTypes(serialiseContractTypes(old), serialiseContractTypes(next))
   if (areSameContracts(old, next) && differences.some(each => !each.isUncertain))
-    throw new UnexplainedDifferences(differences)
+    throw new UnexplainedDifferencesError(differences)
 }
 
-function toDerivedStep(versions: VersionDefinitions, version: number): DerivedUpgradeStep | undefined {
+function toDerivedStep(versions: VersionDefinitions, version: number): DerivedUpgradeOrExtension | undefined {
   const definition = versions[version - 1]
   if (definition?.instar === 'class')
     return {
@@ -136,13 +136,13 @@ function toDerivedStep(versions: VersionDefinitions, version: number): DerivedUp
 }
 
 /** Returns whether two contracts have the same methods and types, as far as their validators can be inspected. */
-export function haveSameTypes(a: Contract, b: Contract): boolean {
+export function haveSameContractTypes(a: Contract, b: Contract): boolean {
   const { additions, differences } = compareContractTypes(serialiseContractTypes(a), serialiseContractTypes(b))
   return areSameContracts(a, b) && additions.length === 0 && differences.every(each => each.isUncertain)
 }
 
 function findRevision(classes: CheckedVersions['classes'], contract: Contract): number {
-  const [revision] = [...classes].find(([, each]) => haveSameTypes(each.contract, contract)) ?? []
+  const [revision] = [...classes].find(([, each]) => haveSameContractTypes(each.contract, contract)) ?? []
   if (revision !== undefined) return revision
   throw new TypeError(
     `defineCalls names ${formatContract(contract)}, which no version has. Give it a checked version's contract.`
@@ -206,7 +206,7 @@ function formatContract(contract: Contract): string {
 }
 
 /** Returns the author's code that restores the old state after a failed trial (§8). Returns `undefined` if the upgrade has none. */
-export function reverseDefinitionOf(
+export function findReverseTransformDefinition(
   definition: ClassDefinition | UpgradeDefinition | undefined
 ): ReverseDefinition | undefined {
   return definition?.instar === 'upgrade' ? definition.reverse : undefined
@@ -218,5 +218,5 @@ export function reverseDefinitionOf(
  */
 export function hasLosslessRollback(definition: ClassDefinition | UpgradeDefinition | undefined): boolean {
   if (definition?.instar === 'upgrade' && definition.map !== undefined) return true
-  return isStatePreservingVersion(definition) && reverseDefinitionOf(definition) === undefined
+  return isStatePreservingVersion(definition) && findReverseTransformDefinition(definition) === undefined
 }

@@ -4,26 +4,26 @@ import type { Command, Option } from 'commander'
 // there are none, it offers file names. The scripts contain no command names, so an installed script still works after an update of Instar.
 
 /** The first argument with which a completion script calls `instar`. */
-export const completionArgument = '__complete'
+export const shellCompletionArgument = '__complete'
 
 /** The lines of the completion script for each shell. */
-export const completionScripts: ReadonlyMap<string, readonly string[]> = new Map(
+export const shellCompletionScripts: ReadonlyMap<string, readonly string[]> = new Map(
   Object.entries({
     bash: [
       '# Add to ~/.bashrc: source <(instar --completion bash)',
-      `_instar() { COMPREPLY=($(instar ${completionArgument} "\${COMP_WORDS[@]:1:COMP_CWORD}" 2>/dev/null)); }`,
+      `_instar() { COMPREPLY=($(instar ${shellCompletionArgument} "\${COMP_WORDS[@]:1:COMP_CWORD}" 2>/dev/null)); }`,
       'complete -o default -F _instar instar'
     ],
     zsh: [
       '# Add to ~/.zshrc, after compinit: source <(instar --completion zsh)',
-      `_instar() { compadd -- $(instar ${completionArgument} "\${(@)words[2,CURRENT]}" 2>/dev/null) || _files }`,
+      `_instar() { compadd -- $(instar ${shellCompletionArgument} "\${(@)words[2,CURRENT]}" 2>/dev/null) || _files }`,
       'compdef _instar instar'
     ],
     fish: [
       '# Add to ~/.config/fish/config.fish: instar --completion fish | source',
       'function __instar',
       '  set -l word (commandline -ct)',
-      `  instar ${completionArgument} (commandline -opc)[2..] "$word" 2>/dev/null | string match -e ""; or __fish_complete_path "$word"`,
+      `  instar ${shellCompletionArgument} (commandline -opc)[2..] "$word" 2>/dev/null | string match -e ""; or __fish_complete_path "$word"`,
       'end',
       'complete -c instar -f -a "(__instar)"'
     ]
@@ -31,7 +31,7 @@ export const completionScripts: ReadonlyMap<string, readonly string[]> = new Map
 )
 
 /** Returns the subcommands, options or values that can complete the last argument. `words` are the arguments typed after `instar`. */
-export function listCompletions(program: Command, words: readonly string[]): readonly string[] {
+export function listShellCompletions(program: Command, words: readonly string[]): readonly string[] {
   const last = words.at(-1) ?? ''
   let command = program
   const options = [...program.options]

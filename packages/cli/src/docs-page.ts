@@ -33,8 +33,8 @@ export function listCommandTree(command: Command): readonly Command[] {
 }
 
 /** Returns the full name of a command, for example `instar upgrade build`. */
-export function fullCommandName(command: Command): string {
-  return command.parent === null ? command.name() : `${fullCommandName(command.parent)} ${command.name()}`
+export function formatFullCommandName(command: Command): string {
+  return command.parent === null ? command.name() : `${formatFullCommandName(command.parent)} ${command.name()}`
 }
 
 /** Returns the text of `--help --all`, or of `--help` alone. */
@@ -51,5 +51,5 @@ export function renderHelpText(command: Command, all = true): string {
 }
 
 function formatCommandSection(command: Command): string {
-  return [`## ${fullCommandName(command)}`, '', '```', renderHelpText(command).trimEnd(), '```', ''].join('\n')
+  return [`## ${formatFullCommandName(command)}`, '', '```', renderHelpText(command).trimEnd(), '```', ''].join('\n')
 }

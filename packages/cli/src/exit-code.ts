@@ -30,8 +30,8 @@ const refusedErrorCodes = new Set([
 
 export function errorToExitCode(thrown: unknown): number {
   if (thrown instanceof CommanderError) return thrown.exitCode === 0 ? exitCodes.done[0] : exitCodes.usage[0]
-  if (thrown instanceof SignaturesNeeded) return exitCodes.unsigned[0]
-  if (thrown instanceof Refused) return exitCodes.refused[0]
+  if (thrown instanceof SignaturesNeededError) return exitCodes.unsigned[0]
+  if (thrown instanceof CommandRefusedError) return exitCodes.refused[0]
   if (!(thrown instanceof InstarError) && !(thrown instanceof CallError)) return exitCodes.failed[0]
   if (usageErrorCodes.has(thrown.code)) return exitCodes.usage[0]
   if (unreachableErrorCodes.has(thrown.code)) return exitCodes.unreachable[0]
@@ -39,13 +39,13 @@ export function errorToExitCode(thrown: unknown): number {
 }
 
 /** Thrown if the user answers no, or if the peer rejects a document. */
-export class Refused extends Error {
+export class CommandRefusedError extends Error {
   override readonly name = 'Refused'
   readonly code = 'Refused'
 }
 
 /** Thrown if a change needs signatures that the user's keystore cannot give. */
-export class SignaturesNeeded extends Error {
+export class SignaturesNeededError extends Error {
   override readonly name = 'SignaturesNeeded'
   readonly code = 'SignaturesNeeded'
 }
@@ -54,7 +54,7 @@ export class SignaturesNeeded extends Error {
  * Thrown after a command has printed its result, if that result shows a problem or the command did not achieve its effect. The command then
  * exits with code 1.
  */
-export class CheckFailed extends Error {
+export class CheckFailedError extends Error {
   override readonly name = 'CheckFailed'
   readonly code = 'CheckFailed'
 }

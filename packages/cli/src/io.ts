@@ -1,5 +1,5 @@
 import type { OutputLines, TextStyle } from './output/lines.js'
-import type { PeerNames } from './output/peer-names.js'
+import type { PeerNameCache } from './output/peer-names.js'
 
 /**
  * What a command needs from its process: the terminal, the environment and the clock. Tests pass a fake. This interface prints all texts
@@ -63,7 +63,7 @@ export interface Io extends Omit<ProcessIo, 'out' | 'err' | 'openPage'>, Command
 /** Prints text for people, or results as JSON for scripts. */
 export interface CommandOutput {
   readonly isJson: boolean
-  readonly names: PeerNames
+  readonly names: PeerNameCache
   /** Prints human-readable text. Prints nothing with `--json`. */
   line: (text?: OutputLines) => void
   /** Prints a result: with `--json` the record, otherwise the text. If `text` is omitted, the result is printed only with `--json`. */

@@ -1,7 +1,7 @@
 import { createRequire } from 'node:module'
 import { CommanderError } from 'commander'
 import { CliCommand } from './command.js'
-import { completionScripts } from './completion.js'
+import { shellCompletionScripts } from './completion.js'
 import type { Io } from './io.js'
 import { parseDuration } from './options/values.js'
 import type { OutputLines } from './output/lines.js'
@@ -206,7 +206,7 @@ export async function createCliProgram(io: Io, argv?: readonly string[]): Promis
     )
   program.hints = hints
   program.on('option:completion', (shell: string) => {
-    io.out(completionScripts.get(shell) ?? program.error('error: the shell must be bash, zsh or fish'))
+    io.out(shellCompletionScripts.get(shell) ?? program.error('error: the shell must be bash, zsh or fish'))
     throw new CommanderError(0, 'instar.completion', shell)
   })
 

@@ -2,8 +2,8 @@ import { CallError, formatCount, InstarError, messageOf } from '@instar/core'
 import type { OpenQuestionsError } from '@instar/planner'
 import { CommanderError } from 'commander'
 import { quote } from 'shlex'
-import { completionArgument, listCompletions } from './completion.js'
-import { CheckFailed, errorToExitCode, Refused, SignaturesNeeded } from './exit-code.js'
+import { listShellCompletions, shellCompletionArgument } from './completion.js'
+import { CheckFailedError, CommandRefusedError, errorToExitCode, SignaturesNeededError } from './exit-code.js'
 import type { Io, ProcessIo } from './io.js'
 import { splitErrorMessageLines, type OutputLines } from './output/lines.js'
 import { createCommandOutput, createIo } from './output/output.js'
@@ -18,7 +18,8 @@ export async function runCli(argv: readonly string[], process: ProcessIo): Promi
   const io = createIo(process)
   try {
     const program = await createCliProgram(io, argv)
-    if (argv[0] === completionArgument) for (const word of listCompletions(program, argv.slice(1))) io.out(word)
+    if (argv[0] === shellCompletionArgument)
+      for (const word of listShellCompletions(program, argv.slice(1))) io.out(word)
     else await program.parseAsync([...argv], { from: 'user' })
     return 0
   } catch (caught) {
@@ -40,8 +41,11 @@ async function toReadableFileError(thrown: unknown): Promise<unknown> {
 function printError(thrown: unknown, argv: readonly string[], io: Io): void {
   const asJson = argv.includes('--json')
   // With `--json`, the printed result already contains the problems.
-  if (asJson && thrown instanceof CheckFailed) return
-  const isOurs = thrown instanceof Refused || thrown instanceof CheckFailed || thrown instanceof SignaturesNeeded
+  if (asJson && thrown instanceof CheckFailedError) return
+  const isOurs =
+    thrown instanceof CommandRefusedError ||
+    thrown instanceof CheckFailedError ||
+    thrown instanceof SignaturesNeededError
   const isKnown = thrown instanceof InstarError || thrown instanceof CallError || isOurs
   const code = isKnown ? thrown.code : 'Internal'
   if (asJson) {

@@ -5,15 +5,15 @@ import { fileURLToPath } from 'node:url'
 import { parseTicket } from '@instar/core'
 import { readGenesisSeed, type NeighbourStatus } from '@instar/node/control'
 import {
+  buildPublishableDocuments,
   createProposal,
   effectiveAdmissionRules,
-  finishProposals,
   loadKeystore,
   missingAdmissionPages,
   openAdmissionLedger,
   parseCertificate,
   parseInvitation,
-  restoreTrust,
+  restoreTrustState,
   signProposal,
   type TrustState,
   verifyCurrentCertificate
@@ -65,7 +65,7 @@ async function run(...words: readonly string[]) {
 }
 async function trusted(): Promise<TrustState> {
   const { documents, descriptors } = await peer.trustDocuments()
-  return restoreTrust(peer.status().network, [...documents, ...descriptors])
+  return restoreTrustState(peer.status().network, [...documents, ...descriptors])
 }
 
 function showPeers(others: readonly Partial<NeighbourStatus>[], excluded: { peer: string; upToEpoch?: number }[] = []) {
@@ -408,7 +408,7 @@ describe('a full admission document', () => {
     const [signer] = (await loadKeystore(join(folder, 'keys'))).keysFor('admission')
     const init = { trusted: before, signer: signer!, ledger: memoryLedger(), nowMs: Date.now() }
     const signed = await signProposal(createProposal('admission', { exclude: [{ peer: old }] }, init), init)
-    const { documents } = await finishProposals([signed], before, undefined, init.nowMs)
+    const { documents } = await buildPublishableDocuments([signed], before, undefined, init.nowMs)
     await peer.submit({ documents: documents.slice(0, 1) })
     expect(await run('member', 'revoke', '--undo', ...missingAdmissionPages(await trusted()), ...now)).toMatchObject({
       code: 0

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { createIo } from '../src/output/output.js'
-import { fullCommandName, generateCliReference, listCommandTree, renderHelpText } from '../src/docs-page.js'
+import { formatFullCommandName, generateCliReference, listCommandTree, renderHelpText } from '../src/docs-page.js'
 import type { ProcessIo } from '../src/io.js'
 import { createCliProgram } from '../src/program.js'
 import { runCliCaptured } from '../src/run.js'
@@ -49,7 +49,7 @@ describe('help', () => {
 
   it('contains an example for every command', () => {
     for (const command of commands.filter(each => each.commands.length === 0))
-      expect(renderHelpText(command), fullCommandName(command)).toMatch(/Examples?:\n {2}\$ instar /)
+      expect(renderHelpText(command), formatFullCommandName(command)).toMatch(/Examples?:\n {2}\$ instar /)
   })
 })
 

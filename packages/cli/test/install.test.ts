@@ -8,7 +8,7 @@ import { encodeTicket } from '@instar/core'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { needs } from '../../../test/fixtures/needs.js'
 import { copyLogLineToJournald } from '../src/install/report-to-systemd.js'
-import { extractPeerFromUnit } from '../src/options/installed-peer.js'
+import { extractPeerFromSystemdUnit } from '../src/options/installed-peer.js'
 import { runCliCaptured } from '../src/run.js'
 
 const network = 'a'.repeat(64)
@@ -48,12 +48,12 @@ test('the unit opens adopted and granted folders, and its command line can be re
   const { unit } = await planOf('peer', 'start', '--data', data, '--online-keys=my keys', '--set=sandbox.write=/srv/a')
   expect(unit).toContain(`--data "${cwd}/100%% \\"$$mine"\n`)
   expect(unit).toContain(`ProtectHome=read-only\nReadWritePaths="${cwd}/100%% \\"$mine" /usr\nReadWritePaths=-/srv/a\n`)
-  expect(extractPeerFromUnit(unit)).toEqual({ data, words: ['--online-keys', `${cwd}/my keys`], isOurs: true })
-  expect(extractPeerFromUnit('ExecStart=/bin/node /instar.js peer start --data /a')).toMatchObject({
+  expect(extractPeerFromSystemdUnit(unit)).toEqual({ data, words: ['--online-keys', `${cwd}/my keys`], isOurs: true })
+  expect(extractPeerFromSystemdUnit('ExecStart=/bin/node /instar.js peer start --data /a')).toMatchObject({
     data: '/a',
     isOurs: false
   })
-  expect(extractPeerFromUnit('ExecStart=/bin/instar peer start')).toBeUndefined()
+  expect(extractPeerFromSystemdUnit('ExecStart=/bin/instar peer start')).toBeUndefined()
 })
 
 test.each([

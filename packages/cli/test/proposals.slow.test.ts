@@ -3,15 +3,15 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { type BundleManifest, computeBundleId, type Descriptor } from '@instar/core'
 import {
+  buildPublishableDocuments,
   createHaltOrder,
   createKeystore,
   createNetwork,
   createProposal,
   effectiveHaltOrders,
   encodeExportedKey,
-  finishProposals,
   listTrustedUpgrades,
-  restoreTrust,
+  restoreTrustState,
   signProposal,
   type Keystore,
   type TrustState
@@ -99,7 +99,7 @@ function genesis(id: string): Descriptor {
 
 const instar = (args: readonly string[], answer?: string) => runInstarInProcess(folder, args, answer)
 
-const state = async (): Promise<TrustState> => restoreTrust(network, (await peer.trustDocuments()).documents)
+const state = async (): Promise<TrustState> => restoreTrustState(network, (await peer.trustDocuments()).documents)
 const halt = ['halt', '1', '--reason', 'it burns', '--keys', 'own']
 
 describe('a wrong clock', () => {
@@ -180,10 +180,10 @@ describe('instar halt', () => {
   it('works even if an older order was signed and never published', async () => {
     const trusted = await state()
     const nowMs = Date.now()
-    const { openLedger } = await import('@instar/signer')
+    const { openSigningLedger } = await import('@instar/signer')
     const order = createHaltOrder(trusted, { version: 1, order: 'halt', reason: 'forgotten', nowMs })
     const signer = own.keysFor('halt')[0]!
-    const ledger = openLedger(join(folder, 'own', 'ledger'))
+    const ledger = openSigningLedger(join(folder, 'own', 'ledger'))
     await signProposal(createProposal('halt', { orders: [order] }, { trusted, nowMs }), {
       trusted,
       signer,
@@ -200,9 +200,9 @@ describe('instar halt', () => {
       expect((await instar(['network', 'renew', '--role', 'admission', '-o', file])).code).toBe(5)
     const trusted = await state()
     const nowMs = Date.now() + 86_400_000
-    const { openLedger } = await import('@instar/signer')
+    const { openSigningLedger } = await import('@instar/signer')
     const signer = own.keysFor('admission')[0]!
-    const ledger = openLedger(join(folder, 'own', 'ledger'))
+    const ledger = openSigningLedger(join(folder, 'own', 'ledger'))
     await signProposal(createProposal('admission', {}, { trusted, nowMs }), { trusted, signer, ledger, nowMs })
     const sign = async (...more: readonly string[]) =>
       (await instar(['proposal', 'sign', 'two.json', '--keys', 'own', '--yes', ...more])).code
@@ -247,7 +247,7 @@ describe('instar proposal publish', () => {
         ledger: { record: async () => {} },
         nowMs
       })
-      peer.ahead.push(...(await finishProposals([others], trusted, undefined, nowMs)).documents)
+      peer.ahead.push(...(await buildPublishableDocuments([others], trusted, undefined, nowMs)).documents)
       const { code, err } = await instar(['proposal', 'publish', 'p.json', '--keys', 'own'])
       expect({ code, err }).toEqual({ code: 4, err: expect.stringContaining('ProposalOutdated') as string })
       expect((await instar(['proposal', 'sign', 'p.json', '--rebase', '--keys', 'own', '--yes'])).code).toBe(0)

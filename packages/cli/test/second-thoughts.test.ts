@@ -5,12 +5,12 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { type BundleManifest, computeBundleId, type Descriptor } from '@instar/core'
 import {
+  buildNextDescriptorHeader,
   createKeystore,
   createNetwork,
   createProposal,
   encodeProposal,
-  nextVersionFields,
-  restoreTrust
+  restoreTrustState
 } from '@instar/signer'
 import { afterEach, beforeEach, expect, it } from 'vitest'
 import { startFakePeer, type FakePeer } from './fake-peer.js'
@@ -51,9 +51,9 @@ beforeEach(async () => {
   await mkdir(join(folder, '.instar'), { mode: 0o700 })
   peer = await startFakePeer(join(folder, '.instar'), created.network)
   await peer.submit({ documents: Object.values(created.documents), descriptor: created.descriptor })
-  const trusted = restoreTrust(created.network, (await peer.trustDocuments()).documents)
+  const trusted = restoreTrustState(created.network, (await peer.trustDocuments()).documents)
   for (const title of ['faulty', 'mended']) {
-    const descriptor = descriptorOf(nextVersionFields(trusted), title)
+    const descriptor = descriptorOf(buildNextDescriptorHeader(trusted), title)
     const proposal = createProposal('upgrade', { descriptor, manifests: [manifest] }, { trusted, nowMs: Date.now() })
     await writeFile(join(folder, `${title}.json`), encodeProposal(proposal))
   }

@@ -7,9 +7,9 @@ const module = new URL('../dist/commands/young-generation.js', import.meta.url).
 function sizeAt(nowMs: number, isInstalling = false, isGossiping = false): number {
   const script = `
     import { getHeapSpaceStatistics } from 'node:v8'
-    import { limitYoungGeneration } from '${module}'
+    import { limitV8YoungGeneration } from '${module}'
     performance.now = () => ${nowMs}
-    limitYoungGeneration({ isInstalling: () => ${isInstalling}, isMostlyGossiping: () => ${isGossiping} }, () => {})
+    limitV8YoungGeneration({ isInstalling: () => ${isInstalling}, isMostlyGossiping: () => ${isGossiping} }, () => {})
     const sizes = []
     const kept = []
     for (let round = 0; round < 2000; round++) {
@@ -47,7 +47,7 @@ test('it grows a little for the gossip of a large network', () => {
 function oldGrowthAfterBurst(prepare: string): number {
   return numberFrom(`
     import { getHeapSpaceStatistics } from 'node:v8'
-    import { limitYoungGeneration } from '${module}'
+    import { limitV8YoungGeneration } from '${module}'
     performance.now = () => 0
     ${prepare}
     const oldBytes = () => getHeapSpaceStatistics().find(each => each.space_name === 'old_space').space_used_size
@@ -72,17 +72,19 @@ test('short-lived objects stay out of the old generation after a burst in which 
   // Without the limit, V8 moves them there in most runs, but not in all.
   expect([1, 2, 3, 4, 5].some(() => oldGrowthAfterBurst('') > 20)).toBe(true)
   expect(
-    oldGrowthAfterBurst('limitYoungGeneration({ isInstalling: () => false, isMostlyGossiping: () => false }, () => {})')
+    oldGrowthAfterBurst(
+      'limitV8YoungGeneration({ isInstalling: () => false, isMostlyGossiping: () => false }, () => {})'
+    )
   ).toBeLessThan(10)
 }, 60_000)
 
 /** Returns the limit on the heap's growth, in percent, in a process whose clock reads `nowMs` after each garbage collection. */
 function heapGrowthAt(nowMs: number): number {
   return numberFrom(`
-    import { limitYoungGeneration } from '${module}'
+    import { limitV8YoungGeneration } from '${module}'
     performance.now = () => ${nowMs}
     const percents = []
-    limitYoungGeneration({ isInstalling: () => false, isMostlyGossiping: () => false }, ({ usual }) => percents.push(usual))
+    limitV8YoungGeneration({ isInstalling: () => false, isMostlyGossiping: () => false }, ({ usual }) => percents.push(usual))
     while (percents.length < 60) {
       globalThis.last = Array.from({ length: 100 }, () => new Array(100).fill(0))
       await new Promise(setImmediate)

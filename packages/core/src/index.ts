@@ -12,10 +12,10 @@ export {
   epochMax,
   groupsPerPeerMax,
   isFailedOrInconclusive,
-  listFailedOrInconclusive,
+  listFailedOrInconclusiveVersions,
   parseAnnouncement,
   reportsFailure,
-  selectDecisionFields,
+  selectDecisionRelevantFields,
   type VersionRef,
   waitKinds
 } from './announcement/announcement.js'
@@ -30,12 +30,12 @@ export {
 export { extractErrorLine } from './error-line.js'
 export { peerNamePattern, toPeerName, validateLabels, validatePeerName, type Labels } from './descriptor/labels.js'
 export {
-  type AnnouncedRun,
-  type DuplicateStatus,
-  handleDuplicateRun,
-  type LocalRunState,
-  markRunAsChosen,
-  refusesCommands
+  type AnnouncedPeerRun,
+  type DuplicateDetectionState,
+  type DuplicatePeerStatus,
+  handleDuplicatePeerAnnouncement,
+  markAsChosenDuplicate,
+  refusesCommandsAsDuplicate
 } from './announcement/duplicate-run.js'
 export {
   bundleBytesMax,
@@ -72,6 +72,7 @@ export {
   type ImageEntry
 } from './bundle/image-tree.js'
 export {
+  addRetryHintIfImplementationError,
   CallError,
   type CallErrorCode,
   callErrorCodes,
@@ -80,10 +81,9 @@ export {
   isCallErrorCode,
   isHttpErrorResponse,
   isImplementationError,
-  isProvisionalRevision,
   isRetryable,
-  toCallError,
-  toProvisionalError
+  isRevisionServedByTemporaryCode,
+  toCallError
 } from './call/call-error.js'
 export {
   defaultTokenLifetimeMs,
@@ -103,20 +103,20 @@ export {
   toVisibleCallerName,
   type CallerIdentity
 } from './caller-name.js'
-export { isTimerCaller, originalCaller, toTimerCaller } from './call/timer-caller.js'
+export { isTimerCaller, stripTimerCallerPrefix, toTimerCallerName } from './call/timer-caller.js'
 export { crc32c } from './codec/crc32c.js'
 export { fromHex, sha256Hex, toHex } from './codec/hash.js'
 export { toIsoExpiry, toIsoTime } from './codec/iso-time.js'
 export { isSameJson, maybeParseJson, parseBoundedJson, toCanonicalJson, type Json } from './codec/json.js'
 export { toOneLine, toPrintableJson } from './codec/printable.js'
 export {
-  additionsTextLengthMax,
   canFollowSkippedVersions,
   type ClassUpgrade,
   type Descriptor,
   descriptorBytesMax,
   descriptorHash,
   encodeDescriptor,
+  extensionDescriptionLengthMax,
   type InstarUpdate,
   isExtension,
   isSkippableWhenBad,
@@ -139,16 +139,17 @@ export {
   stripFullStop
 } from './format.js'
 export {
+  defaultModuleBundleId,
   defaultReadyTimeoutMs,
   defaultStopTimeoutMs,
   type Endpoint,
   endpointsOf,
-  findReplacedBundle,
+  findBundleInEarlierRelease,
   hasCustomReadyCheck,
   isDirectEndpoint,
   listensAtEndpoint,
-  listInStartOrder,
   listProcessBundles,
+  listProcessesInStartOrder,
   listProgramBundles,
   listProgramProcesses,
   listSupportedPlatforms,
@@ -160,8 +161,7 @@ export {
   type Program,
   type ProgramPlan,
   rehearsalCommandOf,
-  requiredCaughtUpMs,
-  routelessBundleId,
+  requiredHealthyDurationMs,
   sandboxReleasePath,
   validateProgram,
   validateReplicatedUpgrade
@@ -174,7 +174,7 @@ export {
   type CodeRef,
   type SimulationModel
 } from './descriptor/fields.js'
-export { formatRaiseTimeoutHint, updateDowntimeMsMax } from './time-limits.js'
+export { formatRaiseTimeoutHint, instarUpdateDowntimeMsMax } from './time-limits.js'
 export {
   type DeclaredHealthPolicy,
   readyCheckTimeoutMs,
@@ -193,7 +193,7 @@ export {
   type Strategy
 } from './descriptor/schedule.js'
 export { expandMembersPlaceholders, findMembersPlaceholders } from './descriptor/member-placeholders.js'
-export { listUsedFeatures, withRequiredRuntime, type FormatFeature } from './descriptor/features.js'
+export { listUsedFeatures, withMinimumInstarVersion, type FormatFeature } from './descriptor/features.js'
 export type { HostCapability } from './descriptor/runtime.js'
 export { findFirstUnsupportedVersion } from './version-log/version-log.js'
 export type { SystemRequirements } from './descriptor/descriptor.js'
@@ -201,9 +201,9 @@ export {
   defaultRuntimeRequirement,
   instarVersion,
   isLaterRelease,
+  isMoreThanOneMinorVersionAhead,
   isNewerInstar,
   satisfiesRuntime,
-  skipsReleaseSeries,
   toReleaseSeries
 } from './descriptor/runtime.js'
 export { sourceVersionOf, sourceVersionsOf } from './descriptor/source-versions.js'
@@ -253,17 +253,17 @@ export { listPeersAwaitedBySchedule } from './lifecycle/schedule/schedule-inputs
 export {
   type CalledContract,
   type HostPlan,
-  type KeptState,
   listPlanModules,
   listPlanPrograms,
   type ObjectPlan,
   planKeepsState,
+  type RestorableState,
   type ReverseStep,
   type Rollback,
   type SimulationPlan,
+  type StateKeyPrefixes,
   type StateKind,
   type StateMeta,
-  type StateSpaces,
   type SwitchStage,
   switchStages,
   type TransformKind,
@@ -281,7 +281,7 @@ export {
   comparePhases,
   describePhase,
   isFailurePhase,
-  isLoadedBeforeUpgrade,
+  isIntroducingOrAwaitingUpgrade,
   isStoppedPhase,
   isSwitchingOrOnTrial,
   isSwitchingPhase,
@@ -301,8 +301,12 @@ export {
   formatGroupName
 } from './gates/limit-gate.js'
 export { buildSlotView } from './hosting/availability.js'
-export { listLimitedGroups, type LimitedGroup } from './roster/slots.js'
-export { evaluateHealthGate, listPausingInconclusivePeers, listPeersWithAlarmingFailures } from './gates/health-gate.js'
+export { listDownLimitGroups, type DownLimitGroup } from './roster/slots.js'
+export {
+  evaluateHealthGate,
+  listInconclusivePeersCausingPause,
+  listPeersWithAlarmingFailures
+} from './gates/health-gate.js'
 export { formatShortPeerIds, gateNames, type GateState } from './state/gate.js'
 export {
   isInMaintenanceWindow,
@@ -320,10 +324,10 @@ export { evaluateDowntimeGate, lacksScheduleApproval } from './gates/schedule-ga
 export {
   findUnapprovedFirstVersion,
   hasSyncedWithMember,
+  isJoinBlockedByUnknownVersion,
   listReachableMembers,
-  runsStandalone,
-  waitsForTicketPeer,
-  waitsForUnknownVersion
+  needsSyncWithTicketPeer,
+  runsStandalone
 } from './lifecycle/join.js'
 export {
   buildProblemAdvice,
@@ -359,7 +363,7 @@ export {
   findHaltOrFork,
   findInstarUpdateStop,
   findServiceVersionHalt,
-  lacksUpgradeToRepair,
+  lacksUpgradePathToRepairVersion,
   mayInstallVersion
 } from './state/stop.js'
 export {
@@ -377,17 +381,17 @@ export { describeCrashLoop, detectCrashLoop } from './health/crashes.js'
 export type { Effect } from './state/effect.js'
 export {
   acceptableMedianLatencyMs,
+  failingRouteErrorsMin,
   type InconclusiveRehearsalKind,
   inconclusiveRehearsalKinds,
   isServerErrorStatus,
-  type ResponseStats,
-  routeErrorsMin
+  type ResponseStats
 } from './health/inconclusive.js'
 export {
+  findCommittedUntestedVersion,
   findFailureAfterCommit,
   findInconclusiveReason,
-  findMonitoredVersion,
-  findUntestedVersion
+  findMonitoredVersion
 } from './hosting/monitored-version.js'
 export {
   dataLossKinds,
@@ -396,12 +400,12 @@ export {
   isDeclaredLoss,
   isTransientDataName,
   listUnacceptedLosses,
-  validateDrops,
+  validateDeclaredLosses,
   type DataCount,
   type DataCountRequest,
   type DataLoss
 } from './health/data-count.js'
-export { findLastDataCount, listDeclaredDrops } from './state/data-counts.js'
+export { findLastDataCount, listDeclaredDataLosses } from './state/data-counts.js'
 export {
   describeOmittedRoutes,
   findReplayBlocker,
@@ -420,7 +424,7 @@ export {
   type CoverageKind,
   type RehearsalCoverage
 } from './health/coverage.js'
-export { findRunningVersionCoverage } from './state/running-coverage.js'
+export { findRunningVersionTestCoverage } from './state/running-coverage.js'
 export type { CallStats, FailedCall, FailedOutgoingCall, ProbeOutcome } from './health/evaluate-health.js'
 export type {
   CoreEvent,
@@ -439,15 +443,15 @@ export {
   hasWaves,
   isInStage,
   isIntroducedInWaves,
+  passedShareToStartNextWave,
   sortIntoWaves,
   toWavePeer,
   type WaveOrder,
   waveOverheadMs,
-  wavePassedShare,
   type WavePeer,
   type WaveStatus
 } from './gates/waves.js'
-export type { MachineMeasurement, OldState } from './state/host-state.js'
+export type { MachineMeasurement, OldStateBackup } from './state/host-state.js'
 export { listServedOldVersions, type RetirementStatus } from './lifecycle/retire/retire.js'
 export { buildRoutingTable, type RoutingTable, servedVersionRange, type VersionRoute } from './hosting/routes.js'
 export { createPeerState, hasJoined, mayBeMigratingData, type PeerState, type VersionProgress } from './state/state.js'
@@ -455,13 +459,13 @@ export { createSkipReason, planVersionSkips, skipsEarlierVersion } from './state
 export { firstStartWaitReason } from './lifecycle/trial/first-start.js'
 export { effectiveRollbackMode, needsRoundTripTest, nextUpgradeVersion } from './hosting/goal.js'
 export {
-  sampleRehearsalDefaults,
-  type RehearsedCodeFeatures,
+  unmeasuredRehearsalDefaults,
+  type DetectedCodeFeatures,
   type RollbackTestPlans,
   type RollbackTestResult,
   type StateRehearsalSummary
 } from './state/rehearsal-summary.js'
-export { buildRehearsalPlans, type RehearsedPlans } from './lifecycle/introduce/rehearse-state.js'
+export { buildRehearsalPlans, type RehearsalHostPlans } from './lifecycle/introduce/rehearse-state.js'
 export { step } from './lifecycle/step.js'
 export { buildTrialReport, type TrialReport } from './lifecycle/trial/trial-report.js'
 export {
@@ -502,7 +506,7 @@ export {
   isSameClass,
   listCalledPrograms,
   listEndpointsOpenToClass,
-  validateMemberCalls,
+  validateProgramCallsToMembers,
   type CalledProgram
 } from './version-log/member-endpoints.js'
 export { validateDescriptorHistory } from './version-log/validate-descriptor-history.js'
@@ -515,12 +519,12 @@ export {
   type ClassLineage,
   classNameAtVersion,
   computeChainId,
+  findClassLineage,
   findClassUpgrade,
   findInstarUpdate,
-  findLineage,
   findSupersedingVersion,
   listUpgradePathToVersion,
-  previousVersionOnPath,
+  previousVersionOnUpgradePath,
   versionEntryOf,
   type VersionLog
 } from './version-log/version-log.js'
@@ -538,7 +542,7 @@ export {
   isRevertibleToSnapshot,
   isRevertibleToVersion,
   isRevertibleWithCurrentData,
-  repairLacksUpgrade
+  lacksUpgradeToRepairVersion
 } from './version-log/layout.js'
 export { createThrottle } from './primitives/throttle.js'
 export { TokenBuckets, TokenBucket } from './primitives/token-bucket.js'
@@ -563,7 +567,7 @@ export {
   listPublishedUpdates,
   versionInUse
 } from './hosting/instar-releases.js'
-export { type LauncherReport, type UpdateTask } from './state/update.js'
+export { type InstarUpdateTask, type LauncherReport } from './state/update.js'
 export { createVersionProgress } from './state/step-context.js'
 export { findRollOutSettings, isNotYetInstalled } from './state/roll-out-settings.js'
 
@@ -571,7 +575,7 @@ export { channelPattern, stableChannel } from './descriptor/channel-name.js'
 export { baseVersionInChannel, channelsOf, listParentVersions, validateChannels } from './descriptor/source-versions.js'
 export {
   buildChannelField,
-  describeChannelWait,
+  describeMissingUpgradePath,
   followedChannel,
   followsSameChannel,
   isOffUpgradePath,
@@ -581,8 +585,8 @@ export {
 } from './state/upgrade-path.js'
 export {
   channelOf,
-  findOwnMigration,
-  findPromotionSource,
+  findMigrationIntroducedByVersion,
+  findPromotedSourceRelease,
   isVersionInChannel,
   lacksUpgradePathInChannel,
   listMissingMigrations,
@@ -598,22 +602,22 @@ export {
 } from './version-log/version-log.js'
 export {
   formatStepList,
-  isStepFile,
+  isMigrationStepFileName,
   legacyStepName,
-  listCompatibleSteps,
-  listMissingSteps,
-  listRequiredSteps,
+  listBaselineMigrationSteps,
+  listCompatibleMigrationSteps,
+  listRequiredMigrationSteps,
+  listUnappliedMigrationSteps,
   migrationStepsMax,
-  minimumAppliedSteps,
   recordedStepName,
   sortSteps,
   type MigrationSteps
 } from './descriptor/migration-steps.js'
 export {
   declaresEnvFiles,
-  envFilesVariable,
-  envImportSourcePrefix,
-  envLiteralsVariable,
+  envFileListVariableName,
+  envSourceFileKeyPrefix,
+  inlineEnvListVariableName,
   isComposeProgram,
   type ProgramEnvFields,
   receivesImportedEnvValue
@@ -621,6 +625,6 @@ export {
 export { migrationStepsAtVersion, planMigrationSteps, type MigrationStepPlan } from './version-log/migration-steps.js'
 export {
   listAppliedMigrationSteps,
-  listExtraMigrationSteps,
+  listAppliedOptionalSteps,
   planPeerMigrationSteps
 } from './state/applied-migration-steps.js'

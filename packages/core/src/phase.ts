@@ -103,7 +103,7 @@ export function isIntroducedPhase(phase: Phase): boolean {
 }
 
 /** Whether a peer in this phase is loading or serving the version, and has not yet begun to upgrade to it. */
-export function isLoadedBeforeUpgrade(phase: Phase): boolean {
+export function isIntroducingOrAwaitingUpgrade(phase: Phase): boolean {
   return phase === 'introducing' || (isIntroducedPhase(phase) && !isSwitchingPhase(phase))
 }
 

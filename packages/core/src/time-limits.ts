@@ -12,4 +12,4 @@ export function formatRaiseTimeoutHint(setting: keyof Timing, option?: string): 
 }
 
 /** How long a peer may be unreachable during an update of Instar. If the new release hangs, the peer is down for some minutes. */
-export const updateDowntimeMsMax = 15 * 60_000
+export const instarUpdateDowntimeMsMax = 15 * 60_000

@@ -2,21 +2,21 @@ import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { propertyRuns } from '../../../test/property-budget.js'
 import {
-  type AnnouncedRun,
-  handleDuplicateRun,
-  type LocalRunState,
-  markRunAsChosen,
-  refusesCommands
+  type AnnouncedPeerRun,
+  type DuplicateDetectionState,
+  handleDuplicatePeerAnnouncement,
+  markAsChosenDuplicate,
+  refusesCommandsAsDuplicate
 } from '../src/index.js'
 import { omitUndefined } from '../src/primitives/defined.js'
 
 type Place = 0 | 1
 const idOf = (n: number): string => n.toString(16).padStart(16, '0')
-const run = (n: number): LocalRunState => ({ id: idOf(n), chosen: 0, chosenHeard: 0, standing: 'alone' })
+const run = (n: number): DuplicateDetectionState => ({ id: idOf(n), chosen: 0, chosenHeard: 0, standing: 'alone' })
 
 /** Two processes that run with copies of the same data directory. From time to time, each receives the other's newest announcement. */
 class Copies {
-  readonly runs: [LocalRunState, LocalRunState]
+  readonly runs: [DuplicateDetectionState, DuplicateDetectionState]
   readonly #startedMs: [number, number]
 
   constructor(ids: readonly [number, number], startedMs: [number, number]) {
@@ -32,14 +32,14 @@ class Copies {
   hears(i: Place): void {
     const { id, chosen, other, ...from } = this.runs[i === 0 ? 1 : 0]
     const startedMs = this.#startedMs[i === 0 ? 1 : 0]
-    const announced: AnnouncedRun = {
+    const announced: AnnouncedPeerRun = {
       id,
       startedMs,
       chosen,
-      refusesCommands: refusesCommands(from),
+      refusesCommands: refusesCommandsAsDuplicate(from),
       ...omitUndefined({ other })
     }
-    this.runs[i] = handleDuplicateRun(this.runs[i], announced, this.#startedMs[i])
+    this.runs[i] = handleDuplicatePeerAnnouncement(this.runs[i], announced, this.#startedMs[i])
   }
 
   settle(): readonly string[] {
@@ -57,7 +57,7 @@ describe('two running copies of one peer', () => {
         const copies = new Copies(ids, [5, 5 + laterMs])
         for (const i of heard) {
           copies.hears(i)
-          expect(copies.runs.filter(refusesCommands).length).toBeLessThan(2)
+          expect(copies.runs.filter(refusesCommandsAsDuplicate).length).toBeLessThan(2)
         }
         const isFirst = laterMs > 0 || ids[0] < ids[1]
         expect(copies.settle()).toEqual(isFirst ? ['first', 'second'] : ['second', 'first'])
@@ -71,7 +71,7 @@ describe('two running copies of one peer', () => {
       const copies = new Copies([1, 2], [0, 60_000])
       copies.settle()
       for (const choice of choices) {
-        copies.runs[choice] = markRunAsChosen(copies.runs[choice])
+        copies.runs[choice] = markAsChosenDuplicate(copies.runs[choice])
         expect(copies.settle()).toEqual(choice === 0 ? ['alone', 'dismissed'] : ['dismissed', 'alone'])
       }
     }
@@ -86,6 +86,6 @@ describe('two running copies of one peer', () => {
 })
 
 it('a peer that was restored from a backup is not suspended by its own old announcement', () => {
-  const past: AnnouncedRun = { id: idOf(9), startedMs: 1, chosen: 3, refusesCommands: false, other: idOf(8) }
-  expect(handleDuplicateRun(run(1), past, 5000).standing).toBe('alone')
+  const past: AnnouncedPeerRun = { id: idOf(9), startedMs: 1, chosen: 3, refusesCommands: false, other: idOf(8) }
+  expect(handleDuplicatePeerAnnouncement(run(1), past, 5000).standing).toBe('alone')
 })

@@ -4,7 +4,7 @@ import {
   encodeDescriptor,
   isRevertibleWithCurrentData,
   parseDescriptor,
-  withRequiredRuntime,
+  withMinimumInstarVersion,
   type ClassUpgrade,
   type Descriptor
 } from '../src/index.js'
@@ -40,7 +40,7 @@ function start(options: Partial<SimulationOptions> = {}) {
 
 it('accepts an extension, and makes Instar 0.4.0 wait before it', () => {
   expect(parseDescriptor(encodeDescriptor(extension())).verdict).toBe('accept')
-  expect(withRequiredRuntime(extension()).runtime).toBe('>=0.5.0')
+  expect(withMinimumInstarVersion(extension()).runtime).toBe('>=0.5.0')
 })
 
 it.each<Partial<ClassUpgrade>>([

@@ -8,9 +8,9 @@ import {
   type Descriptor,
   findLastDataCount,
   isDeclaredLoss,
-  listDeclaredDrops,
+  listDeclaredDataLosses,
   type StateRehearsalSummary,
-  validateDrops
+  validateDeclaredLosses
 } from '../src/index.js'
 import { asPatch, classUpgrade, createVersionLog } from './descriptors.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
@@ -139,7 +139,7 @@ describe('a declaration (R28)', () => {
       }
     ]
     const log = createVersionLog(3, version => later[version - 2] ?? {})
-    expect(listDeclaredDrops(log, { since: 1, className: 'Counter1' }, running, 3)).toEqual(drops)
+    expect(listDeclaredDataLosses(log, { since: 1, className: 'Counter1' }, running, 3)).toEqual(drops)
   })
 
   it('covers columns, subfolders and names with its beginning', () => {
@@ -150,6 +150,6 @@ describe('a declaration (R28)', () => {
   })
 
   it.each([[['*']], [['']], [['a*b']], [['a\nb']], ['comments']])('cannot be %j', drops => {
-    expect(validateDrops(drops)).toContain('such as comments')
+    expect(validateDeclaredLosses(drops)).toContain('such as comments')
   })
 })

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { findCalledContractId, listCalledPrograms, validateMemberCalls, type Program } from '../src/index.js'
+import { findCalledContractId, listCalledPrograms, validateProgramCallsToMembers, type Program } from '../src/index.js'
 import { classUpgrade, createLogOfUpgrades, gatewayUpgrade } from './descriptors.js'
 
 const programOf = (word: string, endpoints?: Program['endpoints']): Program => ({
@@ -26,12 +26,12 @@ test.for([
   ['{members.self.port}', 'no endpoint port is open to it'],
   ['${members}', 'declares `calls`, but gets no addresses']
 ] as const)('a caller with %s has the flaw: %s', ([word, flaw]) => {
-  const found = validateMemberCalls(createLogOfUpgrades([classUpgrade(1, { program: open }), door(word)]))
+  const found = validateProgramCallsToMembers(createLogOfUpgrades([classUpgrade(1, { program: open }), door(word)]))
   expect(found).toEqual(flaw && expect.stringContaining(flaw))
 })
 
 test('a program whose own endpoint has the name members calls no other', () => {
   const upgrade = classUpgrade(1, { program: programOf('{members}', { members: { kind: 'http' } }) })
   const log = createLogOfUpgrades([upgrade])
-  expect([listCalledPrograms(log, upgrade, 1), validateMemberCalls(log)]).toEqual([[], undefined])
+  expect([listCalledPrograms(log, upgrade, 1), validateProgramCallsToMembers(log)]).toEqual([[], undefined])
 })

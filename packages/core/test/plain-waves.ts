@@ -3,7 +3,7 @@
 import type { RollOutStage, SimpleStrategy } from '../src/descriptor/schedule.js'
 import { isInStage, type WaveOrder, type WavePeer } from '../src/gates/waves.js'
 import { formatShortPeerIds } from '../src/state/gate.js'
-import type { WaveWait } from '../src/state/schedule-inputs.js'
+import type { WaveWaitReason } from '../src/state/schedule-inputs.js'
 
 const wavePassedShare = 0.8
 const stuckShare = 0.05
@@ -23,7 +23,7 @@ export function computeWaveWait(
   order: WaveOrder,
   self: Omit<WavePeer, 'status'> & { readonly isPunctual?: true },
   others: readonly WavePeer[]
-): WaveWait | undefined {
+): WaveWaitReason | undefined {
   const own: WavePeer = { ...self, status: 'waiting' }
   const waves = sortIntoWaves(order, [own, ...others])
   const ownIndex = waves.findIndex(wave => wave.includes(own))
@@ -86,7 +86,7 @@ function splitByStage<Peer extends WavePeer>(line: Peer[], stages: readonly Roll
   return waves
 }
 
-function computeWaitBehind(ahead: readonly WavePeer[], waves: readonly WavePeer[][]): WaveWait | undefined {
+function computeWaitBehind(ahead: readonly WavePeer[], waves: readonly WavePeer[][]): WaveWaitReason | undefined {
   let [end, passed] = [0, 0]
   let current: { readonly index: number; readonly end: number } | undefined
   for (const [index, { length }] of waves.entries()) {
@@ -103,7 +103,7 @@ function computeWaitBehind(ahead: readonly WavePeer[], waves: readonly WavePeer[
   return createWaveWait('peers', `wave ${current.index + 1} waits for`, left)
 }
 
-function createPauseWait(peers: readonly WavePeer[]): WaveWait | undefined {
+function createPauseWait(peers: readonly WavePeer[]): WaveWaitReason | undefined {
   const failed = peers.filter(hasFailed)
   if (failed.length > 0)
     return createWaveWait('failures', 'the roll-out is paused, because the version failed at', failed)
@@ -130,7 +130,7 @@ function computeRollingWait(
   limit: RollingStrategy,
   line: readonly WavePeer[],
   ahead: readonly WavePeer[]
-): WaveWait | undefined {
+): WaveWaitReason | undefined {
   const busy = selectBusyPeers(line.filter(each => countsTowardsRollingLimit(limit, each)))
   const inconclusive = busy.filter(isInconclusive)
   if (inconclusive.length >= limit.maxUnavailable) return createPauseWait(inconclusive)
@@ -151,13 +151,13 @@ function selectBusyPeers(peers: readonly WavePeer[]): readonly WavePeer[] {
   )
 }
 
-function narrowAwaitedPeers(wait: WaveWait, other: WaveWait, busy: readonly WavePeer[]): WaveWait {
+function narrowAwaitedPeers(wait: WaveWaitReason, other: WaveWaitReason, busy: readonly WavePeer[]): WaveWaitReason {
   const free = new Set([...other.waitsFor, ...busy.map(each => each.peer)])
   const waitsFor = wait.waitsFor.filter(peer => free.has(peer))
   return waitsFor.length === 0 ? wait : { ...wait, waitsFor }
 }
 
-function createWaveWait(kind: WaveWait['kind'], words: string, peers: readonly WavePeer[]): WaveWait {
+function createWaveWait(kind: WaveWaitReason['kind'], words: string, peers: readonly WavePeer[]): WaveWaitReason {
   const waitsFor = [...new Set(peers.map(each => each.peer))]
   return { kind, reason: `${words} ${formatShortPeerIds(waitsFor)}`, waitsFor }
 }

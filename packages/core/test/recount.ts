@@ -7,8 +7,8 @@ import { peerIdsPerRowMax, rollOutPositionBuckets } from '../src/state/schedule-
 import {
   announcesCrashLoop,
   findAnnouncedPhase,
+  findClassLineage,
   findFirstDivergentVersion,
-  findLineage,
   findSupersedingVersion,
   isFailurePhase,
   isReachable,
@@ -40,7 +40,7 @@ function listPeersSharingVersion(state: PeerState, version: number, now: Now): R
 }
 
 function announcedClass({ log }: PeerState, { announcement }: RosterEntry): ClassLineage | undefined {
-  return findLineage(log, announcement.class, announcement.running.version)
+  return findClassLineage(log, announcement.class, announcement.running.version)
 }
 
 function listPeersOfOwnClass(state: PeerState, version: number, now: Now): RosterEntry[] {
@@ -51,7 +51,8 @@ function listPeersOfOwnClass(state: PeerState, version: number, now: Now): Roste
 
 function groupPeersByClass(state: PeerState, version: number, now: Now) {
   const classOf = (entry: RosterEntry) => {
-    const certified = entry.admission.by === 'certificate' ? findLineage(state.log, entry.admission.class) : undefined
+    const certified =
+      entry.admission.by === 'certificate' ? findClassLineage(state.log, entry.admission.class) : undefined
     return certified ?? announcedClass(state, entry)
   }
   const byClass = Map.groupBy(listPeersSharingVersion(state, version, now), entry => keyOf(classOf(entry)))
@@ -195,7 +196,7 @@ function buildPeerAttributes(
   const { log, config } = state
   const { announcement } = entry
   const { peer, running, labels = {}, load = 0 } = announcement
-  const lineage = findLineage(log, announcement.class, running.version)
+  const lineage = findClassLineage(log, announcement.class, running.version)
   const className = lineage === undefined ? undefined : classNameAtVersion(log, lineage, version)
   if (className === undefined) return undefined
   const isResumed = entry.troubleMonoMs.get(version)! <= (state.resumedHere.get(version)?.monoMs ?? -Infinity)

@@ -9,28 +9,28 @@ import {
   defaultTiming,
   type Descriptor,
   descriptorHash,
+  type DownLimitGroup,
   type Effect,
   type EffectOutcome,
   fullTextOf,
   type HostPlan,
   type JournalEntry,
-  type LimitedGroup,
   listPlanModules,
   type LocalPolicy,
   type MachineMeasurement,
   type Now,
-  type OldState,
+  type OldStateBackup,
   type PeerConfig,
   type PeerState,
-  sampleRehearsalDefaults,
   type ScheduleDecision,
-  selectDecisionFields,
+  selectDecisionRelevantFields,
   sha256Hex,
   type StateMeta,
   type StateRehearsalSummary,
   step,
   type SwitchStage,
-  type Timing
+  type Timing,
+  unmeasuredRehearsalDefaults
 } from '../src/index.js'
 import { network } from './descriptors.js'
 import { omitUndefined } from '../src/primitives/defined.js'
@@ -53,11 +53,11 @@ interface Disk {
   /** The contract revisions of the future simulation objects (twins) that have finished building their own state. */
   twins: Set<number>
   /** The states that the peer keeps after an upgrade, so that an operator can restore them. */
-  old: OldState[]
+  old: OldStateBackup[]
   /** For each version, the migration steps that are recorded in its newest old state. */
   records: Map<number, StateMeta['steps']>
   /** The signed group definitions that the peer has received. */
-  groups?: readonly LimitedGroup[]
+  groups?: readonly DownLimitGroup[]
   epoch: number
   /** The release of Instar that the launcher starts. `launch` is the launcher's report to the peer. */
   instar?: string
@@ -250,7 +250,13 @@ export class Simulation {
     if (announceEveryMs !== undefined)
       return this.later(from, announceEveryMs - (this.nowMs % announceEveryMs), () => {
         const { epoch, running, floor, served, versions } = announcement
-        const significantContent = JSON.stringify([epoch, running, floor, served, versions.map(selectDecisionFields)])
+        const significantContent = JSON.stringify([
+          epoch,
+          running,
+          floor,
+          served,
+          versions.map(selectDecisionRelevantFields)
+        ])
         if (from.announced !== announcement || this.#sent.get(from) === significantContent) return
         this.#sent.set(from, significantContent)
         for (const peer of this.peers)
@@ -509,7 +515,7 @@ export class SimulatedPeer {
                   ok: true,
                   rehearsed: {
                     ...rehearsalMeasurements,
-                    ...(effect.isSample && sampleRehearsalDefaults),
+                    ...(effect.isSample && unmeasuredRehearsalDefaults),
                     ...tested,
                     ...untested,
                     stateVersion,
@@ -650,7 +656,7 @@ export class SimulatedPeer {
    * Does what the command `instar peer restore` does while the peer is stopped. If `isKilled` is true, the command crashes after it has
    * written its journal record.
    */
-  restore(old: OldState, isKilled: boolean): void {
+  restore(old: OldStateBackup, isKilled: boolean): void {
     const { disk, simulation } = this
     const { version, chainId, generation } = old
     disk.journal.push({ type: 'restore', version, chainId, atMs: simulation.wallMs() })

@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { propertyRuns } from '../../../test/property-budget.js'
-import { evaluateOthersServingGate } from '../src/gates/schedule-gate.js'
+import { evaluatePeerReadinessGate } from '../src/gates/schedule-gate.js'
 import {
   type Announcement,
   chainIdPrefixOf,
@@ -144,7 +144,7 @@ it('the cached counts match a full recount for every rule, after every event', (
         const { state, now } = peer
         const progress = state.versions.get(3)!
         const health = evaluateHealthGate(state, 3, now)
-        const serving = evaluateOthersServingGate(state, progress, now)
+        const serving = evaluatePeerReadinessGate(state, progress, now)
         seen.add(`${health.open} ${serving.open}`)
         expect({
           failures: health.open

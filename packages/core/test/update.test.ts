@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest'
 import { sha256Hex } from '../src/codec/hash.js'
 import { encodeDescriptor, parseDescriptor, type Descriptor, type InstarUpdate } from '../src/descriptor/descriptor.js'
-import { skipsReleaseSeries } from '../src/descriptor/runtime.js'
+import { isMoreThanOneMinorVersionAhead } from '../src/descriptor/runtime.js'
 import { committedInstarRelease, listNeededInstarBundles } from '../src/hosting/instar-releases.js'
 import { createFailureReason } from '../src/reason.js'
 import { appendVersion } from '../src/version-log/version-log.js'
@@ -50,7 +50,7 @@ it.each([
   ['1.1.0', '0.9.0', true],
   ['0.2.0', '0.9.0', false]
 ])('Instar %s skips a series after %s: %s', (release, other, skips) => {
-  expect(skipsReleaseSeries(release, other)).toBe(skips)
+  expect(isMoreThanOneMinorVersionAhead(release, other)).toBe(skips)
 })
 
 it('updates a member without a service, which loads no code of the service and delays no other peer', () => {

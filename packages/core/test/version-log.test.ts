@@ -3,8 +3,8 @@ import {
   appendVersion,
   classAtVersion,
   computeChainId,
+  findClassLineage,
   findClassUpgrade,
-  findLineage,
   InvariantViolation,
   listUpgradePathToVersion,
   validateDescriptorHistory,
@@ -51,7 +51,7 @@ describe('chain ids', () => {
 
 describe('class revisions', () => {
   const log = mixedLog()
-  const lineage = findLineage(log, 'Counter1')!
+  const lineage = findClassLineage(log, 'Counter1')!
 
   it('change with the contract, not with the code or the version number (§6)', () => {
     const at = [1, 2, 3, 4, 5].map(version => classAtVersion(log, lineage, version))
@@ -61,10 +61,10 @@ describe('class revisions', () => {
   })
 
   it('belong to the same class under each name that it has had', () => {
-    for (const name of ['Counter1', 'Counter2', 'Counter5']) expect(findLineage(log, name)).toEqual(lineage)
-    expect(findLineage(log, 'Queue')).toEqual({ since: 4, className: 'Queue' })
-    expect(findLineage(log, 'Queue', 3)).toBeUndefined()
-    expect(findLineage(log, 'Stack')).toBeUndefined()
+    for (const name of ['Counter1', 'Counter2', 'Counter5']) expect(findClassLineage(log, name)).toEqual(lineage)
+    expect(findClassLineage(log, 'Queue')).toEqual({ since: 4, className: 'Queue' })
+    expect(findClassLineage(log, 'Queue', 3)).toBeUndefined()
+    expect(findClassLineage(log, 'Stack')).toBeUndefined()
   })
 
   it('stay the same in versions that do not change the class', () => {
@@ -81,7 +81,7 @@ describe('class revisions', () => {
 
 describe('the upgrade path to a version that supersedes others (§4)', () => {
   const log = appendVersion(createVersionLog(4), repairDescriptor(createVersionLog(4), 2))
-  const lineage = findLineage(log, 'Counter1')!
+  const lineage = findClassLineage(log, 'Counter1')!
 
   it('skips the superseded versions, unless the peer has run them', () => {
     expect(listUpgradePathToVersion(log, lineage, 5)).toEqual([1, 2, 5])
@@ -100,7 +100,8 @@ describe('the upgrade path to a version that supersedes others (§4)', () => {
   })
 
   it('belongs to the same class under each name that it has had', () => {
-    for (const name of ['Counter2', 'Counter3', 'Counter4', 'Counter5']) expect(findLineage(log, name)).toEqual(lineage)
+    for (const name of ['Counter2', 'Counter3', 'Counter4', 'Counter5'])
+      expect(findClassLineage(log, name)).toEqual(lineage)
   })
 
   it('starts without an old class if only a superseded version had introduced the class', () => {
@@ -112,7 +113,7 @@ describe('the upgrade path to a version that supersedes others (§4)', () => {
       { ...classUpgrade(1), newClass: 'Deque', from: 1 }
     ]
     const repaired = appendVersion(brought, descriptor(brought, { supersedes: [2], classes }))
-    const queue = findLineage(repaired, 'Deque')!
+    const queue = findClassLineage(repaired, 'Deque')!
     expect(queue).toEqual({ since: 2, className: 'Queue' })
     expect(findClassUpgrade(repaired, queue, 3)?.oldClass).toBeUndefined()
     expect(findClassUpgrade(repaired, { ...queue, ran: [2] }, 3)?.oldClass).toBe('Queue')

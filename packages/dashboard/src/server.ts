@@ -7,7 +7,7 @@ import { createServer, request, type IncomingMessage, type ServerResponse } from
 import type { AddressInfo } from 'node:net'
 import { pipeline } from 'node:stream/promises'
 import { InstarError, instarVersion, messageOf, omitUndefined } from '@instar/core'
-import { instarReleaseHeader, readControlAccess } from '@instar/node/control'
+import { instarReleaseHeader, readControlApiAccess } from '@instar/node/control'
 
 export interface DashboardInit {
   /** The peer's data directory. The peer does not have to be running. */
@@ -112,7 +112,7 @@ async function forwardToControlApi(
   directory: string
 ): Promise<void> {
   // Read the control secret for each request, because the peer creates a new one at each start.
-  const { socketPath, authorization } = await readControlAccess(directory)
+  const { socketPath, authorization } = await readControlApiAccess(directory)
   const headers = {
     authorization,
     [instarReleaseHeader]: instarVersion,

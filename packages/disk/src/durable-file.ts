@@ -34,7 +34,7 @@ export async function syncFolderTree(folder: string): Promise<void> {
       if (entry.isDirectory() || entry.isFile()) paths.push(path)
     }
     if (!mayTryWhole || paths.length <= individualSyncsMax) continue
-    if (await maybeSyncFileSystem(folder)) return
+    if (await trySyncFileSystem(folder)) return
     mayTryWhole = false
   }
   for (const path of paths.reverse()) await syncPath(path)
@@ -44,7 +44,7 @@ export async function syncFolderTree(folder: string): Promise<void> {
  * Syncs the whole file system that contains `path`. It runs the `sync` command, because Node has no `syncfs`. Returns false if the command
  * is missing or fails.
  */
-export async function maybeSyncFileSystem(path: string): Promise<boolean> {
+export async function trySyncFileSystem(path: string): Promise<boolean> {
   return promisify(execFile)('/bin/sync', ['-f', '--', path]).then(
     () => true,
     () => false

@@ -33,7 +33,7 @@ export function setFileHelper(helper: FileHelper): void {
  * Returns the file helper, so that the caller can retry an operation in the helper process after a permission error. Rethrows `error` if it
  * is not a permission error, or if this process has no helper.
  */
-export function fileHelperOrRethrow(error: unknown): FileHelper {
+export function getFileHelperOrRethrow(error: unknown): FileHelper {
   if (fileHelper === undefined || !['EACCES', 'EPERM'].includes(errorCodeOf(error))) throw error
   return fileHelper
 }

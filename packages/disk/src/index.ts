@@ -2,14 +2,14 @@ export { AppendOnlyFile } from './append-only-file.js'
 export { bundleFolderOf, bundleStoreFolderOf, dataPaths, type DataPaths, resolveRealPath } from './data-paths.js'
 export { isDatabaseLockedError, toDiskError, withDiskErrors } from './disk-errors.js'
 export {
-  maybeSyncFileSystem,
   replaceFileAtomically,
   syncFolderTree,
   syncPath,
+  trySyncFileSystem,
   writeFileSynced,
   writeSynced
 } from './durable-file.js'
-export { measureFolderBytes, measureTreeBytes } from './folder-size.js'
+export { measureFolderBytes, measureFolderBytesWithinBudget } from './folder-size.js'
 export {
   computeDiskReserveBytes,
   FreeSpaceMonitor,
@@ -20,6 +20,6 @@ export {
 export { isInsideFolder } from './is-inside.js'
 export { assertNotRootInUserDirectory, pathExists, toPathError } from './path-errors.js'
 export { removeDirectory, symlinkSafeFs } from './symlink-safe-fs.js'
-export { ScratchFolder, scratchSuffix } from './scratch-folder.js'
+export { ScratchFolderManager, scratchSuffix } from './scratch-folder.js'
 export { fileDescriptorsMax } from './file-descriptors.js'
 export { fileHelper, type FileHelper, setFileHelper } from './file-helper.js'

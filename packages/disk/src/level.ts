@@ -10,5 +10,5 @@ export {
   syncLevelLogs,
   syncOlderLevelLogs
 } from './level/open-verified.js'
-export { type KeyValueChange, ReopeningDatabase } from './level/reopening-database.js'
+export { AutoReopeningDatabase, type KeyValueChange } from './level/reopening-database.js'
 export { TableVerifier } from './level/table.js'

@@ -10,7 +10,7 @@ export const scratchSuffix = '.instar-scratch'
  * Manages the temporary folders of rehearsals. A folder counts as in use until its rehearsal removes it, however old it is. The cleanup may
  * delete all other folders.
  */
-export class ScratchFolder {
+export class ScratchFolderManager {
   readonly #inUse = new Set<string>()
   readonly directory: string
 

@@ -23,7 +23,7 @@ import { chmod, mkdir, readdir, rename, rmdir, unlink, writeFile } from 'node:fs
 import { basename, dirname, resolve } from 'node:path'
 import { errorCodeOf, ignoreMissingFile } from '@instar/core'
 import { syncPath } from './durable-file.js'
-import { fileHelperOrRethrow } from './file-helper.js'
+import { getFileHelperOrRethrow } from './file-helper.js'
 
 type Path = string | Buffer
 
@@ -67,7 +67,7 @@ function withHelperFallback<A extends Path[]>(name: string, work: (...paths: A) 
     try {
       await work(...paths)
     } catch (error) {
-      await fileHelperOrRethrow(error).call(name, ...paths)
+      await getFileHelperOrRethrow(error).call(name, ...paths)
     }
   }
 }
@@ -77,7 +77,7 @@ function withHelperFallback<A extends Path[]>(name: string, work: (...paths: A) 
  * access.
  */
 function runCommandInHelper(error: unknown, folder: Path, words: readonly string[]): string | undefined {
-  const helper = fileHelperOrRethrow(error)
+  const helper = getFileHelperOrRethrow(error)
   return on(folder, pinned => helper.runSync(Number(basename(pinned.toString())), words))
 }
 
@@ -87,7 +87,7 @@ function runCommandInHelper(error: unknown, folder: Path, words: readonly string
  */
 function on<T>(path: Path, work: (pinned: Buffer) => T): T {
   const wanted = toBytes(path)
-  return withPinnedEntry(wanted, pinned => {
+  return withPinnedFileOrFolder(wanted, pinned => {
     const name = wanted.toString('latin1')
     // Linux appends ` (deleted)` to the path if the entry has been deleted or replaced since it was opened.
     if (canPin && ![name, `${name} (deleted)`].includes(readlinkSync(pinned, 'latin1'))) throw linkRefusedError(wanted)
@@ -150,7 +150,7 @@ async function removeEntry(path: Path): Promise<void> {
   try {
     await unlink(path).catch(async (error: unknown) => {
       if (errorCodeOf(error) !== (process.platform === 'linux' ? 'EISDIR' : 'EPERM')) throw error
-      await withPinnedEntry(path, removeEntries)
+      await withPinnedFileOrFolder(path, removeEntries)
       await rmdir(path)
     })
   } catch (error) {
@@ -177,7 +177,7 @@ async function removeEntries(folder: Buffer): Promise<void> {
  * the opened entry. Unlike `symlinkSafeFs.on`, this function does not check the parent folders for symlinks. So use it only if no service
  * can replace those folders.
  */
-export function withPinnedEntry<T>(path: Path, work: (pinned: Buffer) => T): T {
+export function withPinnedFileOrFolder<T>(path: Path, work: (pinned: Buffer) => T): T {
   if (!canPin) return work(Buffer.from(path))
   const descriptor = openSync(path, pinFlags)
   const pinned = `/proc/self/fd/${descriptor}`

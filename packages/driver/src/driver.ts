@@ -1,10 +1,10 @@
 import type {
+  DetectedCodeFeatures,
   Effect,
   FailedCall,
   HostPlan,
-  OldState,
+  OldStateBackup,
   ProbeOutcome,
-  RehearsedCodeFeatures,
   StateMeta
 } from '@instar/core'
 import type { CallHeader, Cancellation } from '@instar/rpc'
@@ -18,13 +18,13 @@ import type { SwitchOptions, SwitchResult } from './switch.js'
  * programs. Both store the state's metadata in the same format, so `loadStateVersion` works before the peer knows which driver it needs. A
  * driver reports an unexpected exit as a {@link ServiceExit}.
  */
-export interface Driver extends CallPort {
+export interface Driver extends ServiceCallTarget {
   /**
    * Loads the code that these host plans specify in isolation from the service, and runs that code on an empty state (§2). Calls to the
    * running service are not affected.
    * @throws InstarError
    */
-  rehearse(plans: readonly HostPlan[], signal: AbortSignal): Promise<RehearsedCodeFeatures>
+  rehearse(plans: readonly HostPlan[], signal: AbortSignal): Promise<DetectedCodeFeatures>
   /** Tries an upgrade on a copy of the real state, while the service keeps running. Never rejects. */
   rehearseState(rehearsal: StateRehearsalRequest): Promise<StateRehearsalResult>
   /**
@@ -39,7 +39,7 @@ export interface Driver extends CallPort {
    * undefined if the service is down.
    * @param isAsked true if the operator has requested the cleanup. The copies that only speed up the next release are then deleted too.
    */
-  keepStates(stay: readonly number[] | 'all', isAsked?: boolean): Promise<readonly OldState[] | undefined>
+  keepStates(stay: readonly number[] | 'all', isAsked?: boolean): Promise<readonly OldStateBackup[] | undefined>
   /**
    * Runs `work` while no process has the state open. Calls and switches wait meanwhile.
    *
@@ -58,7 +58,7 @@ export interface Driver extends CallPort {
    * Returns the host plan that the service is running, which specifies its code and versions. During a switch or a restart, returns the
    * plan that the service ran last.
    */
-  lastServed(): ServedPlan | undefined
+  lastServed(): ServedHostPlan | undefined
   /** Stops the service, and reports an exit that does not count as a crash of any version. Does nothing during a switch. */
   stopService(cause: string): Promise<void>
   /** Cancels a running switch, and stops the service permanently. */
@@ -66,7 +66,7 @@ export interface Driver extends CallPort {
 }
 
 /** The part of a driver that the call router uses. The router reads only call headers, and never decodes bodies. */
-export interface CallPort {
+export interface ServiceCallTarget {
   /**
    * Resolves with the bytes of the result. The call waits during a switch, and the waiting time is deducted from `header.remainingMs`
    * (§12). If the host process exits, a call that belongs to a session can be resent to the next host process, because sessions deduplicate
@@ -102,14 +102,14 @@ export type ProbeEffect = Extract<Effect, { effect: 'probe' }>
  * The host plan that a driver is running, which specifies the code and versions to serve. It comes with the methods of each version and the
  * state's metadata.
  */
-export interface ServedPlan {
+export interface ServedHostPlan {
   readonly plan: HostPlan
   readonly facades: readonly FacadeDescription[]
   readonly meta: StateMeta
 }
 
 /** A host process that runs code apart from the real service, on an empty state or a copy. It accepts calls, for example during a rehearsal. */
-export interface IsolatedHost extends Pick<CallPort, 'call'>, Pick<ServedPlan, 'plan' | 'facades'> {}
+export interface IsolatedHost extends Pick<ServiceCallTarget, 'call'>, Pick<ServedHostPlan, 'plan' | 'facades'> {}
 
 /** An unexpected exit of the service. The core decides whether to restart it. */
 export interface ServiceExit {

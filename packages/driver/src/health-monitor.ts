@@ -2,7 +2,7 @@ import {
   acceptableMedianLatencyMs,
   classAtVersion,
   findMonitoredVersion,
-  isLoadedBeforeUpgrade,
+  isIntroducingOrAwaitingUpgrade,
   isServerErrorStatus,
   resolveTrialHealthPolicy,
   type CallErrorCode,
@@ -193,7 +193,7 @@ export class CallHealthMonitor {
     const { lineage, log, running, versions } = this.#init.state()
     if (lineage === undefined) return
     for (const { version, phase } of versions.values()) {
-      if (!isLoadedBeforeUpgrade(phase)) this.#simulated.delete(version)
+      if (!isIntroducingOrAwaitingUpgrade(phase)) this.#simulated.delete(version)
       else if (!this.#simulated.has(version)) this.#simulated.set(version, createWindows(this.#init.now()))
     }
     const { codeVersion, revision } = classAtVersion(log, lineage, running)

@@ -1,4 +1,12 @@
-export type { CallPort, Driver, HostCallHeader, IsolatedHost, ProbeEffect, ServedPlan, ServiceExit } from './driver.js'
+export type {
+  Driver,
+  HostCallHeader,
+  IsolatedHost,
+  ProbeEffect,
+  ServedHostPlan,
+  ServiceCallTarget,
+  ServiceExit
+} from './driver.js'
 export { CallHealthMonitor, type OutgoingCallCounts } from './health-monitor.js'
 export { CallRateMonitor } from './load-monitor.js'
 export { callProbeMethod, toFailedProbeOutcome } from './probe.js'
@@ -9,13 +17,13 @@ export {
   type ReplayTarget,
   type SampledRead
 } from './replay/response-summary.js'
-export { type ReadBaseline } from './replay/differences.js'
+export { type ReadRequestBaseline } from './replay/differences.js'
 export {
-  addLeftOutRoutes,
+  addOmittedRoutesToResult,
   createReadSender,
   createSkippedReplay,
   defaultReplayTiming,
-  reclassifyExpiredTokens,
+  reclassifyLockOutIfTokensExpired,
   recordReplayBaselines,
   replayReads,
   runReplayPass
@@ -24,7 +32,7 @@ export { RouteTable, toRoutePattern } from './routes.js'
 export {
   isUpgradeAtFault,
   RehearsalNotRunError,
-  rehearseOnCopy,
+  rehearseInScratchFolder,
   type StateRehearsalProgress,
   type StateRehearsalReport,
   type StateRehearsalRequest,

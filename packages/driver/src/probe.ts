@@ -8,11 +8,11 @@ import {
   type ProbeOutcome
 } from '@instar/core'
 import { encodeValue } from '@instar/simulator-runtime/codec'
-import type { CallPort, ProbeEffect } from './driver.js'
+import type { ProbeEffect, ServiceCallTarget } from './driver.js'
 
 /** Calls the probe method that the upgrade specifies. A timeout gives the code `DeadlineExceeded`. Never throws. */
 export async function callProbeMethod(
-  host: CallPort,
+  host: ServiceCallTarget,
   self: string,
   { version, className, revision, method, args, timeoutMs }: ProbeEffect,
   stopping: AbortSignal

@@ -1,10 +1,16 @@
-import { InstarError, messageOf, type ErrorCode, type RehearsedPlans, type StateRehearsalSummary } from '@instar/core'
-import { computeDiskReserveBytes, FreeSpaceMonitor, type ScratchFolder } from '@instar/disk'
+import {
+  InstarError,
+  messageOf,
+  type ErrorCode,
+  type RehearsalHostPlans,
+  type StateRehearsalSummary
+} from '@instar/core'
+import { computeDiskReserveBytes, FreeSpaceMonitor, type ScratchFolderManager } from '@instar/disk'
 import type { Logger } from 'pino'
 import { toDriverError } from './switch.js'
 
 /** A request to rehearse an upgrade on a copy of the state. */
-export interface StateRehearsalRequest extends Omit<RehearsedPlans, 'stateVersion'> {
+export interface StateRehearsalRequest extends Omit<RehearsalHostPlans, 'stateVersion'> {
   readonly signal: AbortSignal
   readonly onProgress: (progress: StateRehearsalProgress) => void
 }
@@ -41,7 +47,7 @@ export interface StateRehearsalReport extends Omit<StateRehearsalSummary, 'atMs'
 }
 
 interface RehearsalStorage {
-  readonly scratch: () => ScratchFolder
+  readonly scratch: () => ScratchFolderManager
   /** Returns other folders to which the rehearsal writes. Their free space is monitored too. */
   readonly others?: () => readonly string[]
   /** Returns the size of the state in bytes. If this function is absent, `run` must check the free space itself. */
@@ -50,14 +56,14 @@ interface RehearsalStorage {
 }
 
 /** Calls `run` with a temporary folder that has space for a copy of the state, and aborts `run` before the disk fills up. Never rejects. */
-export async function rehearseOnCopy(
+export async function rehearseInScratchFolder(
   { scratch: findScratch, others, measure, log }: RehearsalStorage,
   rehearsal: StateRehearsalRequest,
   run: (folder: string, signal: AbortSignal) => Promise<Omit<StateRehearsalReport, 'elapsedMs'>>
 ): Promise<StateRehearsalResult> {
   const begunMs = performance.now()
   const lowDiskSpace = new AbortController()
-  let scratch: ScratchFolder | undefined
+  let scratch: ScratchFolderManager | undefined
   let folder: string | undefined
   const watches: FreeSpaceMonitor[] = []
   try {

@@ -1,5 +1,5 @@
 import { InstarError, messageOf, type StateMeta, type SwitchStage } from '@instar/core'
-import { findMachineFault, type TwinBuildProgress } from '@instar/simulator-runtime/host'
+import { findDiskOrSystemError, type TwinBuildProgress } from '@instar/simulator-runtime/host'
 
 export interface SwitchOptions {
   /** Cancels the switch. It has no effect once the state has the new version. */
@@ -105,7 +105,7 @@ export class SwitchStageTimer {
  */
 export function toDriverError(thrown: unknown, signal: AbortSignal): InstarError {
   if (thrown instanceof InstarError) return thrown
-  if (findMachineFault(thrown) !== undefined)
+  if (findDiskOrSystemError(thrown) !== undefined)
     return new InstarError(
       'ProcessNotStarted',
       `A system call failed on this machine (${messageOf(thrown)}). If that repeats, check its disk and its limit of open files.`,

@@ -2,7 +2,7 @@ import {
   appendVersion,
   createPeerState,
   defaultTiming,
-  findLineage,
+  findClassLineage,
   type ClassUpgrade,
   type CoreEvent,
   type Descriptor,
@@ -61,7 +61,7 @@ function stateOfNetwork(): PeerState {
     } as Descriptor
     state.log = appendVersion(state.log, descriptor)
   }
-  state.lineage = findLineage(state.log, 'Counter', 1)
+  state.lineage = findClassLineage(state.log, 'Counter', 1)
   state.running = 1
   return state
 }

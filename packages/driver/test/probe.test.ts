@@ -1,6 +1,6 @@
 import { CallError, type Effect } from '@instar/core'
 import { expect, it } from 'vitest'
-import type { CallPort } from '../src/driver.js'
+import type { ServiceCallTarget } from '../src/driver.js'
 import { callProbeMethod } from '../src/probe.js'
 
 const probe: Extract<Effect, { effect: 'probe' }> = {
@@ -15,14 +15,14 @@ const probe: Extract<Effect, { effect: 'probe' }> = {
 }
 
 /** Creates a fake host that answers immediately if `answers` returns true for the method, and hangs otherwise. */
-function hostThat(answers: (method: string) => boolean): Pick<CallPort, 'call' | 'serving'> {
+function hostThat(answers: (method: string) => boolean): Pick<ServiceCallTarget, 'call' | 'serving'> {
   return {
     serving: true,
     call: ({ method }) => (answers(method) ? Promise.resolve(new Uint8Array()) : new Promise(() => undefined))
   }
 }
 
-const ask = (host: Pick<CallPort, 'call' | 'serving'>) =>
+const ask = (host: Pick<ServiceCallTarget, 'call' | 'serving'>) =>
   callProbeMethod(host, 'me', probe, new AbortController().signal)
 
 it('reports a timeout if the object does not answer', async () => {

@@ -1,11 +1,11 @@
 import { CallError } from '@instar/core'
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { type StoreClient, VerifiedClientLoad } from '../src/demo/checked-load.js'
+import { SelfCheckingWorkload, type StoreClient } from '../src/demo/checked-load.js'
 import type { Sibling } from '../src/store/contracts.js'
 import { majority } from '../src/store/replica.js'
 import { Ring } from '../src/store/ring.js'
-import { mergeVersionVectors, survivors, toSibling } from '../src/store/siblings.js'
+import { listUnreplacedWrites, mergeVersionVectors, toSibling } from '../src/store/siblings.js'
 
 describe('the ring', () => {
   it('lets a read ask all former owners of a key after a store has joined', () => {
@@ -43,18 +43,18 @@ describe('version vectors', () => {
   const [ada, ben] = [write('ada', 1), write('ben', 2)]
 
   it('keep both of two concurrent writes, until a writer has read both', () => {
-    expect(survivors([ada, ben, ada])).toEqual([ben, ada])
+    expect(listUnreplacedWrites([ada, ben, ada])).toEqual([ben, ada])
     const merged = write('cleo', 3, [ada, ben])
-    expect(survivors([ada, merged, ben])).toEqual([merged])
+    expect(listUnreplacedWrites([ada, merged, ben])).toEqual([merged])
   })
 
   it('do not revive a value that a write of version 1 has replaced', () => {
     const next = write('cleo', 4, [toSibling({ value: 'old client', time: 3 })])
-    expect(survivors([ada, next])).toEqual([next])
+    expect(listUnreplacedWrites([ada, next])).toEqual([next])
   })
 
   it('keep a conflict when the repair of version 1 copies its latest value', () => {
-    expect(survivors([toSibling(ben), ada, ben])).toEqual([ben, ada])
+    expect(listUnreplacedWrites([toSibling(ben), ada, ben])).toEqual([ben, ada])
   })
 })
 
@@ -67,7 +67,7 @@ describe('the load of the demo', () => {
       write: (key, value) => Promise.resolve(void stored.set(key, value))
     }
     const { promise, resolve } = Promise.withResolvers<Error>()
-    const load = new VerifiedClientLoad(new Map([['page', 'text']]), resolve)
+    const load = new SelfCheckingWorkload(new Map([['page', 'text']]), resolve)
     await load.fill(sound)
     load.start({ ...sound, ...fault(sound) })
     return (await promise).message

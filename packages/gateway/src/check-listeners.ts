@@ -15,7 +15,7 @@ import { selfCheckHeaderValue } from './http/headers.js'
 import type { HttpSettings } from './http/settings.js'
 
 /** A listener to test, together with a way to reach the service behind it directly. */
-export interface CheckedListener extends ListenerAccessRules {
+export interface ListenerToCheck extends ListenerAccessRules {
   /** The version that each check request sends in the header `instar-version`, if any. */
   readonly version?: number | undefined
   /**
@@ -37,7 +37,7 @@ const greetingTimeoutMs = 1000
  * Checks a listener, with up to three attempts. Returns the last failure if all attempts fail. Returns undefined if the listener works, or
  * if the service itself fails the check.
  */
-export async function checkListener(listener: CheckedListener, signal: AbortSignal): Promise<string | undefined> {
+export async function checkListener(listener: ListenerToCheck, signal: AbortSignal): Promise<string | undefined> {
   const { protocol, hostname, port } = new URL(listener.url)
   const host = { '0.0.0.0': '127.0.0.1', '[::]': '::1' }[hostname] ?? hostname.replace(/^\[|\]$/g, '')
   const check = protocol === 'tcp:' ? checkTcp : checkHttp
@@ -48,9 +48,9 @@ export async function checkListener(listener: CheckedListener, signal: AbortSign
   }
 }
 
-type Address = Exclude<CheckedListener['service'], () => unknown>
+type Address = Exclude<ListenerToCheck['service'], () => unknown>
 
-async function checkHttp(listener: CheckedListener, address: Address): Promise<string | undefined> {
+async function checkHttp(listener: ListenerToCheck, address: Address): Promise<string | undefined> {
   const { path, service, isGrpc, version } = listener
   const send = isGrpc === true ? sendGrpcCheck : sendHttpCheck
   const isServing = async ({ headers = {} }: AccessCase): Promise<boolean> =>
@@ -61,7 +61,7 @@ async function checkHttp(listener: CheckedListener, address: Address): Promise<s
           () => false
         )
   const own = omitUndefined({ 'instar-version': version, 'instar-check': selfCheckHeaderValue })
-  for (const kind of listAccessCases(listener)) {
+  for (const kind of listAccessTestCases(listener)) {
     // Check the service directly first. If a failing service were called through the listener, its error would count as a failed call in the trial.
     if (!(await isServing(kind))) continue
     const request = {
@@ -104,7 +104,7 @@ async function sendHttpCheck(address: Address, options: Request): Promise<Respon
   }
 }
 
-async function checkTcp({ service }: CheckedListener, address: Address): Promise<string | undefined> {
+async function checkTcp({ service }: ListenerToCheck, address: Address): Promise<string | undefined> {
   if (typeof service === 'function') return undefined
   const direct = await waitForGreeting(service, greetingTimeoutMs)
   if (direct === 'closed') return undefined
@@ -154,7 +154,7 @@ interface AccessCase {
 }
 
 /** Returns one test request for each kind of caller that the listener's access rules admit. */
-export function listAccessCases({ url, path, isGrpc, secret, ...rules }: ListenerAccessRules): AccessCase[] {
+export function listAccessTestCases({ url, path, isGrpc, secret, ...rules }: ListenerAccessRules): AccessCase[] {
   const token = { name: 'a caller with Instar-Token', credential: { 'instar-token': secret } }
   const bearer = { name: 'a caller with a bearer token', credential: { authorization: `Bearer ${secret}` } }
   // This test request shares its quotas with real callers that have no token. Those callers may have exhausted the quotas, so the statuses

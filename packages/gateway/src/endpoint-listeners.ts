@@ -8,7 +8,7 @@ import {
   omitUndefined,
   type ProgramPlan
 } from '@instar/core'
-import { findBindError, hasSecondPorts, type BoundEndpoint, type PortAllocator } from '@instar/program'
+import { findBindError, usesSecondaryPorts, type BoundEndpoint, type PortAllocator } from '@instar/program'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import pLimit from 'p-limit'
 import { formatListenAddress, isLoopbackHost } from './http/listen-address.js'
@@ -82,7 +82,7 @@ export class EndpointListeners {
   /** Checks that each endpoint of the running program can be bound with these configuration values. @throws InstarError BadInput */
   async assertBindable(values: ConfigValues): Promise<void> {
     if (this.#program === undefined) return
-    const endpoints = await this.#init.ports.bind(this.#program, values, hasSecondPorts(this.#endpoints))
+    const endpoints = await this.#init.ports.bind(this.#program, values, usesSecondaryPorts(this.#endpoints))
     for (const endpoint of endpoints) {
       const before = this.#endpoints.find(each => each.name === endpoint.name)
       if (isDeepStrictEqual(endpoint, before)) continue

@@ -18,14 +18,14 @@ export interface MemberConnection {
 }
 
 /** Serves the connections of members at one endpoint. */
-export interface MemberServer {
+export interface MemberConnectionServer {
   acceptMember(connection: MemberConnection): void
   stop(): Promise<void>
 }
 
 /** How one kind of endpoint, such as HTTP or gRPC, serves and rejects connections between members. */
-export interface MemberProtocol {
-  serve(endpoint: string): MemberServer
+export interface MemberProtocolHandler {
+  serve(endpoint: string): MemberConnectionServer
   /**
    * If the local program's connection could not reach the member, sends the error to that program, in the endpoint's protocol. The socket
    * is paused when this method is called.

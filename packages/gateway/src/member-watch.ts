@@ -1,5 +1,5 @@
 import {
-  findLineage,
+  findClassLineage,
   isAdmitted,
   isLive,
   listPermittedGroups,
@@ -11,7 +11,7 @@ import {
 } from '@instar/core'
 import { encodeMembers, type MemberWithGroups } from '@instar/simulator-runtime/host'
 
-export interface MemberWatchInit {
+export interface MemberListWatcherInit {
   readonly state: () => Pick<PeerState, 'config' | 'log' | 'roster'> & { readonly isLoadingRoster?: boolean }
   readonly ownAdmission: () => PeerAdmission
   readonly now: () => Now
@@ -53,8 +53,8 @@ interface RosterScan {
  * Derives the list that `ctx.members` returns from the roster (this peer's list of all peers). The list contains all admitted peers that
  * have a service, whether they are up or not (§9).
  */
-export class MemberWatch {
-  readonly #init: MemberWatchInit
+export class MemberListWatcher {
+  readonly #init: MemberListWatcherInit
   #log: VersionLog | undefined
   #members: readonly AdmittedMember[] = []
   #encoded = ''
@@ -62,7 +62,7 @@ export class MemberWatch {
   #timeout: NodeJS.Timeout | undefined
   #scansAtMs = Infinity
 
-  constructor(init: MemberWatchInit) {
+  constructor(init: MemberListWatcherInit) {
     this.#init = init
   }
 
@@ -162,7 +162,7 @@ function isSameMember({ className, name, member }: AdmittedMember, other: Admitt
 
 function encodeByClass(log: VersionLog, found: readonly AdmittedMember[]): string {
   const allNames = new Set(log.flatMap(({ descriptor }) => descriptor.classes.map(each => each.newClass)))
-  const classes = Map.groupBy(allNames, name => JSON.stringify(findLineage(log, name)))
+  const classes = Map.groupBy(allNames, name => JSON.stringify(findClassLineage(log, name)))
   return encodeMembers(
     Array.from(classes.values(), names => ({
       names,

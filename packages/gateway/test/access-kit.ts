@@ -1,7 +1,7 @@
 import type { Token } from '@instar/core'
 import { AdmissionChecker } from '@instar/network'
 import { createTokenSecret, deriveTokenPublicKey } from '@instar/rpc/token'
-import { restoreTrust, type AdmissionChange } from '@instar/signer'
+import { restoreTrustState, type AdmissionChange } from '@instar/signer'
 import { makeNetwork } from '../../network/test/authors.js'
 import { CallerAuthenticator } from '../src/access/access.js'
 
@@ -9,7 +9,7 @@ import { CallerAuthenticator } from '../src/access/access.js'
 export async function createAccess(isPublic = false) {
   const network = await makeNetwork()
   const documents = [...network.documents]
-  let trusted = restoreTrust(network.network, documents)
+  let trusted = restoreTrustState(network.network, documents)
   const clock = { aheadMs: 0 }
   const checker = new AdmissionChecker(() => trusted)
   const access = new CallerAuthenticator({
@@ -20,7 +20,7 @@ export async function createAccess(isPublic = false) {
   })
   async function change(next: AdmissionChange): Promise<void> {
     documents.push(await network.admission(next))
-    trusted = restoreTrust(network.network, documents)
+    trusted = restoreTrustState(network.network, documents)
   }
   const tokens = {
     /** Creates a token that is valid for an hour, and returns its secret. */

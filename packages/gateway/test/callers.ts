@@ -1,19 +1,19 @@
 // Test peers that only make and serve calls. They use real connections and a fake host, whose responses the test defines.
 
 import type { RoutingTable, VersionLog } from '@instar/core'
-import type { HostCallHeader, CallPort } from '@instar/driver'
+import type { HostCallHeader, ServiceCallTarget } from '@instar/driver'
 import { createConnectionModules, type RpcHello } from '@instar/rpc'
 import { encodeValue, openSessionMethodName } from '@instar/simulator-runtime/codec'
 import { peerIdFromString } from '@libp2p/peer-id'
 import { createLibp2p, type Libp2p } from 'libp2p'
-import { Rpc, type RpcInit } from '../src/rpc/rpc.js'
+import { PeerRpcService, type PeerRpcServiceInit } from '../src/rpc/rpc.js'
 
 export const network = 'ab'.repeat(32)
 export const chainId = 'c'.repeat(16)
 
 export interface Caller {
   readonly node: Libp2p
-  readonly rpc: Rpc
+  readonly rpc: PeerRpcService
   readonly id: string
   /** All calls that reached the host, except those that open sessions. */
   readonly seen: HostCallHeader[]
@@ -32,7 +32,7 @@ export async function stopCallers(): Promise<void> {
 }
 
 /** Starts a caller. All callers know each other's addresses. */
-export async function startCaller(init: Partial<RpcInit> & { network?: string } = {}): Promise<Caller> {
+export async function startCaller(init: Partial<PeerRpcServiceInit> & { network?: string } = {}): Promise<Caller> {
   const node = await createLibp2p({
     addresses: { listen: ['/ip4/127.0.0.1/tcp/0'] },
     ...createConnectionModules(),
@@ -49,13 +49,13 @@ export async function startCaller(init: Partial<RpcInit> & { network?: string } 
     instar: '0.0.0',
     ...(peer.routes.served && { served: [...peer.routes.served] })
   })
-  const answer: CallPort['call'] = async (header, body, signal) => {
+  const answer: ServiceCallTarget['call'] = async (header, body, signal) => {
     if (header.method === openSessionMethodName) return encodeValue('ef'.repeat(16))
     if (init.host !== undefined) return init.host.call(header, body, signal)
     seen.push(header)
     return body
   }
-  const rpc = new Rpc({
+  const rpc = new PeerRpcService({
     access: { createChannelGuard: caller => () => ({ caller, kind: 'member' }) },
     versionLog: () => [{ version: 1, chainId } as VersionLog[number]],
     overlay: {

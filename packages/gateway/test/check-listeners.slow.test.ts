@@ -2,7 +2,7 @@ import { once } from 'node:events'
 import { createServer as createHttpServer, type IncomingMessage } from 'node:http'
 import { createServer, type AddressInfo, type Server, type Socket } from 'node:net'
 import { expect, it, type TestContext } from 'vitest'
-import { checkListener, listAccessCases } from '../src/check-listeners.js'
+import { checkListener, listAccessTestCases } from '../src/check-listeners.js'
 import { startListener } from './http-listener.js'
 
 const tcp = (onConnection: (socket: Socket) => unknown) => () =>
@@ -109,7 +109,7 @@ it('does not blame a listener whose callers without a token have used up their l
 
 it('expects local callers only at an address that includes loopback', () => {
   const takesLocal = (host: string) =>
-    listAccessCases({ url: `http://${host}:80`, path: '/', secret: '' }).some(({ name }) => name.includes('local'))
+    listAccessTestCases({ url: `http://${host}:80`, path: '/', secret: '' }).some(({ name }) => name.includes('local'))
   const local = ['127.0.0.1', '0.0.0.0', '[::]', '[::1]']
   expect([...local, '192.0.2.7', '[2001:db8::1]'].filter(takesLocal)).toEqual(local)
 })

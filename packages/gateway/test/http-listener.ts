@@ -17,7 +17,7 @@ import { defaultHttpLimits, type HttpLimits } from '../src/http/limits.js'
 import { HttpListener } from '../src/http/listener.js'
 import type { ServedVersionsSnapshot } from '../src/http/route-request.js'
 import type { HttpSettings } from '../src/http/settings.js'
-import type { ReadSample } from '../src/replay/read-sample.js'
+import type { RecentReadSampler } from '../src/replay/read-sample.js'
 import type { Router } from '../src/rpc/router.js'
 import type { Subscribe } from '../src/rpc/watch/subscription.js'
 import { createAccess } from './access-kit.js'
@@ -26,7 +26,7 @@ interface Options extends Partial<HttpLimits> {
   readonly settings?: Partial<HttpSettings>
   readonly assets?: ServedAssets
   readonly holdMs?: number
-  readonly sample?: ReadSample
+  readonly sample?: RecentReadSampler
   readonly refusal?: CallError
   /** The request handler of the fake program. By default, it responds with the request's URL and headers. */
   readonly program?: RequestListener

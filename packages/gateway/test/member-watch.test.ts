@@ -4,7 +4,7 @@ import fc from 'fast-check'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { certifiedAdmission, createAnnouncement, strangerAdmission } from '../../core/test/claims.js'
 import { classUpgrade, createLogOfUpgrades, gatewayUpgrade } from '../../core/test/descriptors.js'
-import { MemberWatch } from '../src/member-watch.js'
+import { MemberListWatcher } from '../src/member-watch.js'
 
 /** Watches a network with two classes. Version 2 renames `Counter1` to `Counter2`. Certificates allow the groups `g` and `h`. */
 function watchAs(own: PeerAdmission) {
@@ -25,7 +25,7 @@ function watchAs(own: PeerAdmission) {
   const stopping = new AbortController()
   onTestFinished(() => stopping.abort())
   const createWatch = (signal: AbortSignal) =>
-    new MemberWatch({
+    new MemberListWatcher({
       state: () => state,
       ownAdmission: () => own,
       now: () => now,

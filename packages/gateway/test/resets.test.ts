@@ -5,7 +5,7 @@ import { ProgramGate } from '@instar/program'
 import { relayConnections } from '@instar/program/sockets'
 import { createTransportPair, Tunnel } from '@instar/rpc'
 import { describe, expect, onTestFinished, test } from 'vitest'
-import { OutgoingConnections } from '../src/members/outgoing.js'
+import { OutgoingMemberConnections } from '../src/members/outgoing.js'
 import { TcpListener } from '../src/tcp-listener.js'
 import { startListener } from './http-listener.js'
 
@@ -63,7 +63,7 @@ async function startMember(listener: TcpListener) {
     transport,
     onOpen: async () => socket => listener.acceptMember({ socket, peer: 'a', isSelf: false, version: () => 1 })
   })
-  const outgoing = new OutgoingConnections({
+  const outgoing = new OutgoingMemberConnections({
     dial: async () => near,
     protocolOf: () => Promise.reject(new Error('refused'))
   })

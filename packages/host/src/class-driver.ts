@@ -1,10 +1,10 @@
 import {
   omitUndefined,
   planKeepsState,
-  sampleRehearsalDefaults,
+  unmeasuredRehearsalDefaults,
+  type DetectedCodeFeatures,
   type HostPlan,
-  type ProbeOutcome,
-  type RehearsedCodeFeatures
+  type ProbeOutcome
 } from '@instar/core'
 import {
   callProbeMethod,
@@ -22,7 +22,7 @@ import {
   replaySampledEntries,
   type StateRehearsalInit
 } from './rehearsal/rehearsal.js'
-import { addQueryReplay } from './rehearsal/replay-queries.js'
+import { replayQueriesAndExtendReport } from './rehearsal/replay-queries.js'
 import { HostManager } from './supervisor/host-manager.js'
 import type { HostManagerInit } from './supervisor/host-options.js'
 
@@ -35,7 +35,7 @@ export class ClassDriver extends HostManager implements Driver {
     this.#init = init
   }
 
-  async rehearse(plans: readonly HostPlan[], signal: AbortSignal): Promise<RehearsedCodeFeatures> {
+  async rehearse(plans: readonly HostPlan[], signal: AbortSignal): Promise<DetectedCodeFeatures> {
     // Under `instar dev`, skip the rehearsal of a patch. That command has just loaded the same code, and the author is waiting.
     if (this.#init.dev !== undefined && plans.every(isCodeOnlyPlan)) return {}
     const newest = Math.max(...plans.map(each => each.object.version))
@@ -70,7 +70,7 @@ export class ClassDriver extends HostManager implements Driver {
     if (!result.ok || !replays || serving === undefined) return result
     // Skip the queries of later versions, because a fault in a later version's simulation object must not stop this version.
     const queries = sample?.reads().filter(each => each.revision <= plan.object.revision) ?? []
-    return addQueryReplay({ ...init, peer, members, serving, queries }, result.report)
+    return replayQueriesAndExtendReport({ ...init, peer, members, serving, queries }, result.report)
   }
 
   probe(probe: ProbeEffect, signal: AbortSignal): Promise<ProbeOutcome> {
@@ -123,7 +123,7 @@ function isCodeOnlyPlan(plan: HostPlan): boolean {
 /** Returns an empty, successful result for a rehearsal that consists only of the replay of queries. */
 function toEmptyResult({ object }: HostPlan): StateRehearsalResult {
   const report = {
-    ...sampleRehearsalDefaults,
+    ...unmeasuredRehearsalDefaults,
     stateVersion: object.version,
     entriesAfter: 0,
     copyMs: 0,

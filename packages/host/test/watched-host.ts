@@ -2,7 +2,7 @@ import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { CodeRef, HostPlan } from '@instar/core'
-import { ScratchFolder } from '@instar/disk'
+import { ScratchFolderManager } from '@instar/disk'
 import { encodeValue } from '@instar/simulator-runtime/codec'
 import { pino } from 'pino'
 import { afterEach, beforeEach, expect } from 'vitest'
@@ -56,7 +56,7 @@ export async function startHost(
 ): Promise<void> {
   manager = new HostManager({
     stateDirectory: join(folder, 'state'),
-    scratch: new ScratchFolder(folder),
+    scratch: new ScratchFolderManager(folder),
     modulePath: ({ entry }) => join(folder, 'modules', `${entry}.mjs`),
     network: 'ab'.repeat(32),
     outgoing: () => Promise.reject(new Error('this test calls no other peer')),

@@ -27,7 +27,7 @@ type ImageFields = NonNullable<Program['image']>
 export type ImageMounts = NonNullable<ImageFields['mounts']>
 
 /** A container image together with the author's settings for it. It becomes one process of the program. */
-export interface ImageService {
+export interface ImageServiceSpec {
   /** The name of the service in the compose file. Absent if the release is a single image. */
   readonly name?: string
   readonly reference: string
@@ -42,7 +42,7 @@ export interface ImageService {
 }
 
 /** The process that was built from an image, and the ports that the image exposes. */
-export interface BuiltService {
+export interface BuiltImageService {
   readonly process: Omit<ImageProcessSettings, 'image'> & Pick<Program, 'files'> & { readonly image: ImageFields }
   /** The ports that the image exposes, such as `80/tcp`. */
   readonly exposed: readonly string[]
@@ -65,7 +65,7 @@ export class ImageServiceBuilder {
    * @param earlier the image fields of the same process in the last release, if it was an image
    * @throws InstarError BundleBuildFailed
    */
-  async build(service: ImageService, earlier: ImageFields | undefined): Promise<BuiltService> {
+  async build(service: ImageServiceSpec, earlier: ImageFields | undefined): Promise<BuiltImageService> {
     try {
       return await this.#build(service, earlier)
     } catch (cause) {
@@ -74,7 +74,7 @@ export class ImageServiceBuilder {
     }
   }
 
-  async #build(service: ImageService, earlier: ImageFields | undefined): Promise<BuiltService> {
+  async #build(service: ImageServiceSpec, earlier: ImageFields | undefined): Promise<BuiltImageService> {
     const { reference, platform, overrides } = service
     const key = `${reference} ${platform}`
     const { digest, variants } = this.#images.get(key) ?? (await readImage(reference, this.#workplace, platform))
@@ -110,7 +110,10 @@ export class ImageServiceBuilder {
     return { process: { ...settings, files, image }, exposed: Object.keys(first.settings.ExposedPorts ?? {}) }
   }
 
-  async #bundle(original: TreeFolder, { reference, files = new Map<string, never>() }: ImageService): Promise<string> {
+  async #bundle(
+    original: TreeFolder,
+    { reference, files = new Map<string, never>() }: ImageServiceSpec
+  ): Promise<string> {
     const root = files.size === 0 ? original : cloneTree(original)
     for (const [path, each] of [...files].sort(([a], [b]) => a.length - b.length)) {
       const names = resolveTreePath(root, path)
@@ -129,7 +132,7 @@ export class ImageServiceBuilder {
    * is preserved.
    */
   #resolveMounts(
-    service: ImageService,
+    service: ImageServiceSpec,
     asked: readonly string[],
     root: TreeFolder,
     earlier: ImageFields | undefined

@@ -34,7 +34,7 @@ export function toContainerSettings(service: ResolvedComposeService): ContainerD
 }
 
 /** Returns notes for the release plan on how this container will behave differently than under Docker. */
-export function listContainerHints(name: string, { hostNetwork, capabilities }: ContainerDeclaration): string[] {
+export function listDifferencesFromDocker(name: string, { hostNetwork, capabilities }: ContainerDeclaration): string[] {
   const network = `${name} has no endpoints, because its callers reach it directly. They do NOT wait during a switch. It cannot open ports below 1024.`
   const limited = `The capabilities of ${name} do NOT reach the machine's network or clock, and only its root can use them.`
   return [...(hostNetwork ? [network] : []), ...(capabilities ? [limited] : [])]

@@ -1,11 +1,11 @@
 import { existsSync } from 'node:fs'
 import { basename, dirname, posix, relative, resolve } from 'node:path'
-import { envFilesVariable, envLiteralsVariable } from '@instar/core'
+import { envFileListVariableName, inlineEnvListVariableName } from '@instar/core'
 import * as z from 'zod'
 import { assignNetworks, type ServiceNetworks } from './compose-networks.js'
 import { findDockerCompose, type ComposeService, type MergedComposeFile } from './compose-tool.js'
 import { ComposeVariables, mapJsonStrings } from './compose-variables.js'
-import { envFileSchema, loadEnvFileNames } from './env-file.js'
+import { envFileSchema, loadEnvVariableNames } from './env-file.js'
 import type { ImageBuildContext } from './build-context.js'
 
 const mountSchema = z.object({
@@ -148,14 +148,14 @@ function mergeEnvFiles(
 ) {
   const env: Record<string, string> = {}
   const names = files
-    .flatMap(file => loadEnvFileNames(file).map(each => ({ ...each, path: file.path })))
+    .flatMap(file => loadEnvVariableNames(file).map(each => ({ ...each, path: file.path })))
     .filter(each => !(each.name in environment))
   for (const { name, isRequired } of names.toSorted((a, b) => (a.name < b.name ? -1 : 1)))
     env[name] = variables.createPlaceholder(name, isRequired)
   Object.assign(env, environment)
   if (files.length > 0) {
-    env[envFilesVariable] = files.map(each => toPublicPath(project, each.path)).join(':')
-    env[envLiteralsVariable] = Object.keys(environment).join(':')
+    env[envFileListVariableName] = files.map(each => toPublicPath(project, each.path)).join(':')
+    env[inlineEnvListVariableName] = Object.keys(environment).join(':')
   }
   return { env, sources: new Map(names.map(each => [each.name, each.path])) }
 }

@@ -6,7 +6,7 @@ import { basename, join, posix, relative, resolve } from 'node:path'
 import { isEnvironmentFile, readProgramFiles } from '@instar/bundler'
 import { invariant } from '@instar/core'
 import { isInsideFolder, resolveRealPath } from '@instar/disk'
-import { toVolumeName, type ImageMounts, type ImageService } from './build-service.js'
+import { toVolumeName, type ImageMounts, type ImageServiceSpec } from './build-service.js'
 import type { ComposeFile, ComposeMount, ResolvedComposeService } from './compose-file.js'
 import { chooseVolumeRoots, isInVolumeRoot } from './compose-volume-roots.js'
 import { createTreeFolder, ensureTreeFolder, setTreeNode, type TreeFileContent, type TreeFolder } from './file-tree.js'
@@ -90,7 +90,7 @@ export class ComposeMountResolver {
   async resolveMounts({
     name,
     volumes
-  }: ResolvedComposeService): Promise<Pick<ImageService, 'mounts' | 'files' | 'bound'>> {
+  }: ResolvedComposeService): Promise<Pick<ImageServiceSpec, 'mounts' | 'files' | 'bound'>> {
     const mounts: ImageMounts = {}
     const files = new Map<string, TreeFileContent | TreeFolder>()
     const bound: string[] = []

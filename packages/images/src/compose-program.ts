@@ -1,6 +1,6 @@
 import { dirname, resolve } from 'node:path'
 import {
-  envFilesVariable,
+  envFileListVariableName,
   InstarError,
   listFolderVolumes,
   listProgramProcesses,
@@ -10,13 +10,13 @@ import {
   type Program,
   usesDataFolder
 } from '@instar/core'
-import { ImageServiceBuilder, type BuiltService } from './build-service.js'
-import { listContainerHints, toContainerSettings } from './compose-container.js'
+import { ImageServiceBuilder, type BuiltImageService } from './build-service.js'
+import { listDifferencesFromDocker, toContainerSettings } from './compose-container.js'
 import { readComposeFile, type ResolvedComposeService } from './compose-file.js'
 import { ComposeMountResolver } from './compose-mounts.js'
 import { assignEndpointNames, guessEndpointKind, type ImagePort, type ProgramEndpoints } from './image-ports.js'
 import type { ImageOverrides } from './image-process.js'
-import { completeImageProgram, type ImageProgram, type ImageReleaseInit } from './image-program.js'
+import { finalizeImageProgram, type ImageProgram, type ImageReleaseInit } from './image-program.js'
 import { registryPrefix } from './image-store.js'
 
 /** The inputs for releasing a compose file. The release may publish files from the compose project, but never files in `privateFolders`. */
@@ -80,7 +80,7 @@ async function build(
       { name, reference, platform, overrides: toImageOverrides(service), ...rest },
       before.get(name)
     )
-    builder.hints.push(...listContainerHints(name, rest.container))
+    builder.hints.push(...listDifferencesFromDocker(name, rest.container))
     // If this service shares the network namespace of another service, do not wait for that owner. The owner may become ready only after
     // this service has opened its ports.
     const isShared = (each: string) =>
@@ -100,10 +100,10 @@ async function build(
   const { [main]: first, ...others } = processes
   builder.hints.push(...compose.hints, ...mounts.hints, ...listPortHints(endpoints))
   const program: Program = {
-    ...(first as BuiltService['process']),
+    ...(first as BuiltImageService['process']),
     ...omitUndefined(chosen),
     name: main,
-    env: { [envFilesVariable]: '', ...first?.env },
+    env: { [envFileListVariableName]: '', ...first?.env },
     config: [...required, ...optional],
     endpoints: markOptionalPorts(endpoints, processes),
     ...(optional.length > 0 && { optionalConfig: [...optional] }),
@@ -112,7 +112,7 @@ async function build(
       volumes: Object.fromEntries([...mounts.kept].map(name => [name, { kind: 'folder', kept: true }]))
     })
   }
-  return { ...completeImageProgram(program, builder, earlier), privatePaths: mounts.privatePaths }
+  return { ...finalizeImageProgram(program, builder, earlier), privatePaths: mounts.privatePaths }
 }
 
 function toImageOverrides(service: ResolvedComposeService): ImageOverrides {

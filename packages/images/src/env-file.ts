@@ -13,7 +13,7 @@ export const envFileSchema = z.object({
 })
 
 /** A variable name in an `env_file`. */
-interface EnvFileName {
+interface EnvFileVariable {
   readonly name: string
   /**
    * False for a name without `=`. Such a variable is optional, because Compose sets it only if it is defined in the environment in which
@@ -32,13 +32,13 @@ const rawEntryPattern = /[ \t]*(?:([A-Za-z_][\w.-]*)(?:(=)[^\n]*)?|#[^\n]*)?\n/g
  * Returns the names of the variables in an `env_file`.
  * @throws Error with the number of a malformed line, but without its text, which may be secret
  */
-export function loadEnvFileNames({ path, required, format }: z.infer<typeof envFileSchema>): EnvFileName[] {
+export function loadEnvVariableNames({ path, required, format }: z.infer<typeof envFileSchema>): EnvFileVariable[] {
   if (!existsSync(path)) {
     if (required) throw new Error(`its env_file ${path} is missing; create it with a line NAME= for each value`)
     return []
   }
   const text = `${readFileSync(path, 'utf8')}\n`.replace(/^\uFEFF/, '').replaceAll('\r\n', '\n')
-  const names: EnvFileName[] = []
+  const names: EnvFileVariable[] = []
   let readLength = 0
   for (const [entry, name, sign] of text.matchAll(format === 'raw' ? rawEntryPattern : entryPattern)) {
     if (name !== undefined) {

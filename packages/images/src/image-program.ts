@@ -13,11 +13,11 @@ import { assignEndpointNames, chooseMainPort, guessEndpointKind, type ImagePort 
 import type { ImageBuildContext } from './build-context.js'
 
 /** The author's options that override the settings of an image or a compose file. */
-export type AuthorOverrides = NonNullable<Program['chosen']>
+export type AuthorImageOptions = NonNullable<Program['chosen']>
 
 /** The inputs for releasing an image or a compose file. `earlier` is the program of the last release. */
 export interface ImageReleaseInit {
-  readonly chosen: AuthorOverrides
+  readonly chosen: AuthorImageOptions
   readonly earlier: Program | undefined
   readonly workplace: ImageBuildContext
 }
@@ -42,7 +42,7 @@ export async function buildImageProgram(
   const env = Object.fromEntries(config.map(name => [name, `{${name}}`]))
   const { process, exposed } = await builder.build({ reference, overrides: { Cmd: run, env } }, earlier?.image)
   const endpoints = settings.endpoints ?? chooseExposedEndpoint(exposed, earlier, builder.hints)
-  return completeImageProgram({ ...process, config, endpoints, ...omitUndefined(settings) }, builder, earlier)
+  return finalizeImageProgram({ ...process, config, endpoints, ...omitUndefined(settings) }, builder, earlier)
 }
 
 /**
@@ -74,7 +74,7 @@ function chooseExposedEndpoint(
 }
 
 /** Adds declarations for the mounted volumes to a program, and collects the notes for the release plan. */
-export function completeImageProgram(
+export function finalizeImageProgram(
   program: Program,
   builder: ImageServiceBuilder,
   earlier: Program | undefined

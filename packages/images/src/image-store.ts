@@ -48,7 +48,7 @@ export async function isImageReference(reference: string): Promise<boolean> {
 }
 
 /** Opens an OCI layout folder, or unpacks an image archive. */
-export async function openLocalStore(path: string, workplace: ImageBuildContext): Promise<LocalImageStore> {
+export async function openLocalImageStore(path: string, workplace: ImageBuildContext): Promise<LocalImageStore> {
   const found = statSync(path, { throwIfNoEntry: false })
   if (found === undefined) throw new Error('there is no such file or folder; correct the path')
   const tree = createTreeFolder()
@@ -63,13 +63,13 @@ export async function openLocalStore(path: string, workplace: ImageBuildContext)
   const blob = (digest: string): string | undefined => fileAt(`blobs/${digest.replace(':', '/')}`)
   const manifest = async (digest: string): Promise<Buffer | undefined> => {
     const file = blob(digest)
-    return file === undefined ? undefined : readDocument(file)
+    return file === undefined ? undefined : readImageDocumentFile(file)
   }
   return { fileAt, manifest, blobs: () => Promise.resolve(blob) }
 }
 
 /** Reads a file that should be a small JSON document. */
-export function readDocument(file: string): Promise<Buffer> {
+export function readImageDocumentFile(file: string): Promise<Buffer> {
   if (statSync(file).size > 16 * 1024 ** 2) throw new Error('one of its documents has more than 16 MiB')
   return readFile(file)
 }
@@ -78,7 +78,7 @@ export function readDocument(file: string): Promise<Buffer> {
  * Resolves an image name to its digest at a registry, through skopeo. All further requests use digests, so a tag that moves meanwhile
  * cannot mix two images.
  */
-export async function openRegistry(
+export async function openImageRegistry(
   reference: string,
   { env, newPath, progress }: ImageBuildContext
 ): Promise<ImageStore & { readonly digest: string }> {

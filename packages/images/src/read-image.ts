@@ -15,9 +15,9 @@ import {
   type OciDescriptor
 } from './image-documents.js'
 import {
-  openLocalStore,
-  openRegistry,
-  readDocument,
+  openImageRegistry,
+  openLocalImageStore,
+  readImageDocumentFile,
   registryPrefix,
   splitImageReference,
   type ImageStore,
@@ -74,15 +74,15 @@ async function findBlobs(
   only: string | undefined
 ): Promise<{ readonly digest: string; readonly parts: readonly PlatformBlobs[] }> {
   if (reference.startsWith(registryPrefix)) {
-    const registry = await openRegistry(reference, workplace)
+    const registry = await openImageRegistry(reference, workplace)
     const { digest } = registry
     return { digest, parts: await collectBlobs(registry, [{ digest }], only, workplace.progress) }
   }
   const { path, name } = splitImageReference(reference)
-  const store = await openLocalStore(path, workplace)
+  const store = await openLocalImageStore(path, workplace)
   const file = store.fileAt('index.json')
   if (file === undefined) return findDockerArchiveBlobs(store, name)
-  const index = await readDocument(file)
+  const index = await readImageDocumentFile(file)
   const all = parseImageDocument(imageIndexSchema, index, 'index.json').manifests.filter(each => !isAttestation(each))
   const named = all.filter(each => name === undefined || [each.digest, ...listImageNames(each)].includes(name))
   const distinct = (key: (each: OciDescriptor) => unknown): number => new Set(named.map(key)).size
@@ -125,9 +125,9 @@ async function findDockerArchiveBlobs(store: LocalImageStore, name: string | und
     throw new Error(`it has no ${path}; save the image again, or pack the folder of a program as a .tar.gz`)
   }
   const all = []
-  const listing = await readDocument(fileAt('manifest.json'))
+  const listing = await readImageDocumentFile(fileAt('manifest.json'))
   for (const { Config, RepoTags, Layers } of parseImageDocument(dockerArchiveSchema, listing, 'manifest.json')) {
-    const config = await readDocument(fileAt(Config))
+    const config = await readImageDocumentFile(fileAt(Config))
     const digest = computeOciDigest(config)
     if (/[0-9a-f]{64}/.test(Config) && !Config.includes(digest.slice(-64))) throw createDamagedError(Config)
     all.push({ config, digest, names: [...(RepoTags ?? []), digest], Layers })
@@ -170,7 +170,7 @@ async function collectBlobs(
       file: fileOf(each.digest) ?? ''
     }))
     if (config === undefined || [config, ...layers].some(each => each.file === '')) continue
-    const text = await readDocument(config.file)
+    const text = await readImageDocumentFile(config.file)
     if (computeOciDigest(text) !== config.digest) throw createDamagedError(config.digest)
     parts.push({ config: text, layers })
   }

@@ -1,6 +1,6 @@
 import { defaultLinuxCapabilities, type ContainerDeclaration } from '@instar/core'
 import { expect, it } from 'vitest'
-import { listContainerHints, toContainerSettings } from '../src/compose-container.js'
+import { listDifferencesFromDocker, toContainerSettings } from '../src/compose-container.js'
 import type { ResolvedComposeService } from '../src/compose-file.js'
 import { createService } from './services.js'
 
@@ -53,9 +53,11 @@ it('refuses a request for all capabilities', () => {
 })
 
 it("notes the limits of the machine's network and of capabilities", () => {
-  expect(listContainerHints('web', {})).toEqual([])
-  expect(listContainerHints('web', { hostNetwork: true })).toEqual([expect.stringContaining('web has no endpoints')])
-  expect(listContainerHints('web', { capabilities: ['NET_RAW'] })).toEqual([
+  expect(listDifferencesFromDocker('web', {})).toEqual([])
+  expect(listDifferencesFromDocker('web', { hostNetwork: true })).toEqual([
+    expect.stringContaining('web has no endpoints')
+  ])
+  expect(listDifferencesFromDocker('web', { capabilities: ['NET_RAW'] })).toEqual([
     expect.stringContaining('capabilities of web')
   ])
 })

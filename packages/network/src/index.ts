@@ -2,10 +2,10 @@ export {
   AdmissionChecker,
   type AdmissionSubject,
   isAdmissionValid,
-  toAdmission
+  toPeerAdmission
 } from './admission/admission-checker.js'
 export { AdmissionService } from './admission/admission-service.js'
-export { SyncCredentials } from './sync/credentials.js'
+export { SyncCredentialManager } from './sync/credentials.js'
 export type { BundleFetchProgress } from './bundles/download.js'
 export { BundleExchange } from './bundles/bundle-exchange.js'
 export { isBundleStillPropagating, listBundleSources } from './bundles/bundle-sources.js'
@@ -19,17 +19,17 @@ export {
   toSilentSinceMs,
   sealAnnouncement
 } from './overlay/announcement-envelope.js'
-export { Announcements } from './overlay/announcements.js'
+export { AnnouncementService } from './overlay/announcements.js'
 export type { BannedPeer } from './overlay/ban-list.js'
 export type { PeerConnectivity } from './overlay/connectivity.js'
-export { HeadTopic } from './overlay/head-topic.js'
+export { TrustUpdateTopic } from './overlay/head-topic.js'
 export { Overlay } from './overlay/overlay.js'
 export { DuplicatePeerGuard } from './overlay/duplicate-peer-guard.js'
 export { type RejectionCount, RejectionCounter } from './overlay/rejection-counter.js'
-export { pullFromAllNeighbours } from './sync/pull-from-neighbours.js'
+export { pullDocumentsFromNeighbours } from './sync/pull-from-neighbours.js'
 export { HistoryMismatchDetector } from './sync/history-mismatch-detector.js'
 export { syncProtocol, type PeerSupportDetails, type SharedFailureOutput } from './sync/messages.js'
-export { describeClockDifference, NeighbourClocks } from './sync/neighbour-clocks.js'
+export { ClockSkewDetector, describeClockDifference } from './sync/neighbour-clocks.js'
 export { UnreadableDataTracker } from './sync/unreadable-data.js'
 export { SyncService } from './sync/sync.js'
 export { type OnlineKeysOptions, type OnlineSigner, openOnlineSigner } from './trust/online-signer.js'

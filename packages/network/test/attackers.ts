@@ -6,14 +6,14 @@ import { multiaddr } from '@multiformats/multiaddr'
 import type { Json } from '@instar/core'
 import { onTestFinished } from 'vitest'
 import { createNode, type Libp2pNode } from '../src/overlay/libp2p-node.js'
-import { announcementTopicName, headTopicName } from '../src/overlay/topics.js'
+import { announcementTopicName, trustHeadsTopicName } from '../src/overlay/topics.js'
 import { until, type TestPeer } from './peers.js'
 
 export async function startAttacker(network: string, victim: TestPeer, identity?: PrivateKey): Promise<Libp2pNode> {
   const attacker = await createNode({
     identity: identity ?? (await generateKeyPair('Ed25519')),
     listen: [],
-    topics: [headTopicName(network), announcementTopicName(network)],
+    topics: [trustHeadsTopicName(network), announcementTopicName(network)],
     sameMachine: true,
     connectionGater: {}
   })

@@ -11,15 +11,15 @@ import {
 } from '@instar/core'
 import {
   type AdmissionChange,
+  buildPublishableDocuments,
   createEmptyTrustState,
   createKeystore,
   createNetwork,
   createProposal,
-  finishProposals,
   issueCertificate,
   type Keystore,
   type MetadataRole,
-  openLedger,
+  openSigningLedger,
   refreshTimestamp,
   type Signer,
   signProposal,
@@ -97,14 +97,14 @@ export async function makeNetwork(genesis: Partial<Descriptor> = {}, nowMs = Dat
         { descriptor, manifests: [manifest] },
         { trusted: state, nowMs: momentMs }
       )
-      const ledger = openLedger(join(directory, 'ledger'))
+      const ledger = openSigningLedger(join(directory, 'ledger'))
       const signed = await signProposal(proposal, {
         trusted: state,
         signer: firstKey(keystore, 'targets'),
         ledger,
         nowMs: momentMs
       })
-      const finished = await finishProposals([signed], state, onlineKeys, momentMs)
+      const finished = await buildPublishableDocuments([signed], state, onlineKeys, momentMs)
       const all = [...finished.documents, finished.descriptor!]
       state = all.reduce(applyDocument, state)
       return all

@@ -20,9 +20,9 @@ import { pino } from 'pino'
 import { AdmissionService } from '../src/admission/admission-service.js'
 import { LivenessTracker } from '../src/liveness/liveness.js'
 import { LookupService } from '../src/lookup/lookup-service.js'
-import { Announcements } from '../src/overlay/announcements.js'
+import { AnnouncementService } from '../src/overlay/announcements.js'
 import type { AnnouncementRates } from '../src/overlay/announcement-pace.js'
-import { HeadTopic } from '../src/overlay/head-topic.js'
+import { TrustUpdateTopic } from '../src/overlay/head-topic.js'
 import type { connectionLimits, syncLimits } from '../src/overlay/limits.js'
 import { Overlay } from '../src/overlay/overlay.js'
 import { DuplicatePeerGuard } from '../src/overlay/duplicate-peer-guard.js'
@@ -30,19 +30,19 @@ import { RejectionCounter } from '../src/overlay/rejection-counter.js'
 import { openDataDirectory, type DataDirectory } from '../src/store/data-directory.js'
 import { syncProtocol } from '../src/sync/messages.js'
 import { SyncService } from '../src/sync/sync.js'
-import type { TrustChangeFact } from '../src/trust/trust-change-reporter.js'
+import type { TrustChangeEvent } from '../src/trust/trust-change-reporter.js'
 import { TrustService } from '../src/trust/trust-service.js'
 import { certifiedAdmission } from '../../core/test/claims.js'
 
 export interface TestPeer {
   readonly directory: DataDirectory
   readonly overlay: Overlay
-  readonly announcements: Announcements
+  readonly announcements: AnnouncementService
   readonly run: DuplicatePeerGuard
   readonly trust: TrustService
   readonly sync: SyncService
-  readonly heads: HeadTopic
-  readonly facts: TrustChangeFact[]
+  readonly heads: TrustUpdateTopic
+  readonly facts: TrustChangeEvent[]
   /** Descriptions of the data that the peer could not read, because a newer release of Instar wrote it. */
   readonly unreadable: readonly string[]
   readonly statements: Map<string, Announcement>
@@ -111,7 +111,7 @@ export async function startPeer(init: TestPeerInit): Promise<TestPeer> {
     id: randomBytes(8).toString('hex'),
     startedMs: () => startedMs
   })
-  const facts: TrustChangeFact[] = []
+  const facts: TrustChangeEvent[] = []
   const statements = new Map<string, Announcement>()
   const refusals = new RejectionCounter({ log })
   const overlay = await Overlay.open({
@@ -161,7 +161,7 @@ export async function startPeer(init: TestPeerInit): Promise<TestPeer> {
     archive: false,
     alone: init.isJoining !== true
   })
-  const announcements = new Announcements({
+  const announcements = new AnnouncementService({
     onUnreadable,
     overlay,
     identity,
@@ -220,7 +220,7 @@ export async function startPeer(init: TestPeerInit): Promise<TestPeer> {
       await sync.pullFrom(peer)
     }
   })
-  const heads = new HeadTopic({
+  const heads = new TrustUpdateTopic({
     overlay,
     network,
     trust,

@@ -2,24 +2,24 @@
 export { fromBase64, toBase64 } from './operator/schema/base64.js'
 export {
   instarReleaseHeader,
-  readControlAccess,
+  readControlApiAccess,
   validateCliRelease,
-  type ControlAccess
+  type ControlApiAccess
 } from './operator/control/control-access.js'
 export type {
-  BundleCopy,
   BundleUploadStatus,
   CertificateResponse,
-  ContractAtPeer,
   ContractRequest,
   DocumentVerdict,
   ExportedAnnouncement,
   GarbageItem,
   GarbageReport,
   HoldTarget,
-  NeighbourHeads,
+  NeighbourTrustHeads,
   OperatorCallRequest,
   OperatorCallResponse,
+  PeerBundleAvailability,
+  PeerContractResponse,
   TrustDocuments,
   TrustDocumentSubmission,
   WatchedResult,

@@ -1,5 +1,5 @@
 export { ControlServer } from './operator/control/control-server.js'
-export { assertPeerOptions, createPeer, type Peer } from './peer/peer.js'
+export { assertValidPeerOptions, createPeer, type Peer } from './peer/peer.js'
 export type { OwnObjectOptions } from './peer/own-object.js'
 export type { NetworkMember, PeerEventMap, VersionChange } from './peer/peer-event-target.js'
 export { resetPeer } from './peer/reset-peer.js'
@@ -18,7 +18,7 @@ export {
 // The published package bundles its own copy of these error classes. Callers must import them from here, or `instanceof` fails.
 export { CallError, InstarError } from '@instar/core'
 export { instarVersion } from '@instar/core'
-export { loadStoredReleases, type PeerVersionPosition } from './peer/stored-releases.js'
+export { loadTrustStateAndVersionPosition, type PeerVersionPosition } from './peer/stored-releases.js'
 export { summarisePeerData } from './peer/summarise-data.js'
 export { isSelfUpdateEnabled, maybeClearStartMarker, needsLauncher } from './storage/launcher-files.js'
 export { setHeapGrowth } from '@instar/rpc'

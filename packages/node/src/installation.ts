@@ -19,13 +19,13 @@ let cachedChecksums: { readonly times: string; readonly checksums: string } | un
 const checksumsAtStart = computeChecksums()
 
 /** Whether the files of Instar have been updated or removed since this process started. */
-export function isInstarReplaced(): boolean {
+export function hasInstallationChanged(): boolean {
   return computeChecksums() !== checksumsAtStart
 }
 
 /** Returns a message for the operator if Instar's files have changed since the start, so that the peer must restart. */
 export function findInstallationProblem(): string | undefined {
-  return isInstarReplaced()
+  return hasInstallationChanged()
     ? 'Instar was updated or moved on this machine, so no upgrade starts: restart this peer, or put the files of Instar back'
     : undefined
 }

@@ -15,14 +15,14 @@ export {
   allOtherStepsKey,
   generatedProgramClassName,
   stripUpgradeCode,
+  type AuthorRollOutSettings,
   type BuiltClass,
   type BuiltProgram,
   type BuiltSchedule,
   type NamedSourceVersion,
   type PlannerContext,
   type ReleaseSettings,
-  type SourceVersionOptions,
-  type UpgradeSettings
+  type SourceVersionOptions
 } from './draft/inputs.js'
 export { createUnknownContractError, hashContract } from './draft/link-contracts.js'
 export {
@@ -44,8 +44,8 @@ export {
 export {
   assertPublishable,
   describeNeededInstarUpdates,
-  findVersionsRelatedToHalt,
-  planStepsPerMember
+  findVersionsToHaltTogether,
+  predictMigrationStepsPerMember
 } from './roll-out/predictions.js'
 export {
   describeVersionHalt,
@@ -54,9 +54,9 @@ export {
   isLocalPeerServing,
   isReverted,
   listAllMembers,
-  listLivePeersForVersion,
+  listLiveRollOutParticipants,
   listLiveServiceMembers,
   listServiceMembers,
   type PeerProgress
 } from './roll-out/roll-out.js'
-export { assertStepOrder } from './draft/step-order.js'
+export { assertMigrationStepOrder } from './draft/step-order.js'

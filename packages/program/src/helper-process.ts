@@ -1,20 +1,20 @@
 // The file helper: a process that works on files as root of the containers' user namespace. It runs the same functions as the peer, but
 // with more privileges. The peer calls these functions by name over IPC.
 
-import { measureTreeBytes, removeDirectory, symlinkSafeFs } from '@instar/disk'
+import { measureFolderBytesWithinBudget, removeDirectory, symlinkSafeFs } from '@instar/disk'
 import { findRootDatabases } from './count/root-databases.js'
 import { adoptDirectory } from './files/adopted.js'
 import { estimateChangedBytes } from './files/aside.js'
-import { countDifferences, hasSameFiles } from './files/compare-folders.js'
+import { countFolderDifferences, hasSameFiles } from './files/compare-folders.js'
 import { DirectoryCopy, type DirectoryCopyInit } from './files/copy-directory.js'
 import * as dataFolder from './files/data-folder.js'
-import { deduplicateAside } from './files/deduplicate-aside.js'
+import { deduplicateSetAsideFiles } from './files/deduplicate-aside.js'
 import { syncChangedEntries } from './files/directories.js'
 import * as imageFiles from './files/image-files.js'
 import * as owners from './files/owners.js'
-import { listFilesWrittenToRoot } from './files/roots.js'
+import { listFilesWrittenToRootVolume } from './files/roots.js'
 import { loadFingerprints, saveFingerprints } from './files/snapshot-base.js'
-import { writeClaim } from './files/stamp.js'
+import { writeFolderClaim } from './files/stamp.js'
 import { IpcChannel, type IpcMessage } from './helper/ipc-channel.js'
 
 const copies = new Map<string, DirectoryCopy>()
@@ -31,14 +31,14 @@ const channel = new IpcChannel(message => process.send?.(message), {
   ...dataFolder,
   ...imageFiles,
   ...owners,
-  deduplicateAside,
+  deduplicateSetAsideFiles,
   adoptDirectory,
-  countDifferences,
+  countFolderDifferences,
   removeDirectory,
-  measureTreeBytes,
+  measureFolderBytesWithinBudget,
   syncChangedEntries,
-  writeClaim,
-  listFilesWrittenToRoot,
+  writeFolderClaim,
+  listFilesWrittenToRootVolume,
   findRootDatabases,
   hasSameFiles,
   estimateChangedBytes,

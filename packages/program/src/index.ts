@@ -1,6 +1,6 @@
 export { runProgramCheck } from './processes/program-checks.js'
 export { ContainerFileOwnership } from './files/containers.js'
-export { hasShiftedOwnerIds, moveOwnersToList, shiftOwnerIds } from './files/owners.js'
+export { hasShiftedOwnerIds, recordAndResetFileOwners, shiftOwnerIds } from './files/owners.js'
 export type { ExecRequest, RunningExec } from './exec.js'
 export {
   collectOperatorVariables,
@@ -9,7 +9,7 @@ export {
   validateOperatorMount
 } from './launch/operator-settings.js'
 export { ProcessHistory } from './launch/process-history.js'
-export { DatabaseWatch } from './network/database-watch.js'
+export { DatabaseHealthChecker } from './network/database-watch.js'
 export { extractEndpointName, resolveEndpointSettings } from './network/endpoint-binding.js'
 export { loadExtendedAttributes, preloadXattrAddon, setExtendedAttributes, setOwner } from './files/attributes.js'
 export {
@@ -42,9 +42,15 @@ export {
 } from './files/state-backup.js'
 export { isWhiteout, makeWhiteout } from './files/roots.js'
 export { assertStateComplete } from './files/state-parts.js'
-export { membersFileName, type MemberSource, type ProgramMember } from './network/member-view.js'
-export { type BoundEndpoint, findBindError, hasPrivateNetwork, hasSecondPorts, PortAllocator } from './network/ports.js'
-export { createLiveEnvironment, type ProgramOutput } from './launch/environment.js'
+export { type MemberListProvider, membersFileName, type ProgramMember } from './network/member-view.js'
+export {
+  type BoundEndpoint,
+  findBindError,
+  hasPrivateNetwork,
+  PortAllocator,
+  usesSecondaryPorts
+} from './network/ports.js'
+export { createLiveEnvironment, type ProgramFailureOutput } from './launch/environment.js'
 export { ProgramDriver, type ProgramDriverInit } from './program-driver.js'
 export { ProgramGate, type ProgramLease } from './network/program-gate.js'
 export { ProgramRunner } from './processes/program-runner.js'

@@ -15,19 +15,19 @@ import {
   readyProbeMethod,
   unlessAborted,
   useAndClose,
+  type DetectedCodeFeatures,
   type HostPlan,
-  type OldState,
+  type OldStateBackup,
   type ProbeOutcome,
   type ProcessPlan,
-  type RehearsedCodeFeatures,
   type StateMeta
 } from '@instar/core'
-import type { ScratchFolder } from '@instar/disk'
+import type { ScratchFolderManager } from '@instar/disk'
 import {
   type Driver,
   type ProbeEffect,
   type SampledRead,
-  type ServedPlan,
+  type ServedHostPlan,
   type ServiceExit,
   type StateRehearsalRequest,
   type StateRehearsalResult,
@@ -37,7 +37,7 @@ import {
   toDriverError
 } from '@instar/driver'
 import type { ConfigValues } from '@instar/simulator-runtime'
-import { collectProgramConfigs, ConfigResolver } from '@instar/simulator-runtime/host'
+import { collectProgramConfigValidators, ConfigResolver } from '@instar/simulator-runtime/host'
 import pLimit from 'p-limit'
 import type { Logger } from 'pino'
 import { ExecManager, prepareStateForExec, selectProcessPlan, type ExecRequest, type RunningExec } from './exec.js'
@@ -50,7 +50,7 @@ import { rehearseProgram } from './rehearsal/rehearse-program.js'
 import { decideStopForBackup } from './supervisor/queries.js'
 import { shouldStopBeforeRollbackRetry, type ProgramSwitchFailure } from './supervisor/rollback-rules.js'
 import type { FirstStartOutcome } from './supervisor/state.js'
-import { canWriteOutsideState } from './switch/attempts.js'
+import { canWriteOutsideSnapshot } from './switch/attempts.js'
 import { BackgroundCleanup } from './switch/background-cleanup.js'
 import * as oldStates from './switch/old-states.js'
 import { hasTranslators, StateRecord, type StateRecordLocation } from './switch/state-record.js'
@@ -60,7 +60,7 @@ import { assertSwitchPreconditions, createVersionJob, type ProgramSwitchInit } f
 export interface ProgramDriverInit extends Omit<StateRecordLocation, 'stateDirectory'> {
   readonly runner: ProgramRunner
   readonly host: ModuleHost
-  readonly scratch: ScratchFolder
+  readonly scratch: ScratchFolderManager
   /** Returns the operator's current configuration values. */
   readonly config: () => ConfigValues
   /** Returns an error message if no program may run on the current data. Default: no check. */
@@ -83,7 +83,7 @@ interface WhileClosedResult<T> {
   readonly pauseMs: number
 }
 
-interface ServedProgram extends ServedPlan {
+interface ServedProgram extends ServedHostPlan {
   readonly program: RunningProgram
 }
 
@@ -145,7 +145,7 @@ export class ProgramDriver implements Driver {
     return all.filter(each => each !== undefined)
   }
 
-  lastServed(): ServedPlan | undefined {
+  lastServed(): ServedHostPlan | undefined {
     return this.#last
   }
 
@@ -214,9 +214,9 @@ export class ProgramDriver implements Driver {
     return this.#last && createJobDatabases({ ...this.#last.program.job, signal })?.backUp(to)
   }
 
-  async rehearse(plans: readonly HostPlan[], signal: AbortSignal): Promise<RehearsedCodeFeatures> {
+  async rehearse(plans: readonly HostPlan[], signal: AbortSignal): Promise<DetectedCodeFeatures> {
     for (const plan of plans) {
-      new ConfigResolver(this.#init.config()).assertValid(collectProgramConfigs(plan))
+      new ConfigResolver(this.#init.config()).assertValid(collectProgramConfigValidators(plan))
       await this.#module.rehearse(plan, signal)
     }
     return {}
@@ -251,7 +251,7 @@ export class ProgramDriver implements Driver {
     return host.probe(probe, signal)
   }
 
-  async keepStates(stay: readonly number[] | 'all', isAsked = false): Promise<readonly OldState[] | undefined> {
+  async keepStates(stay: readonly number[] | 'all', isAsked = false): Promise<readonly OldStateBackup[] | undefined> {
     const { runner, log } = this.#init
     const warn = (err: unknown): undefined => {
       log.warn({ err }, 'could not clean up old states; the next cleanup tries again')
@@ -261,7 +261,7 @@ export class ProgramDriver implements Driver {
     if (isAsked) await this.#cleanup.done
     if (this.#switches === 0 && stay !== 'all')
       await this.#serialize(
-        async () => runner.rehearsal ?? oldStates.deleteCachedCopies(runner.environment, isAsked)
+        async () => runner.rehearsal ?? oldStates.deleteCachedSnapshots(runner.environment, isAsked)
       ).catch(warn)
     return this.#isUp && this.#last
       ? oldStates.listOldStates(runner.environment, this.#last.meta).catch(warn)
@@ -272,7 +272,7 @@ export class ProgramDriver implements Driver {
     if (!this.#isUp || this.#last === undefined) return undefined
     await assertMountsCompatible(this.#last.program.job, values)
     return (
-      new ConfigResolver(values).validateAll(collectProgramConfigs(this.#last.plan)) ??
+      new ConfigResolver(values).validateAll(collectProgramConfigValidators(this.#last.plan)) ??
       this.#init.host.checkConfig(values)
     )
   }
@@ -282,7 +282,7 @@ export class ProgramDriver implements Driver {
     const { plan } = this.#last
     return hasTranslators(plan)
       ? this.#init.host.unreadConfig(values)
-      : new ConfigResolver(values).listUnusedKeys(collectProgramConfigs(plan))
+      : new ConfigResolver(values).listUnusedKeys(collectProgramConfigValidators(plan))
   }
 
   async stopService(cause: string): Promise<void> {
@@ -299,7 +299,7 @@ export class ProgramDriver implements Driver {
       await Promise.all([runner.stop(), this.#cleanup.cancel()])
       runner.gate.open()
       // Ignore a failure to save the file fingerprints. Without them, the next upgrade only takes longer.
-      if (this.#last) await oldStates.saveAllFingerprints(runner.environment).catch(() => undefined)
+      if (this.#last) await oldStates.saveAllFileFingerprints(runner.environment).catch(() => undefined)
     })
   }
 
@@ -355,7 +355,7 @@ export class ProgramDriver implements Driver {
         if (!this.#stopping.signal.aborted) this.#init.onFirstStart?.(job.version, outcome)
       })
     )
-    return { isMigrating: true, writesOutside: canWriteOutsideState(job) }
+    return { isMigrating: true, writesOutside: canWriteOutsideSnapshot(job) }
   }
 
   async #switch(plan: HostPlan, options: SwitchOptions, whileClosed?: () => Promise<void>): Promise<SwitchResult> {
@@ -410,7 +410,7 @@ export class ProgramDriver implements Driver {
     const problem = dataProblem?.()
     if (problem !== undefined) throw new InstarError('StateDamaged', problem)
     const init = { ...this.#recordLocation(), ...order, runner, values: config() }
-    new ConfigResolver(init.values).assertValid(collectProgramConfigs(plan))
+    new ConfigResolver(init.values).assertValid(collectProgramConfigValidators(plan))
     const [last, { version }] = [this.#last, plan.object]
     if (this.#execs.blockedVersion === version)
       throw new InstarError('ProcessNotStarted', 'The program starts when the command of `instar exec` has ended.')

@@ -4,11 +4,11 @@
 // - If a program has routes but no translators, a host reads the routes once, and ends.
 // - A call that is not HTTP, such as `instar call`, starts a host. That host ends with the next switch.
 
-import { routelessBundleId, type HostPlan, type StateMeta } from '@instar/core'
-import type { Driver, ServedPlan, SwitchOptions } from '@instar/driver'
+import { defaultModuleBundleId, type HostPlan, type StateMeta } from '@instar/core'
+import type { Driver, ServedHostPlan, SwitchOptions } from '@instar/driver'
 import type { FacadeDescription } from '@instar/simulator-runtime/host'
 import { withProgramPort, type RunningProgram } from './processes/program-runner.js'
-import type { WithIsolatedHost } from './rehearsal/replay-target.js'
+import type { RunWithIsolatedHost } from './rehearsal/replay-target.js'
 import { hasTranslators } from './switch/state-record.js'
 
 /**
@@ -20,7 +20,7 @@ export interface ModuleHost extends Driver {
   close(): Promise<void>
   /** Queues calls while no host process serves them. */
   hold(): void
-  readonly visit: WithIsolatedHost
+  readonly visit: RunWithIsolatedHost
 }
 
 /** Loads the routes of a program, and runs its translators. The methods throw the errors of the host process. */
@@ -45,7 +45,7 @@ export class ProgramModule {
    */
   async loadRoutes(plan: HostPlan, signal: AbortSignal): Promise<void> {
     const { bundle } = plan.object
-    if (hasTranslators(plan) || bundle === routelessBundleId || this.#routes.has(bundle)) return
+    if (hasTranslators(plan) || bundle === defaultModuleBundleId || this.#routes.has(bundle)) return
     this.#routes.set(bundle, await this.#host.visit(plan, signal, ({ facades }) => facades[0]?.methods ?? []))
   }
 
@@ -58,7 +58,7 @@ export class ProgramModule {
     program: RunningProgram,
     meta: StateMeta,
     options?: SwitchOptions
-  ): Promise<Pick<ServedPlan, 'meta' | 'facades'>> {
+  ): Promise<Pick<ServedHostPlan, 'meta' | 'facades'>> {
     const hosted = hasTranslators(plan) ? await this.startHost(plan, program, options) : undefined
     const { bundle, revision } = plan.object
     const methods = this.#routes.get(bundle) ?? []
@@ -71,7 +71,11 @@ export class ProgramModule {
   }
 
   /** Starts a host process that forwards its calls to the running program. */
-  async startHost(plan: HostPlan, program: RunningProgram, options?: SwitchOptions): Promise<ServedPlan | undefined> {
+  async startHost(
+    plan: HostPlan,
+    program: RunningProgram,
+    options?: SwitchOptions
+  ): Promise<ServedHostPlan | undefined> {
     const switched = await this.#host.switchTo(withProgramPort(plan, program), options)
     if (!switched.ok) throw switched.error
     return this.#host.lastServed()

@@ -25,8 +25,8 @@ export {
   formatDialFailures,
   type AddressFailure
 } from './connection/connector.js'
-export { relayedPerConnectionMax, relayProtocols } from './connection/limits.js'
-export { awaitRoundTrip, closeIfSilent, createTrafficDetector } from './connection/ping.js'
+export { circuitsPerRelayConnectionMax, relayProtocols } from './connection/limits.js'
+export { closeIfSilent, createTrafficDetector, pingAndAwaitResponse } from './connection/ping.js'
 export {
   addGossipLayer,
   createListenAddressService,
@@ -37,7 +37,7 @@ export {
   gossipScoreOf,
   limitStreamWindow,
   restrictGossipRecipients,
-  throttleGossipOffers,
+  throttleIHaveMessages,
   wrapStreamHandlers
 } from './connection/private-fields.js'
 export {
@@ -45,7 +45,7 @@ export {
   exchangeHellos,
   helloAddressesMax,
   type HelloExchangeResult,
-  helloRevokedMax,
+  helloRevokedPeersMax,
   helloVersionsMax,
   type RpcHello
 } from './hello/hello.js'

@@ -1,6 +1,6 @@
 import { existsSync, mkdirSync, readdirSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { bootId } from './process-table.js'
+import { readBootId } from './process-table.js'
 import type { ProcessTreeRoot } from './process-tree.js'
 
 interface RecordedCommand extends ProcessTreeRoot {
@@ -14,7 +14,7 @@ interface RecordedCommand extends ProcessTreeRoot {
  * Each record is an empty file whose name holds the data. Such a record cannot be half written, and needs no data block on a full disk. No
  * fsync is needed: if the machine crashes, the processes die too.
  */
-export class CommandRecord {
+export class RunningCommandRegistry {
   readonly #directory: string
 
   constructor(directory: string) {
@@ -67,6 +67,6 @@ export class CommandRecord {
    */
   #ownerId(): string {
     const { dev, ino } = statSync(this.#directory, { bigint: true })
-    return `${bootId()}.${dev}.${ino}`
+    return `${readBootId()}.${dev}.${ino}`
   }
 }

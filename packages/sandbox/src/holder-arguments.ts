@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import type { ForwardedPort } from './pasta-arguments.js'
 
 /** The layers of an overlay root file system: the files of an image, and the folder that receives all changes. */
-export interface RootLayers {
+export interface OverlayLayers {
   /** The image's files, which stay unchanged. */
   readonly image: string
   /** For a container: an extra layer above the image, with copies of the files whose owner is not root. */
@@ -28,7 +28,7 @@ export interface NamespacesInit {
   /** An existing folder that no command needs, and whose path has no symbolic links. Inside the namespaces, a tmpfs is mounted over it. */
   readonly folder: string
   /** The overlay root file systems, by name. No other set of namespaces may use one of their directories at the same time. */
-  readonly roots: ReadonlyMap<string, RootLayers>
+  readonly roots: ReadonlyMap<string, OverlayLayers>
   /** Whether the overlays are mounted with the option `volatile`, which skips disk syncs. Their changes may then be lost in a power cut. */
   readonly isVolatile?: boolean
   /** The ports that are forwarded into the network namespace. If this list is set, the namespace also gets outbound network access. */

@@ -6,23 +6,23 @@ export { systemPath } from './executables.js'
 export {
   buildAddSubordinateIdsCommand,
   currentUser,
-  ensureUserNamespacePrefix,
-  findIdMaps,
+  findUidAndGidMaps,
   isSubordinateId,
   listMissingContainerPackages,
-  preparedUserNamespacePath
+  preparedUserNamespacePath,
+  prepareUserNamespaceCommandPrefix
 } from './user-namespace.js'
 export { containerIdMax, formatIdMap, type IdMap, type LinuxUser } from './id-maps.js'
 export { type LaunchCommand, Launcher } from './launcher.js'
 export { cgroupLimitsSchema, type ProgramLimits } from './limits.js'
-export { findIsolationFailure } from './live-mounts.js'
-export type { RootLayers } from './holder-arguments.js'
-export { describeContainerUsingFolder } from './mount-table.js'
+export { extractIsolationFailureMessage } from './live-mounts.js'
+export type { OverlayLayers } from './holder-arguments.js'
+export { findContainerMountConflict } from './mount-table.js'
 export type { SharedNamespaces } from './namespaces.js'
 export type { ForwardedPort } from './pasta-arguments.js'
 export { describeProcessExit, type ProcessExit } from './process-exit.js'
-export { bootId, killHostAndHelpers, listDescendantPids, readProc, splitProcStatFields } from './process-table.js'
-export { createRedactor, type Redact } from './redaction.js'
+export { killHostAndHelpers, listDescendantPids, readBootId, readProc, splitProcStatFields } from './process-table.js'
+export { createRedactor, type Redactor } from './redaction.js'
 export { RunningCommand } from './running-command.js'
 export { detectSandbox, type SandboxAvailability, sandboxSchema, startServiceProcess } from './sandbox.js'
 export { listPathAliases } from './machine.js'

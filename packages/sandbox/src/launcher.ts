@@ -7,14 +7,14 @@ import { InstarError, messageOf, omitUndefined } from '@instar/core'
 import type { Logger } from 'pino'
 import { HostOutput } from './host-output.js'
 import { Cgroups } from './cgroups.js'
-import { CommandRecord } from './command-record.js'
+import { RunningCommandRegistry } from './command-record.js'
 import { systemPath } from './executables.js'
 import type { CgroupController, ProgramLimits } from './limits.js'
 import type { NamespacesInit } from './holder-arguments.js'
 import { SharedNamespaces } from './namespaces.js'
 import { detectPrivilegeRestriction, type PrivilegeRestriction } from './privileges.js'
 import type { ProcessExit } from './process-exit.js'
-import { findProcessEntry, findWritableInodes, hasProcessTable, listDescendantPids } from './process-table.js'
+import { findInodesOpenForWriting, findProcessEntry, hasProcessTable, listDescendantPids } from './process-table.js'
 import { commandIdVariable, ProcessTree } from './process-tree.js'
 import { RunningCommand } from './running-command.js'
 import { needsRehearsalNamespaces } from './sandbox-arguments.js'
@@ -83,7 +83,7 @@ export class Launcher {
   readonly #directory: string
   readonly #log: Logger
   readonly #limits: ProgramLimits
-  readonly #record: CommandRecord
+  readonly #record: RunningCommandRegistry
   readonly #running = new Map<string, { readonly command: RunningCommand; readonly tree: ProcessTree }>()
   readonly #prepared = new Set<PreparedSandbox>()
   #found: (PrivilegeRestriction & { readonly cgroups: Cgroups }) | undefined
@@ -94,7 +94,7 @@ export class Launcher {
     this.#directory = directory
     this.#log = log
     this.#limits = limits
-    this.#record = new CommandRecord(directory)
+    this.#record = new RunningCommandRegistry(directory)
   }
 
   /**
@@ -164,7 +164,7 @@ export class Launcher {
     const pids = this.#runLoggingErrors('list the processes', () =>
       [...this.#running.values()].flatMap(each => each.tree.members())
     )
-    return pids && findWritableInodes(pids)
+    return pids && findInodesOpenForWriting(pids)
   }
 
   /** Creates namespaces for several commands. The caller must close them. @throws an error whose message has advice for the operator */

@@ -77,6 +77,6 @@ export function toOverlayCommandPrefix(stage: string, folders: readonly string[]
 }
 
 /** Returns the part of an error message that says which folder cannot be isolated. Returns undefined if the message has no such part. */
-export function findIsolationFailure(error: string): string | undefined {
+export function extractIsolationFailureMessage(error: string): string | undefined {
   return new RegExp(`${isolationErrorPrefix} .*\\w`).exec(error)?.[0]
 }

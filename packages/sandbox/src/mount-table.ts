@@ -31,7 +31,7 @@ export function listMounts(): Array<Record<'disk' | 'root' | 'at' | 'type', stri
  * Returns a message with advice if a container has mounted this folder (R27). The sandboxes of this process are ignored.
  * @param which with `writers`, read-only mounts are ignored too
  */
-export function describeContainerUsingFolder(folder: string, which: 'all' | 'writers'): string | undefined {
+export function findContainerMountConflict(folder: string, which: 'all' | 'writers'): string | undefined {
   if (!existsSync('/proc/self/mountinfo')) return undefined
   const [real, own] = [resolveRealPath(resolve(folder)), readProc('self/mountinfo', 'utf8')]
   const seen = new Set([own, ...listDescendantPids(process.pid).map(loadMountTable)])

@@ -24,7 +24,7 @@ import { toBridgeCommands, toBridgeMemberCommands, type BridgeMember } from './b
 import { findExecutable, systemPath } from './executables.js'
 import { buildNamespaceHolderCommand, toNsenterOptions, type NamespacesInit } from './holder-arguments.js'
 import { openWithoutSymlinks } from './machine.js'
-import { Pasta } from './pasta.js'
+import { PastaProcess } from './pasta.js'
 import { privateNetworkAddress } from './pasta-arguments.js'
 import { assertSpawned, type ServiceProcess } from './service-process.js'
 
@@ -74,7 +74,7 @@ export class SharedNamespaces {
   readonly #attached: SharedNamespaces[] = []
   #lastId = 0
   #pid = 0
-  #pasta: Pasta | undefined
+  #pasta: PastaProcess | undefined
   #closing: Promise<void> | undefined
 
   private constructor(init: NamespacesInit) {
@@ -255,7 +255,7 @@ export class SharedNamespaces {
     // peer's directory.
     for (const name of isVolatile ? ['', 'incompat', 'incompat/volatile'] : [''])
       for (const { directory } of roots.values()) chmodSync(join(directory, 'work/work', name), 0o700)
-    if (ports !== undefined) this.#pasta = await Pasta.start(this.#pid, ports)
+    if (ports !== undefined) this.#pasta = await PastaProcess.start(this.#pid, ports)
   }
 
   #requestSocket<T>(request: object): Promise<T> {

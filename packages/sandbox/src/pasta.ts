@@ -17,7 +17,7 @@ const restartDelayMs = 1000
 const startMsMax = 30_000
 
 /** Runs pasta, the user-space networking tool, for one private network, and restarts pasta if it exits. */
-export class Pasta {
+export class PastaProcess {
   readonly #arguments: readonly string[]
   #child: ChildProcess | undefined
   #ended: Promise<unknown> = Promise.resolve()
@@ -33,9 +33,9 @@ export class Pasta {
    * Starts pasta for the network namespace of a process, and waits until the default route exists.
    * @throws an error whose message has advice for the operator
    */
-  static async start(pid: number, ports: readonly ForwardedPort[]): Promise<Pasta> {
+  static async start(pid: number, ports: readonly ForwardedPort[]): Promise<PastaProcess> {
     const options = toPastaOptions(pid, ports, process.getuid?.() === 0)
-    const pasta = new Pasta([`/proc/${pid}/ns/net`, findPasta(), ...options])
+    const pasta = new PastaProcess([`/proc/${pid}/ns/net`, findPasta(), ...options])
     pasta.#spawn()
     for (const lateAt = performance.now() + startMsMax; !/^eth0\t0{8}\t/m.test(readProc(`${pid}/net/route`));) {
       if (pasta.#child === undefined || performance.now() > lateAt) {

@@ -43,7 +43,7 @@ export function listDescendantPids(pid: number): number[] {
 }
 
 /** Returns the inode numbers of all files that these processes can write to. Undefined if the system hides some of them. */
-export async function findWritableInodes(pids: readonly number[]): Promise<Set<number> | undefined> {
+export async function findInodesOpenForWriting(pids: readonly number[]): Promise<Set<number> | undefined> {
   const inodes = new Set<number>()
   try {
     for (const pid of pids) {
@@ -100,7 +100,7 @@ function unlessProcessExited<T>(read: () => T): T | undefined {
 }
 
 /** Returns an id that changes each time the machine starts. */
-export function bootId(): string {
+export function readBootId(): string {
   return readProc('sys/kernel/random/boot_id').trim()
 }
 

@@ -7,13 +7,13 @@ const lengthMin = 8
 const prefixLength = 16
 
 /** Replaces configuration values with `[NAME]`, in a string or in all strings nested in plain objects and arrays. */
-export type Redact = <T>(data: T) => T
+export type Redactor = <T>(data: T) => T
 
 /**
  * Creates a function that redacts configuration values, in case the service prints a secret by accident. It cannot find a value that the
  * code has encoded or split.
  */
-export function createRedactor(values: ConfigValues = {}): Redact {
+export function createRedactor(values: ConfigValues = {}): Redactor {
   const secrets = Object.entries(values)
     // Do not redact the addresses of endpoints or the paths of folders. They are not secret, and messages must show them.
     .filter(([name]) => !/^(endpoint|folder)\./.test(name))
@@ -42,7 +42,7 @@ export function createRedactor(values: ConfigValues = {}): Redact {
     return Object.fromEntries(Object.entries(data).map(([key, each]) => [key, redact(each)]))
   }
 
-  return secrets.length === 0 ? data => data : (redact as Redact)
+  return secrets.length === 0 ? data => data : (redact as Redactor)
 }
 
 /** Returns the forms in which a value may appear in output: its individual lines, its JSON encoding and, for a URL, its password. */

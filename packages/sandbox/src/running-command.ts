@@ -5,8 +5,8 @@ import type { Logger } from 'pino'
 import type { HostOutput } from './host-output.js'
 import type { ProcessExit } from './process-exit.js'
 import {
+  findInodesOpenForWriting,
   findProcessEntry,
-  findWritableInodes,
   isSignalHandled,
   listDescendantPids,
   listTcpListeners,
@@ -131,7 +131,7 @@ export class RunningCommand {
     // Until the command starts, `pid` is the id of bubblewrap. Bubblewrap may still be in the machine's network namespace, whose listeners
     // do not belong to the command.
     if (listeners.length === 0 || pid === this.#started.wrapper) return []
-    const open = await findWritableInodes(this.#tree.members())
+    const open = await findInodesOpenForWriting(this.#tree.members())
     return listeners.filter(each => open?.has(each.inode) !== false).map(each => each.port)
   }
 

@@ -12,7 +12,7 @@ import type { MachineInfo } from './machine.js'
 import { networkConfigFiles } from './namespaces.js'
 import { buildSingleUserSeccompFilter, toSingleUserImageOptions } from './one-user/faked-root.js'
 import { commandIdVariable } from './process-tree.js'
-import { mountSourceOf, mountTargetOf, type SandboxView, toBubblewrapMountOptions } from './sandbox-view.js'
+import { mountSourceOf, mountTargetOf, type SandboxFileSystemView, toBubblewrapMountOptions } from './sandbox-view.js'
 import type { SandboxAccess, SandboxConfig, ServiceCommand } from './service-command.js'
 import { wrapInTerminal } from './terminal.js'
 
@@ -52,7 +52,7 @@ export function buildSandboxConfig(peer: DataPaths, named: NamedPaths, machine: 
  * @param isBlocked whether the command starts only after a byte arrives on one further pipe
  * @throws if a path is missing, or a variable contains a null character
  */
-export function buildSandboxLaunch(
+export function buildSandboxLaunchPlan(
   command: ServiceCommand,
   sandbox: SandboxConfig,
   machine: MachineInfo,
@@ -63,7 +63,7 @@ export function buildSandboxLaunch(
   const { namespaces, container } = reach
   const [argsAt, infoAt, statusAt] = [command.stdio.length, command.stdio.length + 1, command.stdio.length + 2]
   const mounted: string[] = []
-  const view = buildSandboxView(sandbox, reach, machine)
+  const view = buildSandboxFileSystemView(sandbox, reach, machine)
   const inner = buildInnerCommand({ ...command, reach }, sandbox, machine, view, statusAt + 1)
   const overlaid: string[] = []
   const overlay = (folder: string): string => {
@@ -94,7 +94,7 @@ export function buildSandboxLaunch(
  * Builds the command line that starts a command in a running container. The caller must write the returned `processText` to a file, and
  * pass that file to crun as the next file descriptor after the command's own.
  */
-export function buildContainerExecLaunch(command: ServiceCommand, machine: MachineInfo) {
+export function buildContainerExecLaunchPlan(command: ServiceCommand, machine: MachineInfo) {
   const { env, stdio, inside, reach: { namespaces, image, container } = {} } = command
   invariant(
     namespaces !== undefined && image !== undefined && container !== undefined,
@@ -141,7 +141,7 @@ function buildInnerCommand(
   command: ServiceCommand,
   sandbox: SandboxConfig,
   machine: MachineInfo,
-  view: SandboxView,
+  view: SandboxFileSystemView,
   at: number
 ) {
   const { argv, cwd = '/', env, reach: { namespaces, image, container } = {} } = command
@@ -198,7 +198,11 @@ function resolveBubblewrapPath({ bubblewrap }: SandboxConfig, machine: MachineIn
 }
 
 /** Decides which paths one command can read and write. */
-export function buildSandboxView(sandbox: SandboxConfig, reach: SandboxAccess, machine: MachineInfo): SandboxView {
+export function buildSandboxFileSystemView(
+  sandbox: SandboxConfig,
+  reach: SandboxAccess,
+  machine: MachineInfo
+): SandboxFileSystemView {
   const { write = [], temporary = [], hide = [], isRehearsal } = reach
   const read = [
     ...(reach.read ?? []),
@@ -284,7 +288,7 @@ function toEnvironmentOptions(env: ServiceCommand['env']): string[] {
   return Object.entries(env).flatMap(([name, value]) => (value === undefined ? [] : ['--setenv', name, value]))
 }
 
-function listOverlayMounts({ namespaces, overlays = [] }: SandboxAccess = {}): SandboxView['shared'] {
+function listOverlayMounts({ namespaces, overlays = [] }: SandboxAccess = {}): SandboxFileSystemView['shared'] {
   return overlays.map(({ name, path, isReadOnly }) => {
     invariant(namespaces !== undefined, 'an overlay lies in namespaces')
     return { from: namespaces.pathOfRoot(name), to: path, option: isReadOnly ? '--ro-bind' : '--bind' }
@@ -295,7 +299,10 @@ function listOverlayMounts({ namespaces, overlays = [] }: SandboxAccess = {}): S
  * Lists the mounts whose sources exist in the Linux namespaces that a program's commands share. These sources are the image's root file
  * system and the network configuration files, such as /etc/hosts.
  */
-function listNamespaceMounts({ namespaces, image }: SandboxAccess, machine: MachineInfo): SandboxView['shared'] {
+function listNamespaceMounts(
+  { namespaces, image }: SandboxAccess,
+  machine: MachineInfo
+): SandboxFileSystemView['shared'] {
   if (namespaces === undefined) return []
   if (image !== undefined)
     return [

@@ -1,10 +1,10 @@
 import { existsSync } from 'node:fs'
 import { dirname } from 'node:path'
 import { isInsideFolder } from '@instar/disk'
-import { mountTargetOf, type SandboxView } from './sandbox-view.js'
+import { mountTargetOf, type SandboxFileSystemView } from './sandbox-view.js'
 
 /** Returns advice for the operator if a service's output shows a failure that the sandbox has caused. */
-export function findSandboxHint(output: string, view: SandboxView): string | undefined {
+export function findSandboxHint(output: string, view: SandboxFileSystemView): string | undefined {
   for (const line of output.split('\n')) {
     const isWrite = /read-only file system/i.test(line)
     if (!isWrite && !/no such file|not found|nonexistent|ENOENT|permission denied/i.test(line)) continue
@@ -33,7 +33,7 @@ export function hintForExec(output: string): string | undefined {
  * Whether this path or its parent folder exists on the machine, but not in the sandbox. Requiring that it exists on the machine prevents
  * false hints for mistyped paths and for most URL paths.
  */
-function isHiddenBySandbox(path: string, { read, hide, temporary }: SandboxView): boolean {
+function isHiddenBySandbox(path: string, { read, hide, temporary }: SandboxFileSystemView): boolean {
   const isCovered = (mount: string): boolean =>
     hide.some(each => isInsideFolder(each, path) && isInsideFolder(mount, each))
   if (read.map(mountTargetOf).some(mount => isInsideFolder(mount, path) && !isCovered(mount))) return false

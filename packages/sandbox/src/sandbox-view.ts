@@ -13,7 +13,7 @@ import type { MachineInfo } from './machine.js'
 export type SandboxMount = string | { readonly from: string; readonly to: string }
 
 /** The file system that one sandbox sees: its mounts, its temporary folders and its hidden paths. */
-export interface SandboxView {
+export interface SandboxFileSystemView {
   readonly read: readonly SandboxMount[]
   readonly write: readonly SandboxMount[]
   /**
@@ -64,7 +64,7 @@ interface BindMount {
  * @throws if a path is missing
  */
 export function toBubblewrapMountOptions(
-  view: SandboxView,
+  view: SandboxFileSystemView,
   machine: MachineInfo,
   handOver: (path: string) => number,
   overlay: (folder: string) => string
@@ -100,7 +100,7 @@ export function toBubblewrapMountOptions(
   ]
 }
 
-function listBindMounts({ read, write, hostile, live = [] }: SandboxView, machine: MachineInfo): BindMount[] {
+function listBindMounts({ read, write, hostile, live = [] }: SandboxFileSystemView, machine: MachineInfo): BindMount[] {
   const roots = hostile.filter(machine.exists).flatMap(each => [resolve(each), machine.realPath(each)])
   roots.sort((a, b) => a.length - b.length)
   const places = [...read, ...write].map(mountTargetOf)
@@ -120,7 +120,7 @@ function listBindMounts({ read, write, hostile, live = [] }: SandboxView, machin
 }
 
 function listMaskedPaths(
-  { hide, temporary, sockets = [] }: SandboxView,
+  { hide, temporary, sockets = [] }: SandboxFileSystemView,
   binds: readonly BindMount[],
   machine: MachineInfo
 ): Array<{ to: string; isFolder: boolean }> {

@@ -13,18 +13,18 @@ import { maskInheritedFileDescriptors } from '@instar/simulator-runtime/confinem
 import * as z from 'zod'
 import { localMachineInfo, openWithoutSymlinks } from './machine.js'
 import type { SharedNamespaces } from './namespaces.js'
-import { findSingleUserHint } from './one-user/faked-root.js'
+import { diagnoseSingleUserFailure } from './one-user/faked-root.js'
 import {
-  buildContainerExecLaunch,
+  buildContainerExecLaunchPlan,
   buildSandboxConfig,
-  buildSandboxLaunch,
-  buildSandboxView
+  buildSandboxFileSystemView,
+  buildSandboxLaunchPlan
 } from './sandbox-arguments.js'
 import { findSandboxHint, hintForExec } from './sandbox-hint.js'
 import type { SandboxConfig, ServiceCommand } from './service-command.js'
 import {
   assertSpawned,
-  setKeeperGraceMs,
+  setSandboxKeeperGraceMs,
   startSandboxKeeper,
   trackSandboxedProcess,
   trackUnsandboxedProcess,
@@ -107,7 +107,7 @@ export function prepareServiceProcess(
   // Start with a grace period of 0, because a command that has not started has no data to save.
   const keeper = startSandboxKeeper(0)
   const begin = (): void => {
-    setKeeperGraceMs(keeper, command.stopMs ?? 0)
+    setSandboxKeeperGraceMs(keeper, command.stopMs ?? 0)
     writeSync(pipe, '\n')
   }
   return { process: startSandbox(command, sandbox, keeper, pipe), begin }
@@ -121,7 +121,7 @@ export function computeSandboxFingerprint(
   { argv, cwd, env, reach = {}, stopMs }: Omit<ServiceCommand, 'stdio'>,
   sandbox: SandboxConfig
 ): string {
-  const view = buildSandboxView(sandbox, reach, localMachineInfo)
+  const view = buildSandboxFileSystemView(sandbox, reach, localMachineInfo)
   const inodes = [...view.read, ...view.write, ...view.hide].map(each => {
     const path = typeof each === 'string' ? each : each.from
     const found = existsSync(path) ? statSync(path) : undefined
@@ -141,7 +141,7 @@ function startSandbox(
   let output: ReturnType<SharedNamespaces['openPipes']> | undefined
   const info = keeper.stdio[3] as Socket
   try {
-    const launch = buildSandboxLaunch(command, sandbox, localMachineInfo, pipe !== undefined)
+    const launch = buildSandboxLaunchPlan(command, sandbox, localMachineInfo, pipe !== undefined)
     const { outer, view, options, inputs, argsAt, statusAt } = launch
     for (const path of launch.mounted) opened.push(openWithoutSymlinks(path))
     const pipes = inputs.map(() => 'pipe' as const)
@@ -170,7 +170,11 @@ function startSandbox(
         container !== undefined
       ),
       hintFor: each =>
-        image === undefined ? findSandboxHint(each, view) : container ? undefined : findSingleUserHint(each, image)
+        image === undefined
+          ? findSandboxHint(each, view)
+          : container
+            ? undefined
+            : diagnoseSingleUserFailure(each, image)
     }
     namespaces?.add(started)
     return started
@@ -183,7 +187,7 @@ function startSandbox(
 
 function spawnInContainer(command: ServiceCommand): ChildProcess {
   const { stdio } = command
-  const { outer, processText, needsPipes, namespaces } = buildContainerExecLaunch(command, localMachineInfo)
+  const { outer, processText, needsPipes, namespaces } = buildContainerExecLaunchPlan(command, localMachineInfo)
   const file = namespaces.openText(processText)
   let output: ReturnType<SharedNamespaces['openPipes']> | undefined
   try {

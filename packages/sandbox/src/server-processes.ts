@@ -1,7 +1,7 @@
 // Finds the servers among the processes of a command, by their names.
 
 import { readlink } from 'node:fs/promises'
-import { findProcessEntry, findWritableInodes, listTcpListeners, readProc } from './process-table.js'
+import { findInodesOpenForWriting, findProcessEntry, listTcpListeners, readProc } from './process-table.js'
 
 /** A server process and the addresses at which it listens. The paths and the user id are given as the process sees them inside its sandbox. */
 export interface ServerProcess {
@@ -41,7 +41,7 @@ export function isServerListening({ ports, sockets }: ServerProcess): boolean {
 
 /** Lists the ports and Unix sockets on which a process listens. If its open files cannot be read, lists all listeners of its network namespace. */
 async function listAddresses(pid: number): Promise<Pick<ServerProcess, 'ports' | 'sockets'>> {
-  const open = await findWritableInodes([pid])
+  const open = await findInodesOpenForWriting([pid])
   const isOwn = (inode: number): boolean => open?.has(inode) !== false
   // In /proc/net/unix, the flag 00010000 marks a listening socket.
   const sockets = readProc(`${pid}/net/unix`, 'utf8').matchAll(/ 00010000 \w+ \w+ +(\d+) (\/.*)/g)

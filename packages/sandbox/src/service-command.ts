@@ -1,7 +1,7 @@
 import type { ContainerSettings } from './images/container-spec.js'
 import type { ImageRoot } from './images/image-root.js'
 import type { SharedNamespaces } from './namespaces.js'
-import type { SandboxView } from './sandbox-view.js'
+import type { SandboxFileSystemView } from './sandbox-view.js'
 import type { ServiceProcess } from './service-process.js'
 import type { TerminalSize } from './terminal.js'
 
@@ -9,7 +9,7 @@ import type { TerminalSize } from './terminal.js'
  * What one sandboxed process may access, besides the system folders, its home and the paths that the operator has granted. All mounted
  * paths must exist.
  */
-export interface SandboxAccess extends Partial<Pick<SandboxView, 'read' | 'write' | 'temporary' | 'hide'>> {
+export interface SandboxAccess extends Partial<Pick<SandboxFileSystemView, 'read' | 'write' | 'temporary' | 'hide'>> {
   /**
    * Whether the command is a rehearsal (an isolated test run). A rehearsal has an empty home folder. It can see the paths that the operator
    * has granted only if `namespaces` is set, and it can never write to them.
@@ -64,7 +64,7 @@ export interface ServiceCommand {
 }
 
 /** The settings that all sandboxes of one peer share. */
-export interface SandboxConfig extends Pick<SandboxView, 'hide' | 'hostile'> {
+export interface SandboxConfig extends Pick<SandboxFileSystemView, 'hide' | 'hostile'> {
   /** The command line that starts bubblewrap. */
   readonly bubblewrap: readonly string[]
   /** The folders of the system, of Node and of Instar, which every command can read. */

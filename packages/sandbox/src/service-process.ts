@@ -177,7 +177,7 @@ export function startSandboxKeeper(stopMs: number, signal: NodeJS.Signals = 'SIG
 }
 
 /** Changes how long a running keeper (the process that stops the sandbox if the peer dies) waits between the stop signal and SIGKILL. */
-export function setKeeperGraceMs({ stdin }: ChildProcess, stopMs: number): void {
+export function setSandboxKeeperGraceMs({ stdin }: ChildProcess, stopMs: number): void {
   // Ignore write errors. The write fails only if the keeper process was killed.
   stdin?.on('error', () => undefined).write(`${Math.ceil(stopMs / 100)}\n`)
 }

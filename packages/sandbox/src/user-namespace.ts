@@ -39,13 +39,13 @@ export function listMissingContainerPackages(): string[] {
 }
 
 /** Returns a user's uid map and gid map, from this machine's subordinate ids. Undefined if the user has too few of them. */
-export function findIdMaps(user: LinuxUser): readonly [IdMap, IdMap] | undefined {
+export function findUidAndGidMaps(user: LinuxUser): readonly [IdMap, IdMap] | undefined {
   return toIdMaps(user, loadSubordinateIdFiles())
 }
 
 /** Whether a user id is one of the current user's subordinate ids, and so belongs to a non-root user of a container. */
 export function isSubordinateId(uid: number): boolean {
-  const first = findIdMaps(currentUser())?.[0].first ?? Infinity
+  const first = findUidAndGidMaps(currentUser())?.[0].first ?? Infinity
   return uid >= first && uid < first + containerIdMax
 }
 
@@ -59,7 +59,7 @@ export function buildAddSubordinateIdsCommand(username: string): string[] {
  * as long as this process.
  * @throws Error with advice for the operator if this machine is not set up for containers
  */
-export function ensureUserNamespacePrefix(): Promise<string[]> {
+export function prepareUserNamespaceCommandPrefix(): Promise<string[]> {
   return (entering ??= openNamespace().catch((thrown: unknown) => {
     entering = undefined
     throw thrown
@@ -68,7 +68,7 @@ export function ensureUserNamespacePrefix(): Promise<string[]> {
 
 async function openNamespace(): Promise<string[]> {
   const user = currentUser()
-  const maps = findIdMaps(user)
+  const maps = findUidAndGidMaps(user)
   // If root runs an Instar command on behalf of the peer's user, this process has changed only its effective user and group ids. So use
   // `setpriv` to set the real ids too.
   const asUser =

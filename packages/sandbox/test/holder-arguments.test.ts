@@ -3,7 +3,7 @@ import {
   buildNamespaceHolderCommand,
   toNsenterOptions,
   type NamespacesInit,
-  type RootLayers
+  type OverlayLayers
 } from '../src/holder-arguments.js'
 import { groupArgumentsByOption } from './fake-machine.js'
 
@@ -28,7 +28,7 @@ it("a command in the machine's network enters only the mounts", () => {
   expect(toNsenterOptions(init, 7, undefined, true)).toEqual(['--target=7', '--mount', '--'])
 })
 
-it.each<[string, Partial<RootLayers>, string[], string[]]>([
+it.each<[string, Partial<OverlayLayers>, string[], string[]]>([
   ['an image is read-only', {}, ['--ro-bind /lower /ns/roots/a/image'], []],
   [
     'the layer of other owners is read-only',

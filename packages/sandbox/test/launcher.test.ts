@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { pino } from 'pino'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { describeProcessExit } from '../src/process-exit.js'
-import { CommandRecord } from '../src/command-record.js'
+import { RunningCommandRegistry } from '../src/command-record.js'
 import { Launcher, type LaunchCommand } from '../src/launcher.js'
 import { findProcessEntry, readProc } from '../src/process-table.js'
 import { needs } from '../../../test/fixtures/needs.js'
@@ -100,7 +100,7 @@ describe('the launcher', needs('Linux'), () => {
 
   it('does not kill a process that merely reuses a recorded process id', async () => {
     const { pid } = await start(['sleep', '600'])
-    const record = new CommandRecord(join(folder, 'old'))
+    const record = new RunningCommandRegistry(join(folder, 'old'))
     const id = 'a'.repeat(32)
     record.add(id)
     record.recordStart({ id, pid, startTicks: 1 })

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { findIsolationFailure, splitLiveMount } from '../src/live-mounts.js'
+import { extractIsolationFailureMessage, splitLiveMount } from '../src/live-mounts.js'
 import { createMachine } from './fake-machine.js'
 
 /** Splits a mount at /to. The folder /mnt has these entries, and two disks below it. */
@@ -42,5 +42,5 @@ it('names a folder that has too many parts', () => {
       Array.from({ length: 501 }, (_, i) => `${i}`)
     )
   ).toThrow(clause)
-  expect([`It failed: ${clause}.`, 'It failed.'].map(findIsolationFailure)).toEqual([clause, undefined])
+  expect([`It failed: ${clause}.`, 'It failed.'].map(extractIsolationFailureMessage)).toEqual([clause, undefined])
 })

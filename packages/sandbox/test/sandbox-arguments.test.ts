@@ -5,10 +5,10 @@ import type { MachineInfo } from '../src/machine.js'
 import type { SharedNamespaces } from '../src/namespaces.js'
 import { buildSingleUserSeccompFilter } from '../src/one-user/faked-root.js'
 import {
-  buildContainerExecLaunch,
+  buildContainerExecLaunchPlan,
   buildSandboxConfig,
-  buildSandboxLaunch,
-  buildSandboxView
+  buildSandboxFileSystemView,
+  buildSandboxLaunchPlan
 } from '../src/sandbox-arguments.js'
 import type { SandboxAccess, SandboxConfig, ServiceCommand } from '../src/service-command.js'
 import { createMachine, groupArgumentsByOption, rootUserImage } from './fake-machine.js'
@@ -36,7 +36,7 @@ const command: ServiceCommand = { argv: ['serve'], env: {}, stdio: ['ignore', 'p
 const decode = (bytes?: Buffer) => groupArgumentsByOption(String(bytes).split('\0').slice(0, -1))
 
 function launch(parts: Partial<ServiceCommand>, facts: Partial<MachineInfo> = {}, isBlocked = false) {
-  const built = buildSandboxLaunch({ ...command, ...parts }, sandbox, createMachine(facts), isBlocked)
+  const built = buildSandboxLaunchPlan({ ...command, ...parts }, sandbox, createMachine(facts), isBlocked)
   const lines = decode(built.options)
   const behindMounts = lines.slice(lines.indexOf('--remount-ro /') + 1, lines.indexOf('--info-fd 4'))
   return { ...built, lines, behindMounts, words: built.outer.argv.join(' ') }
@@ -80,7 +80,7 @@ describe('the sandbox of a peer', () => {
 describe('the view of a command', () => {
   it('adds its own paths to the grants that exist', () => {
     const reach = { read: ['/code'], write: ['/data'], temporary: ['/cache'], hide: ['/data/old'] }
-    expect(buildSandboxView(sandbox, reach, createMachine())).toEqual({
+    expect(buildSandboxFileSystemView(sandbox, reach, createMachine())).toEqual({
       read: ['/run/resolver', '/usr', '/photos', '/code'],
       write: ['/uploads', '/peer/home', { from: '/data', to: '/data' }],
       temporary: ['/tmp', '/var/tmp', '/cache'],
@@ -99,7 +99,7 @@ describe('the view of a command', () => {
       live: ['/kept'],
       write: [{ from: '/copy', to: '/data' }, '/work']
     }
-    expect(buildSandboxView(sandbox, reach, machine)).toMatchObject({
+    expect(buildSandboxFileSystemView(sandbox, reach, machine)).toMatchObject({
       read: ['/usr', '/photos', '/uploads', '/code', '/kept'],
       write: [
         { from: '/copy', to: '/data' },
@@ -113,7 +113,7 @@ describe('the view of a command', () => {
 
   it('R23: has only the grants with libraries of Node in a rehearsal without namespaces', () => {
     const machine = createMachine({ libraryPaths: () => ['/photos/libuv.so'] })
-    expect(buildSandboxView(sandbox, { isRehearsal: true }, machine).read).toEqual(['/usr', '/photos'])
+    expect(buildSandboxFileSystemView(sandbox, { isRehearsal: true }, machine).read).toEqual(['/usr', '/photos'])
   })
 
   it.each<[string, SandboxAccess, Partial<MachineInfo>, string[]]>([
@@ -131,7 +131,7 @@ describe('the view of a command', () => {
       ]
     ]
   ])('%s', (_, reach, facts, expected) => {
-    const { shared } = buildSandboxView(sandbox, { ...reach, namespaces }, createMachine(facts))
+    const { shared } = buildSandboxFileSystemView(sandbox, { ...reach, namespaces }, createMachine(facts))
     expect(shared.map(({ option, from, to }) => `${option} ${from} ${to}`)).toEqual(expected)
   })
 })
@@ -291,7 +291,7 @@ describe('a container', () => {
 describe('a further command', () => {
   const reach = { namespaces, image: rootUserImage, container }
   const exec = (parts: Partial<ServiceCommand>) =>
-    buildContainerExecLaunch({ ...command, reach, inside: { runtimePid: () => 42 }, ...parts }, createMachine())
+    buildContainerExecLaunchPlan({ ...command, reach, inside: { runtimePid: () => 42 }, ...parts }, createMachine())
 
   it('enters the running container, and passes its environment in a file', () => {
     const { outer, processText, needsPipes } = exec({ env: { INSTAR_COMMAND_ID: '7', KEY: 'secret' } })

@@ -1,9 +1,9 @@
 import { expect, it } from 'vitest'
-import { type SandboxView, toBubblewrapMountOptions } from '../src/sandbox-view.js'
+import { type SandboxFileSystemView, toBubblewrapMountOptions } from '../src/sandbox-view.js'
 import { createMachine, groupArgumentsByOption } from './fake-machine.js'
 
 /** Returns the options for a view, with the path of each descriptor in place of its number. */
-function build(parts: Partial<SandboxView>): string[] {
+function build(parts: Partial<SandboxFileSystemView>): string[] {
   const view = { read: [], write: [], shared: [], temporary: [], hide: [], hostile: [], ...parts }
   const paths: string[] = []
   const words = toBubblewrapMountOptions(
@@ -24,7 +24,7 @@ it('creates the parent of each mount, and makes the root and the settings of the
   ])
 })
 
-it.each<[string, Partial<SandboxView>, string[]]>([
+it.each<[string, Partial<SandboxFileSystemView>, string[]]>([
   ['a readable path is read-only', { read: ['/a'] }, ['--ro-bind-fd /a /a']],
   ['a readable path stays read-only at another place', { read: [{ from: '/a', to: '/b' }] }, ['--ro-bind-fd /a /b']],
   ['a path in both lists is mounted once, and writable', { read: ['/a'], write: ['/a/'] }, ['--bind-fd /a /a']],

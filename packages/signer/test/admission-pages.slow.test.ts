@@ -1,19 +1,19 @@
 import { beforeAll, describe, expect, test } from 'vitest'
 import { signDocument } from '../src/authoring/document-bodies.js'
 import {
+  buildPublishableDocuments,
   createKeyPair,
   createProposal,
   describeProposal,
   documentBytesMax,
   effectiveAdmissionRules,
   encodeProposal,
-  finishProposals,
-  isTrustBehindPeer,
   listDocumentsPeerLacks,
   listDocumentsToStore,
+  mayPeerHaveNewTrustDocuments,
   missingAdmissionPages,
   parseProposal,
-  restoreTrust,
+  restoreTrustState,
   signProposal,
   summariseTrustHeads,
   trustFreshUntilMs,
@@ -22,9 +22,9 @@ import {
   type TrustState
 } from '../src/index.js'
 import { admissionPageEntriesMax, createAdmissionPage, toExclusionJson } from '../src/metadata/admission-page.js'
-import { excludedTargetPath, pageLinkToExclusion } from '../src/metadata/admission.js'
+import { encodePageLinkAsExclusion, excludedPeersTargetPath } from '../src/metadata/admission.js'
 import { encodeDocument } from '../src/metadata/document.js'
-import { admissionWithoutPages, includesRemoval, listRemovals } from '../src/trust/admission-pages.js'
+import { admissionRulesWithoutPages, includesRemoval, listAdmissionRemovals } from '../src/trust/admission-pages.js'
 import {
   applyDocuments,
   createPeerIds,
@@ -55,16 +55,16 @@ async function change(trusted: TrustState, given: AdmissionChange, signer = net.
   const proposal = parseProposal(encodeProposal(createProposal('admission', given, { trusted, nowMs })))
   const signed = await signProposal(proposal, { trusted, signer, ledger: memoryLedger(), nowMs })
   const online = { snapshot: net.key('snapshot'), timestamp: net.key('timestamp') }
-  return applyDocuments(trusted, (await finishProposals([signed], trusted, online, nowMs)).documents)
+  return applyDocuments(trusted, (await buildPublishableDocuments([signed], trusted, online, nowMs)).documents)
 }
 
 /** The first response of a sync has no pages, like every response of 0.4.0. */
 const pull = (state: TrustState, from: TrustState) =>
   applyDocuments(state, listDocumentsPeerLacks(from, summariseTrustHeads(state), nowMs))
 const sync = (state: TrustState, from: TrustState): TrustState =>
-  isTrustBehindPeer(state, summariseTrustHeads(from), nowMs) ? sync(pull(state, from), from) : state
+  mayPeerHaveNewTrustDocuments(state, summariseTrustHeads(from), nowMs) ? sync(pull(state, from), from) : state
 const restart = (state: TrustState) =>
-  restoreTrust(
+  restoreTrustState(
     state.network,
     listDocumentsToStore(state).map(each => each.bytes)
   )
@@ -74,7 +74,7 @@ test('a document that fits has no link, also after it had pages', async () => {
   const plain = await signAdmission(
     2,
     [net.key('admission')],
-    [[excludedTargetPath, { format: 1, peers: sort(gone(783).exclude) }]]
+    [[excludedPeersTargetPath, { format: 1, peers: sort(gone(783).exclude) }]]
   )
   const fitting = await change(net.state, gone(783))
   const undone = await change(await change(fitting, revokeThief), { readmit: [thief] })
@@ -92,7 +92,7 @@ test('revocations get into the document before 10,000 gone members, and a furthe
   const lost = await change(net.state, gone(10_000))
   expect(lost.paged!.listed).toHaveLength(10_000 / admissionPageEntriesMax)
   const state = await change(lost, revoke(100, 20_000))
-  expect(revoke(100, 20_000).exclude.every(each => includesRemoval(admissionWithoutPages(state), each))).toBe(true)
+  expect(revoke(100, 20_000).exclude.every(each => includesRemoval(admissionRulesWithoutPages(state), each))).toBe(true)
   expect(countExcluded(restart(sync(net.state, state)))).toBe(10_100)
   expect(missingAdmissionPages(pull(pull(lost, state), state))).toEqual([])
 })
@@ -131,7 +131,9 @@ test.each<[string, (count: number) => AdmissionChange]>([
   }
   const after = await change(before, revokeThief)
   expect([effectiveAdmissionRules(after).excluded.has(thief), after.paged?.listed.length]).toEqual([true, 1])
-  expect(listRemovals(admissionWithoutPages(after))).toEqual(listRemovals(admissionWithoutPages(before)))
+  expect(listAdmissionRemovals(admissionRulesWithoutPages(after))).toEqual(
+    listAdmissionRemovals(admissionRulesWithoutPages(before))
+  )
   const signatures = Array.from({ length: 16 }, () => ({ keyId: '0'.repeat(64), sig: '0'.repeat(144) }))
   expect(encodeDocument(after.admission!.body, signatures).length).toBeLessThanOrEqual(documentBytesMax.admission)
 })
@@ -142,7 +144,9 @@ describe('a peer that lacks a page', () => {
     const next = await change(full, { ...revokeThief, mark: createPeerIds(30, 5000) })
     const partial = restart(pull(full, next))
     expect([countExcluded(partial), trustFreshUntilMs(partial)]).toEqual([3500, 0])
-    expect(isTrustBehindPeer(partial, { ...summariseTrustHeads(next), missingPages: undefined }, nowMs)).toBe(false)
+    expect(
+      mayPeerHaveNewTrustDocuments(partial, { ...summariseTrustHeads(next), missingPages: undefined }, nowMs)
+    ).toBe(false)
     expect(listDocumentsToStore(sync(partial, next))).toEqual(listDocumentsToStore(next))
     expect(trustFreshUntilMs(sync(partial, next))).toBeGreaterThan(nowMs)
   })
@@ -166,11 +170,11 @@ describe('a peer that lacks a page', () => {
 })
 
 test('a command that sees no pages ends none of their revocations, even if it declares such a peer gone', async () => {
-  const { excluded, links = [] } = admissionWithoutPages(full)
+  const { excluded, links = [] } = admissionRulesWithoutPages(full)
   const [paged] = gone(1, 3000).exclude
-  const peers = sort([...excluded.values(), ...links.map(pageLinkToExclusion), paged!])
+  const peers = sort([...excluded.values(), ...links.map(encodePageLinkAsExclusion), paged!])
   const edited = applyDocuments(full, [
-    await signAdmission(3, [net.key('admission')], [[excludedTargetPath, { format: 1, peers }]])
+    await signAdmission(3, [net.key('admission')], [[excludedPeersTargetPath, { format: 1, peers }]])
   ])
   const { excluded: after } = effectiveAdmissionRules(sync(net.state, edited))
   expect([edited.admission!.version, after.size, after.get(paged!.peer)]).toEqual([3, 3500, { peer: paged!.peer }])

@@ -1,19 +1,19 @@
 import fc from 'fast-check'
 import { beforeAll, describe, expect, it } from 'vitest'
 import { propertyRuns } from '../../../test/property-budget.js'
-import { revokedTargetPath } from '../src/metadata/admission.js'
+import { revokedSerialsTargetPath } from '../src/metadata/admission.js'
 import { encodeCanonicalJson } from '../src/metadata/canonical-json.js'
 import {
-  acceptInvitation,
   addCertificateSignature,
   countCertificateSignatures,
+  createCertificateFromInvitation,
   createEmptyTrustState,
   createInvitation,
   createKeyPair,
   issueCertificate,
   parseCertificate,
   verifyCurrentCertificate,
-  type BearerInvitation,
+  type InvitationWithKey,
   type Signer,
   type TrustState
 } from '../src/index.js'
@@ -41,7 +41,7 @@ beforeAll(async () => {
 })
 
 const revoking = (...serials: string[]) =>
-  signAdmission(3, home.keystore.keysFor('admission'), [[revokedTargetPath, { format: 1, serials }]])
+  signAdmission(3, home.keystore.keysFor('admission'), [[revokedSerialsTargetPath, { format: 1, serials }]])
 const issue = (over: Partial<typeof terms> = {}, signers = home.keystore.keysFor('admission')) =>
   issueCertificate({ network: home.network, ...terms, ...over }, signers)
 
@@ -182,7 +182,7 @@ describe('a certificate that needs two signatures', () => {
 })
 
 describe('an invitation', () => {
-  let bearer: BearerInvitation
+  let bearer: InvitationWithKey
   let serial: string
   beforeAll(async () => {
     const made = await createInvitation(
@@ -192,7 +192,8 @@ describe('an invitation', () => {
     bearer = made.bearer
     serial = made.invitation.serial
   })
-  const join = (at = nowMs, network = home.network) => acceptInvitation(bearer, { network, peer, nowMs: at })
+  const join = (at = nowMs, network = home.network) =>
+    createCertificateFromInvitation(bearer, { network, peer, nowMs: at })
 
   it('admits any peer that has it, until it expires', async () => {
     const certificate = await join(nowMs + dayMs)
@@ -213,7 +214,7 @@ describe('an invitation', () => {
   it('admits no peer if unknown keys signed it', async () => {
     const init = { network: home.network, class: 'Set1', nowMs, lifeMs: dayMs }
     const strange = await createInvitation(init, [createKeyPair()])
-    const certificate = await acceptInvitation(strange.bearer, { network: home.network, peer, nowMs })
+    const certificate = await createCertificateFromInvitation(strange.bearer, { network: home.network, peer, nowMs })
     expect(outcome(trusted, certificate)).toBe('ignore NeedsNewerTrust')
   })
 
@@ -243,9 +244,11 @@ describe('an invitation', () => {
       home.keystore.keysFor('admission')
     )
     const stolen = { document: bearer.document, secret: other.bearer.secret }
-    await expect(acceptInvitation(stolen, { network: home.network, peer, nowMs })).rejects.toMatchObject({
-      code: 'BadTicket'
-    })
+    await expect(createCertificateFromInvitation(stolen, { network: home.network, peer, nowMs })).rejects.toMatchObject(
+      {
+        code: 'BadTicket'
+      }
+    )
     const swapped = tamper(await join(), parsed => {
       const { signatures } = parsed
       ;(signatures[0] as { keyid: string }).keyid = home.key('targets').key.keyId

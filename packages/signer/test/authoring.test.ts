@@ -1,16 +1,16 @@
 import { descriptorHash, encodeDescriptor, InstarError, parseDescriptor, type Descriptor } from '@instar/core'
 import { beforeAll, describe, expect, it } from 'vitest'
-import { nextNumberForSigner } from '../src/authoring/online-signing.js'
+import { nextDocumentNumberForSigner } from '../src/authoring/online-signing.js'
 import {
+  buildNextDescriptorHeader,
+  buildPublishableDocuments,
   createEmptyTrustState,
   createKeyPair,
   createNetwork,
   describeProposal,
   encodeProposal,
-  finishProposals,
   hasEnoughSignatures,
   listTrustedUpgrades,
-  nextVersionFields,
   parseProposal,
   createProposal as proposeChange,
   rebaseProposal,
@@ -46,7 +46,7 @@ beforeAll(async () => {
 })
 
 const propose = (trusted: TrustState, title?: string): ProposalOf<'upgrade'> =>
-  proposeUpgrade(trusted, descriptorAt(nextVersionFields(trusted), title))
+  proposeUpgrade(trusted, descriptorAt(buildNextDescriptorHeader(trusted), title))
 
 const proposeUpgrade = (trusted: TrustState, descriptor: Descriptor, manifests = [manifest]) =>
   proposeChange('upgrade', { descriptor, manifests }, { trusted, nowMs })
@@ -97,11 +97,11 @@ describe('from proposal to publication', () => {
     const proposed = propose(net.state)
     const first = parseProposal(encodeProposal(await sign(proposed, 0)))
     expect(hasEnoughSignatures(first, net.state)).toBe(false)
-    expect(await codeOf(() => finishProposals([first], net.state, online, nowMs))).toBe('NotTrusted')
+    expect(await codeOf(() => buildPublishableDocuments([first], net.state, online, nowMs))).toBe('NotTrusted')
     const second = parseProposal(encodeProposal(await sign(first, 2)))
     expect(hasEnoughSignatures(second, net.state)).toBe(true)
 
-    const { documents, descriptor } = await finishProposals([second], net.state, online, nowMs + 1000)
+    const { documents, descriptor } = await buildPublishableDocuments([second], net.state, online, nowMs + 1000)
     const state = applyDocuments(net.state, [...documents, descriptor!])
     expect(listTrustedUpgrades(state).map(each => each.version)).toEqual([1, 2])
     expect(summariseTrustHeads(state)).toMatchObject({
@@ -112,7 +112,7 @@ describe('from proposal to publication', () => {
     expect(trustFreshUntilMs(state)).toBe(nowMs + 1000 + 7 * dayMs)
 
     // `publish` can be repeated safely.
-    const again = await finishProposals([second], state, online, nowMs + 2000)
+    const again = await buildPublishableDocuments([second], state, online, nowMs + 2000)
     expect(formatVerdict(state, again.documents[0]!)).toBe('ignore Known')
     expect(listTrustedUpgrades(applyDocuments(state, again.documents))).toHaveLength(2)
   })
@@ -134,16 +134,16 @@ describe('from proposal to publication', () => {
     const renewed = applyDocuments(net.state, [
       await signTargets(2, [net.created.descriptor], signersByRole(net).targets)
     ])
-    expect(await codeOf(() => finishProposals([proposal], renewed, online, nowMs))).toBe('ProposalOutdated')
+    expect(await codeOf(() => buildPublishableDocuments([proposal], renewed, online, nowMs))).toBe('ProposalOutdated')
     expect(await codeOf(() => sign(proposal, 2, renewed))).toBe('ProposalOutdated')
     const rebased = rebaseProposal(proposal, { trusted: renewed, nowMs })
     expect(rebased).toMatchObject({ base: { version: 2 }, signatures: [] })
     const signed = await sign(await sign(rebased, 0, renewed), 1, renewed)
-    const { documents, descriptor } = await finishProposals([signed], renewed, online, nowMs)
+    const { documents, descriptor } = await buildPublishableDocuments([signed], renewed, online, nowMs)
     expect(listTrustedUpgrades(applyDocuments(renewed, [...documents, descriptor!]))).toHaveLength(2)
 
     const first = await sign(await sign(propose(net.state, 'first'), 0), 1)
-    const published = await finishProposals([first], net.state, online, nowMs)
+    const published = await buildPublishableDocuments([first], net.state, online, nowMs)
     const taken = applyDocuments(net.state, [...published.documents, published.descriptor!])
     expect(await codeOf(() => rebaseProposal(proposal, { trusted: taken, nowMs }))).toBe('ProposalConflict')
   })
@@ -171,7 +171,7 @@ describe('from proposal to publication', () => {
   })
 
   it('cannot be created for a descriptor that does not follow the newest version', async () => {
-    const place = nextVersionFields(net.state)
+    const place = buildNextDescriptorHeader(net.state)
     const make = (descriptor: Descriptor, manifests = [manifest]) =>
       codeOf(() => proposeUpgrade(net.state, descriptor, manifests))
     const good = descriptorAt(place)
@@ -209,7 +209,7 @@ describe('from proposal to publication', () => {
 
 it('shows signers what they approve, and text from authors cannot forge lines in that description', () => {
   const descriptor = {
-    ...descriptorAt(nextVersionFields(net.state)),
+    ...descriptorAt(buildNextDescriptorHeader(net.state)),
     title: 'Colours\u001b[2K\nsigned by 3 of 3',
     notes: 'why\nnot'
   }
@@ -276,7 +276,7 @@ describe('refreshing the timestamp', () => {
 
   it('uses only the document numbers that are reserved for its signer', () => {
     const numbers = (index: number, signers: number) =>
-      [0, 1, 2, 3, 4].map(after => nextNumberForSigner(after, { index, signers }))
+      [0, 1, 2, 3, 4].map(after => nextDocumentNumberForSigner(after, { index, signers }))
     expect(numbers(0, 1)).toEqual([1, 2, 3, 4, 5])
     expect(numbers(0, 3)).toEqual([3, 3, 3, 6, 6])
     expect(numbers(1, 3)).toEqual([1, 4, 4, 4, 7])

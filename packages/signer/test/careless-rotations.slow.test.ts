@@ -2,23 +2,23 @@ import fc from 'fast-check'
 import { InstarError } from '@instar/core'
 import { beforeAll, describe, expect, it } from 'vitest'
 import { propertyRuns } from '../../../test/property-budget.js'
-import { revokedTargetPath } from '../src/metadata/admission.js'
+import { revokedSerialsTargetPath } from '../src/metadata/admission.js'
 import { metadataRoles, type MetadataRole } from '../src/metadata/document.js'
 import {
   authorizedKeyIds,
+  buildPublishableDocuments,
   createEmptyTrustState,
   createHaltOrder,
   createKeyPair,
   createProposal,
   effectiveAdmissionRules,
   effectiveHaltOrders,
-  finishProposals,
   listAuthorizedKeyIds,
   listDocumentsPeerLacks,
   listDocumentsToStore,
   listTrustedUpgrades,
   refreshTimestamp,
-  restoreTrust,
+  restoreTrustState,
   signProposal,
   summariseTrustHeads,
   trustFreshUntilMs,
@@ -103,7 +103,7 @@ beforeAll(async () => {
   begun = applyDocuments(begun, [
     resume,
     await signHalt(3, [createTestHaltOrder(begun, 2)], [net.key('halt')]),
-    await signAdmission(2, [net.key('admission')], [[revokedTargetPath, { format: 1, serials: [serial] }]])
+    await signAdmission(2, [net.key('admission')], [[revokedSerialsTargetPath, { format: 1, serials: [serial] }]])
   ])
 })
 
@@ -139,7 +139,7 @@ class Simulation {
   }
 
   async publish(chosen: readonly Proposal[], joined: boolean): Promise<void> {
-    const { state, documents } = await finishProposals(chosen, this.here, undefined, nowMs)
+    const { state, documents } = await buildPublishableDocuments(chosen, this.here, undefined, nowMs)
     for (const document of documents) this.#published.add(document)
     this.here = state
     if (joined) await this.join()
@@ -152,7 +152,9 @@ class Simulation {
 
   /** Writes a proposal and signs it with every key that is allowed to sign it. */
   async write(after: boolean, make: (trusted: TrustState) => Proposal): Promise<void> {
-    const trusted = after ? (await finishProposals(this.#written, this.here, undefined, nowMs)).state : this.here
+    const trusted = after
+      ? (await buildPublishableDocuments(this.#written, this.here, undefined, nowMs)).state
+      : this.here
     let proposal = make(trusted)
     for (const keyId of listAuthorizedKeyIds(proposal, trusted)) {
       const signer = this.#keys.get(keyId)!
@@ -242,7 +244,7 @@ describe('rotations and renewals, written and published in any order', () => {
         }
         await simulation.join()
         await simulation.take({ do: 'meet' })
-        const restored = restoreTrust(
+        const restored = restoreTrustState(
           begun.network,
           listDocumentsToStore(simulation.here).map(each => each.bytes)
         )

@@ -3,14 +3,14 @@ import { beforeAll, describe, expect, it } from 'vitest'
 import { signDocument } from '../src/authoring/document-bodies.js'
 import {
   createEmptyTrustState,
-  isTrustBehindPeer,
   listDocumentsPeerLacks,
   listDocumentsToStore,
   listMissingDescriptors,
   listTrustedUpgrades,
   listUnresolvedForks,
+  mayPeerHaveNewTrustDocuments,
   parseTrustHeads,
-  restoreTrust,
+  restoreTrustState,
   summariseTrustHeads,
   trustFreshUntilMs,
   type TrustState,
@@ -158,7 +158,7 @@ describe('restoring', () => {
           createEmptyTrustState(net.network),
           order.slice(0, cut).map(i => forked[i]!)
         )
-        const restored = restoreTrust(
+        const restored = restoreTrustState(
           net.network,
           listDocumentsToStore(state).map(each => each.bytes)
         )
@@ -176,7 +176,7 @@ describe('restoring', () => {
       const damaged = documents.map((each, at) =>
         at === i ? each.map((byte, j) => (j === 90 ? byte ^ 1 : byte)) : each
       )
-      const restored = restoreTrust(net.network, damaged)
+      const restored = restoreTrustState(net.network, damaged)
       const known = new Set(listDocumentsToStore(final).map(each => each.info.hash))
       const extra = listDocumentsToStore(restored).filter(each => !known.has(each.info.hash))
       // A damaged descriptor may be restored. It is harmless, because no targets document lists its hash.
@@ -195,8 +195,8 @@ describe('heads (summaries of the trusted documents)', () => {
         const caughtUp = applyDocuments(behind, listDocumentsPeerLacks(final, heads, nowMs))
         expect(essence(caughtUp)).toEqual(essence(final))
         expect(listDocumentsPeerLacks(final, summariseTrustHeads(caughtUp), nowMs)).toEqual([])
-        expect(isTrustBehindPeer(caughtUp, summariseTrustHeads(final), nowMs)).toBe(false)
-        expect(isTrustBehindPeer(behind, summariseTrustHeads(final), nowMs)).toBe(cut < 21)
+        expect(mayPeerHaveNewTrustDocuments(caughtUp, summariseTrustHeads(final), nowMs)).toBe(false)
+        expect(mayPeerHaveNewTrustDocuments(behind, summariseTrustHeads(final), nowMs)).toBe(cut < 21)
         expect(listDocumentsPeerLacks(behind, summariseTrustHeads(final), nowMs)).toEqual([])
       })
     )
@@ -205,12 +205,12 @@ describe('heads (summaries of the trusted documents)', () => {
   it('bring evidence to a peer that knows only one side of a fork', () => {
     const whole = applyUntilStable(createEmptyTrustState(net.network), forked)
     const one = applyUntilStable(createEmptyTrustState(net.network), forked.slice(0, -1))
-    expect(isTrustBehindPeer(one, summariseTrustHeads(whole), nowMs)).toBe(true)
+    expect(mayPeerHaveNewTrustDocuments(one, summariseTrustHeads(whole), nowMs)).toBe(true)
     expect(
       listUnresolvedForks(applyDocuments(one, listDocumentsPeerLacks(whole, summariseTrustHeads(one), nowMs)))
     ).toEqual(listUnresolvedForks(whole))
     const two = applyDocuments(createEmptyTrustState(net.network), [life[0]!, forked.at(-1)!])
-    expect(isTrustBehindPeer(two, summariseTrustHeads(whole), nowMs)).toBe(true)
+    expect(mayPeerHaveNewTrustDocuments(two, summariseTrustHeads(whole), nowMs)).toBe(true)
     expect(
       listUnresolvedForks(applyDocuments(two, listDocumentsPeerLacks(whole, summariseTrustHeads(two), nowMs)))
     ).toEqual(listUnresolvedForks(whole))

@@ -1,14 +1,14 @@
 import { beforeEach, describe, expect, it } from 'vitest'
 import { signDocument } from '../src/authoring/document-bodies.js'
 import {
+  buildNextDescriptorHeader,
   effectiveHaltOrders,
   explainTrust,
   forkDecisionsOf,
   listDocumentsToStore,
   listTrustedUpgrades,
   listUnresolvedForks,
-  nextVersionFields,
-  restoreTrust,
+  restoreTrustState,
   type TrustState,
   verifyTrustDocument
 } from '../src/index.js'
@@ -69,7 +69,7 @@ describe("the root role's decision on a fork", () => {
     expect(formatVerdict(state, two)).toBe('accept')
     const after = applyDocuments(state, [two])
     expect(hashes(after)).toEqual([hashOf(net.created.descriptor), hashOf(two)])
-    expect(nextVersionFields(after).version).toBe(3)
+    expect(buildNextDescriptorHeader(after).version).toBe(3)
     expect(collectTrustFacts(state, two)).toContainEqual(
       expect.objectContaining({ fact: 'versionTrusted', version: 2, descriptorHash: hashOf(two) })
     )
@@ -82,7 +82,7 @@ describe("the root role's decision on a fork", () => {
     expect(listUnresolvedForks(late)).toEqual([])
     expect(late.targets?.version).toBe(3)
     expect(hashes(late)).toEqual([hashOf(net.created.descriptor), hashOf(one)])
-    const restored = restoreTrust(
+    const restored = restoreTrustState(
       net.network,
       listDocumentsToStore(late).map(each => each.bytes)
     )
@@ -92,7 +92,7 @@ describe("the root role's decision on a fork", () => {
   it('ends the version history before the fork if it chose no descriptor, until a later root decides otherwise', async () => {
     const none = applyDocuments(forked, [await decide(2, { version: 2, keep: 'none' })])
     expect(listTrustedUpgrades(none)).toHaveLength(1)
-    expect(nextVersionFields(none).version).toBe(2)
+    expect(buildNextDescriptorHeader(none).version).toBe(2)
     const third = nextDescriptor(none, 'three')
     const undecided = applyDocuments(none, [await targets(4, third), third])
     expect(listTrustedUpgrades(undecided)).toHaveLength(1)

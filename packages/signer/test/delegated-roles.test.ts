@@ -1,6 +1,7 @@
 import { beforeAll, describe, expect, it } from 'vitest'
 import {
   authorizedKeyIds,
+  buildNextDescriptorHeader,
   computeNextTimestampRenewal,
   createEmptyTrustState,
   createKeyPair,
@@ -13,9 +14,8 @@ import {
   findAuthorizedKey,
   listDocumentsPeerLacks,
   listDocumentsToStore,
-  nextVersionFields,
   refreshTimestamp,
-  restoreTrust,
+  restoreTrustState,
   signatureThresholdOf,
   summariseTrustHeads,
   trustFreshUntilMs,
@@ -23,7 +23,7 @@ import {
   verifyTrustDocument
 } from '../src/index.js'
 import { signDocument } from '../src/authoring/document-bodies.js'
-import { excludedTargetPath, groupTargetPath, revokedTargetPath } from '../src/metadata/admission.js'
+import { excludedPeersTargetPath, groupTargetPath, revokedSerialsTargetPath } from '../src/metadata/admission.js'
 import {
   applyDocuments,
   buildDelegations,
@@ -54,7 +54,7 @@ beforeAll(async () => {
 const orders = (state: TrustState) =>
   [...effectiveHaltOrders(state).values()].map(({ version, order }) => `${order} ${version}`)
 const restored = (state: TrustState) =>
-  restoreTrust(
+  restoreTrustState(
     state.network,
     listDocumentsToStore(state).map(each => each.bytes)
   )
@@ -198,8 +198,8 @@ describe('admission', () => {
       limit: 1
     }
     const document = await signAdmission(2, signersByRole(net).admission, [
-      [revokedTargetPath, { format: 1, serials }],
-      [excludedTargetPath, { format: 1, peers: [{ peer: gone, upToEpoch: 7 }, { peer: member }] }],
+      [revokedSerialsTargetPath, { format: 1, serials }],
+      [excludedPeersTargetPath, { format: 1, peers: [{ peer: gone, upToEpoch: 7 }, { peer: member }] }],
       [groupTargetPath('eu'), group]
     ])
     expect(collectTrustFacts(net.state, document)).toContainEqual({ fact: 'admissionChanged' })
@@ -246,11 +246,14 @@ describe('admission', () => {
   })
 
   it.each<[string, Parameters<typeof signAdmission>[2]]>([
-    ['serials out of order', [[revokedTargetPath, { format: 1, serials: ['ab'.repeat(16), '0f'.repeat(16)] }]]],
-    ['excluded peers out of order', [[excludedTargetPath, { format: 1, peers: [{ peer: member }, { peer: gone }] }]]],
-    ['one peer excluded twice', [[excludedTargetPath, { format: 1, peers: [{ peer: gone }, { peer: gone }] }]]],
+    ['serials out of order', [[revokedSerialsTargetPath, { format: 1, serials: ['ab'.repeat(16), '0f'.repeat(16)] }]]],
+    [
+      'excluded peers out of order',
+      [[excludedPeersTargetPath, { format: 1, peers: [{ peer: member }, { peer: gone }] }]]
+    ],
+    ['one peer excluded twice', [[excludedPeersTargetPath, { format: 1, peers: [{ peer: gone }, { peer: gone }] }]]],
     ['a path of another role', [['upgrades/2', { format: 1 }]]],
-    ['a value of a newer format', [[revokedTargetPath, { format: 2, serials: [] }]]]
+    ['a value of a newer format', [[revokedSerialsTargetPath, { format: 2, serials: [] }]]]
   ])('is refused with %s', async (_name, more) => {
     expect(formatVerdict(net.state, await signAdmission(2, signersByRole(net).admission, more))).toBe(
       'reject BadMetadata'
@@ -346,5 +349,5 @@ it('describes halts and the keys of each role', async () => {
   const text = explainTrust(state, nowMs).join('\n')
   expect(text).toContain('version 1 is HALTED since 2030-01-01T00:00:00Z: it hurts')
   expect(text).toContain('  halt: 1 of 2 keys')
-  expect(nextVersionFields(state).version).toBe(2)
+  expect(buildNextDescriptorHeader(state).version).toBe(2)
 })

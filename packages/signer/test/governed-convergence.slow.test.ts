@@ -8,12 +8,12 @@ import {
   effectiveAdmissionRules,
   effectiveHaltOrders,
   forkDecisionsOf,
-  isTrustBehindPeer,
   listDocumentsPeerLacks,
   listDocumentsToStore,
   listTrustedUpgrades,
   listUnresolvedForks,
-  restoreTrust,
+  mayPeerHaveNewTrustDocuments,
+  restoreTrustState,
   summariseTrustHeads,
   trustFreshUntilMs,
   type TrustState,
@@ -112,7 +112,7 @@ function essence(state: TrustState) {
 }
 
 const restored = (state: TrustState) =>
-  restoreTrust(
+  restoreTrustState(
     net.network,
     listDocumentsToStore(state).map(each => each.bytes)
   )
@@ -190,14 +190,14 @@ describe('halt, admission and decisions', () => {
   it('reach a peer that is behind in one exchange, after which nothing is missing', () => {
     let behind = createEmptyTrustState(net.network)
     for (const document of life) {
-      expect(isTrustBehindPeer(behind, summariseTrustHeads(final), nowMs)).toBe(true)
+      expect(mayPeerHaveNewTrustDocuments(behind, summariseTrustHeads(final), nowMs)).toBe(true)
       // Sync twice. The first sync delivers the root that picks one of the conflicting descriptors. Only then can the peer see that it
       // lacks the winner.
       let state = applyDocuments(behind, listDocumentsPeerLacks(final, summariseTrustHeads(behind), nowMs))
       state = applyDocuments(state, listDocumentsPeerLacks(final, summariseTrustHeads(state), nowMs))
       expect(essence(state)).toEqual(essence(final))
       expect(listDocumentsPeerLacks(final, summariseTrustHeads(state), nowMs)).toEqual([])
-      expect(isTrustBehindPeer(state, summariseTrustHeads(final), nowMs)).toBe(false)
+      expect(mayPeerHaveNewTrustDocuments(state, summariseTrustHeads(final), nowMs)).toBe(false)
       behind = verifyTrustDocument(behind, document, nowMs).state
     }
   })

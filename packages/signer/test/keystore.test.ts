@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { inspect } from 'node:util'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { isValidSignature } from '../src/metadata/public-key.js'
-import { createKeyPair, createKeystore, loadKeystore, openLedger, type LedgerEntry } from '../src/index.js'
+import { createKeyPair, createKeystore, loadKeystore, openSigningLedger, type LedgerEntry } from '../src/index.js'
 
 let directory: string
 beforeEach(async () => {
@@ -94,17 +94,19 @@ describe('a ledger', () => {
 
   it('refuses a second document with the same number, even after a restart', async () => {
     const file = join(directory, 'ledger')
-    await openLedger(file).record([entry()])
-    await openLedger(file).record([entry({ atMs: 5 })])
-    await expect(openLedger(file).record([entry({ hash: 'b' })])).rejects.toMatchObject({ code: 'ProposalConflict' })
-    await openLedger(file).record([entry({ hash: 'b', number: 3 }), entry({ hash: 'b', kind: 'targets' })])
-    await openLedger(file).record([entry({ hash: 'b', keyId: 'other' }), entry({ hash: 'b', network: 'other' })])
+    await openSigningLedger(file).record([entry()])
+    await openSigningLedger(file).record([entry({ atMs: 5 })])
+    await expect(openSigningLedger(file).record([entry({ hash: 'b' })])).rejects.toMatchObject({
+      code: 'ProposalConflict'
+    })
+    await openSigningLedger(file).record([entry({ hash: 'b', number: 3 }), entry({ hash: 'b', kind: 'targets' })])
+    await openSigningLedger(file).record([entry({ hash: 'b', keyId: 'other' }), entry({ hash: 'b', network: 'other' })])
     expect((await readFile(file, 'utf8')).split('\n')).toHaveLength(6)
     expect((await stat(file)).mode & 0o777).toBe(0o600)
   })
 
   it('accepts another document for a version after the first one was discarded, and then refuses the first one', async () => {
-    const ledger = openLedger(join(directory, 'ledger'))
+    const ledger = openSigningLedger(join(directory, 'ledger'))
     const signed = (hash: string) => [entry({ kind: 'targets', number: 5, hash, adds: 2 }), entry({ hash })]
     await ledger.record(signed('a'))
     await ledger.record([entry({ kind: 'targets', number: 6, hash: 'renewed' })])
@@ -126,27 +128,34 @@ describe('a ledger', () => {
 
   it('records either all entries or none', async () => {
     const file = join(directory, 'ledger')
-    await openLedger(file).record([entry()])
-    await expect(openLedger(file).record([entry({ number: 3 }), entry({ hash: 'b' })])).rejects.toMatchObject({
+    await openSigningLedger(file).record([entry()])
+    await expect(openSigningLedger(file).record([entry({ number: 3 }), entry({ hash: 'b' })])).rejects.toMatchObject({
       code: 'ProposalConflict'
     })
-    await openLedger(file).record([entry({ number: 3, hash: 'c' })])
+    await openSigningLedger(file).record([entry({ number: 3, hash: 'c' })])
   })
 
   it('drops a last line that a crash cut off, and refuses any other damaged line', async () => {
     const file = join(directory, 'ledger')
-    await openLedger(file).record([entry()])
+    await openSigningLedger(file).record([entry()])
     await writeFile(file, '{"format":1,"netw', { flag: 'a' })
-    await openLedger(file).record([entry({ number: 3 })])
-    await expect(openLedger(file).record([entry({ hash: 'b' })])).rejects.toMatchObject({ code: 'ProposalConflict' })
+    await openSigningLedger(file).record([entry({ number: 3 })])
+    await expect(openSigningLedger(file).record([entry({ hash: 'b' })])).rejects.toMatchObject({
+      code: 'ProposalConflict'
+    })
     const text = await readFile(file, 'utf8')
     await writeFile(file, text.replace('"format"', '"fromat"'))
-    await expect(openLedger(file).record([entry()])).rejects.toMatchObject({ code: 'BadInput', detail: { line: 1 } })
+    await expect(openSigningLedger(file).record([entry()])).rejects.toMatchObject({
+      code: 'BadInput',
+      detail: { line: 1 }
+    })
   })
 
   it('accepts one of several entries that tools write for one number at the same time', async () => {
     const file = join(directory, 'ledger')
-    const results = await Promise.allSettled(['a', 'b', 'c'].map(hash => openLedger(file).record([entry({ hash })])))
+    const results = await Promise.allSettled(
+      ['a', 'b', 'c'].map(hash => openSigningLedger(file).record([entry({ hash })]))
+    )
     expect(results.filter(each => each.status === 'fulfilled')).toHaveLength(1)
   })
 })

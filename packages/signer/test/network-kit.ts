@@ -29,10 +29,10 @@ import {
 } from '../src/metadata/document.js'
 import { haltTargetPath } from '../src/metadata/halt.js'
 import {
+  buildNextDescriptorHeader,
   createEmptyTrustState,
   createKeyPair,
   createNetwork,
-  nextVersionFields,
   verifyTrustDocument,
   type CreatedNetwork,
   type HaltOrder,
@@ -253,7 +253,7 @@ export function signAdmission(
 }
 
 export function nextDescriptor(state: TrustState, title?: string): Uint8Array {
-  return encodeDescriptor(descriptorAt(nextVersionFields(state), title))
+  return encodeDescriptor(descriptorAt(buildNextDescriptorHeader(state), title))
 }
 
 /** Changes a signed document without signing it again. */

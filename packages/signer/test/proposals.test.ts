@@ -4,6 +4,7 @@ import type { JsonObject } from '../src/metadata/canonical-json.js'
 import type { MetadataRole, TopLevelRole } from '../src/metadata/document.js'
 import {
   buildNextGroupConfiguration,
+  buildPublishableDocuments,
   createHaltOrder,
   createKeyPair,
   createProposal,
@@ -11,7 +12,6 @@ import {
   effectiveAdmissionRules,
   effectiveHaltOrders,
   encodeProposal,
-  finishProposals,
   forkDecisionsOf,
   type HaltOrder,
   hasEnoughSignatures,
@@ -140,17 +140,17 @@ describe.each(Object.keys(every) as (keyof typeof every)[])('a proposal of kind 
     let proposal = every[kind]()
     for (const signer of signersOf[kind]()) {
       expect(hasEnoughSignatures(proposal, net.state)).toBe(false)
-      expect(await codeOf(() => finishProposals([proposal], net.state, undefined, nowMs))).toBe('NotTrusted')
+      expect(await codeOf(() => buildPublishableDocuments([proposal], net.state, undefined, nowMs))).toBe('NotTrusted')
       proposal = parseProposal(encodeProposal(await signAll(proposal, [signer])))
     }
     expect(hasEnoughSignatures(proposal, net.state)).toBe(true)
-    const { state, documents } = await finishProposals([proposal], net.state, undefined, nowMs)
+    const { state, documents } = await buildPublishableDocuments([proposal], net.state, undefined, nowMs)
     expect(documents).toHaveLength(1)
     expect(describeProposal(proposal, state).join('\n')).toContain('(published already)')
     // Publishing signs a new snapshot only if the online (snapshot and timestamp) keys are given. Otherwise other peers sign it.
-    const joined = await finishProposals([proposal], net.state, online, nowMs)
+    const joined = await buildPublishableDocuments([proposal], net.state, online, nowMs)
     expect(joined.documents.length).toBeGreaterThan(1)
-    expect(await finishProposals([proposal], joined.state, undefined, nowMs)).toMatchObject({ documents })
+    expect(await buildPublishableDocuments([proposal], joined.state, undefined, nowMs)).toMatchObject({ documents })
   })
 
   it('can only be signed if its body follows from the documents that the signer trusts', async () => {
@@ -196,14 +196,14 @@ describe.each(Object.keys(every) as (keyof typeof every)[])('a proposal of kind 
       halt: () => createProposal('halt', { orders: [createTestHaltOrder(net.state, 1, { reason: 'first' })] }, init()),
       admission: () => createProposal('admission', {}, init())
     }[kind]
-    const { state } = await finishProposals(
+    const { state } = await buildPublishableDocuments(
       [await signAll<Proposal>(renewal(), signersOf[kind]())],
       net.state,
       online,
       nowMs
     )
     expect(await codeOf(() => signAll(proposal, signersOf[kind](), state))).toBe('ProposalOutdated')
-    expect(await codeOf(() => finishProposals([proposal], state, online, nowMs))).toBe('ProposalOutdated')
+    expect(await codeOf(() => buildPublishableDocuments([proposal], state, online, nowMs))).toBe('ProposalOutdated')
     expect(describeProposal(proposal, state).join('\n')).toContain('OUTDATED')
     const rebased = rebaseProposal(proposal, init(state))
     expect(rebased).toMatchObject({ kind, signatures: [], change: proposal.change })
@@ -334,7 +334,7 @@ describe('a proposal is refused', () => {
   })
 
   it('for a group configuration that does not follow the current one', async () => {
-    const { state } = await finishProposals(
+    const { state } = await buildPublishableDocuments(
       [await signAll(every.admission(), signersOf.admission())],
       net.state,
       online,
@@ -352,7 +352,7 @@ describe('a proposal is refused', () => {
 it('the content of an admission document stays until it is changed', async () => {
   const next = async (state: TrustState, change: Parameters<typeof createProposal<'admission'>>[1]) => {
     const signed = await signAll(createProposal('admission', change, init(state)), signersOf.admission(), state)
-    return (await finishProposals([signed], state, online, nowMs)).state
+    return (await buildPublishableDocuments([signed], state, online, nowMs)).state
   }
   const first = await next(net.state, every.admission().change as never)
   const second = await next(first, { revoke: ['0b'.repeat(16)] })
@@ -377,7 +377,7 @@ it('a halt can be added to a full document, because old resume orders are droppe
   expect(effectiveHaltOrders(full).size).toBe(24)
   const order = createHaltOrder(full, { version: 1, order: 'halt', reason: 'r'.repeat(300), nowMs })
   const proposal = await signAll(createProposal('halt', { orders: [order] }, init(full)), [net.key('halt')], full)
-  const { state } = await finishProposals([proposal], full, online, nowMs)
+  const { state } = await buildPublishableDocuments([proposal], full, online, nowMs)
   expect(effectiveHaltOrders(state).get(1)?.order).toBe('halt')
   const halted = [...effectiveHaltOrders(state).values()].filter(each => each.order === 'halt')
   expect(halted).toHaveLength(13)
@@ -396,14 +396,19 @@ it('a fork ends with the decision of a root, and later roots repeat it', async (
   const decide = async (state: TrustState, keep: string) => {
     const proposal = createProposal('root', { roles: {}, decisions: [{ version: 2, keep }] }, init(state))
     expect(describeProposal(proposal, state)[0]).toMatch(/^decides: version 2 /)
-    const decided = await finishProposals([await signAll(proposal, signersOf.root(), state)], state, online, nowMs)
+    const decided = await buildPublishableDocuments(
+      [await signAll(proposal, signersOf.root(), state)],
+      state,
+      online,
+      nowMs
+    )
     // Offer the descriptors again. The winning descriptor was not trusted until the root key holders chose it.
     return applyDocuments(decided.state, [one, two])
   }
   const kept = await decide(forked, toTargetEntry(two).hash)
   expect(listUnresolvedForks(kept)).toEqual([])
   expect(listTrustedUpgrades(kept).at(-1)?.descriptorHash).toBe(toTargetEntry(two).hash)
-  const renewed = await finishProposals(
+  const renewed = await buildPublishableDocuments(
     [await signAll(createProposal('root', { roles: {}, decisions: [] }, init(kept)), signersOf.root(), kept)],
     kept,
     online,

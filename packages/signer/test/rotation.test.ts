@@ -2,6 +2,7 @@ import { beforeEach, describe, expect, it } from 'vitest'
 import { documentNumberLimit } from '../src/metadata/document-numbers.js'
 import {
   authorizedKeyIds,
+  buildPublishableDocuments,
   createEmptyTrustState,
   createHaltOrder,
   createKeyPair,
@@ -9,11 +10,10 @@ import {
   describeProposal,
   effectiveAdmissionRules,
   effectiveHaltOrders,
-  finishProposals,
   listDocumentsPeerLacks,
   listDocumentsToStore,
   listTrustedUpgrades,
-  restoreTrust,
+  restoreTrustState,
   signProposal,
   summariseTrustHeads,
   trustFreshUntilMs,
@@ -25,7 +25,7 @@ import {
   type Signer,
   type TrustState
 } from '../src/index.js'
-import { excludedTargetPath } from '../src/metadata/admission.js'
+import { excludedPeersTargetPath } from '../src/metadata/admission.js'
 import {
   applyDocuments,
   createTestHaltOrder,
@@ -84,7 +84,7 @@ async function rotateDelegated(
 const highest = (role: MetadataRole) => documentNumberLimit(role, 1) - 1
 
 const publish = async (trusted: TrustState, proposals: readonly Proposal[], keys: OnlineKeys | undefined = online) =>
-  finishProposals(proposals, trusted, keys, nowMs + 1000)
+  buildPublishableDocuments(proposals, trusted, keys, nowMs + 1000)
 
 /** Checks that all peers end in the same state, whatever the order of the documents, and even if they hold the thief's documents. */
 function expectAgreed(states: readonly TrustState[], documents: readonly Uint8Array[], expected: TrustState): void {
@@ -95,7 +95,7 @@ function expectAgreed(states: readonly TrustState[], documents: readonly Uint8Ar
       summariseTrustHeads(expected)
     )
     const stored = listDocumentsToStore(twice).map(each => each.bytes)
-    expect(summariseTrustHeads(restoreTrust(net.network, stored))).toEqual(summariseTrustHeads(expected))
+    expect(summariseTrustHeads(restoreTrustState(net.network, stored))).toEqual(summariseTrustHeads(expected))
   }
 }
 
@@ -142,7 +142,7 @@ describe('a stolen key that signed the highest possible number', () => {
     const { state: rotated } = await publish(driven, [rotation], undefined)
     expect(rotated.targets).toBeUndefined()
     // The invalidated targets document must survive a restart, because the next targets document is based on its content.
-    const stored = restoreTrust(
+    const stored = restoreTrustState(
       net.network,
       listDocumentsToStore(rotated).map(each => each.bytes)
     )
@@ -195,7 +195,7 @@ describe('a stolen key that signed the highest possible number', () => {
     const liar = { peer: '12D3KooWEyoppNCUx8Yx66oV9fJnriXwCcXwDDUA2kj6vnc6iDEp' }
     const stolen = await signAdmission(highest('admission'), [net.key('admission')])
     const genuine = applyDocuments(net.state, [
-      await signAdmission(2, [net.key('admission')], [[excludedTargetPath, { format: 1, peers: [liar] }]])
+      await signAdmission(2, [net.key('admission')], [[excludedPeersTargetPath, { format: 1, peers: [liar] }]])
     ])
     const driven = applyDocuments(genuine, [stolen])
     expect(effectiveAdmissionRules(driven).excluded.size).toBe(0)

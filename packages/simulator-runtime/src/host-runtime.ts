@@ -4,7 +4,7 @@ import {
   listPlanModules,
   messageOf,
   type HostPlan,
-  type OldState,
+  type OldStateBackup,
   type StateMeta
 } from '@instar/core'
 import type { BinaryLevelDatabase } from '@instar/disk/level'
@@ -15,7 +15,7 @@ import { describeFacade } from './call/dispatch.js'
 import { createUpgradingError } from './code/call-errors.js'
 import { SerialCommandQueue } from './state/command-queue.js'
 import { RequestEnvironment } from './call/request-environment.js'
-import type { ServedCodeAndMeta } from './code/served-version-registry.js'
+import type { ServedVersionsConfig } from './code/served-version-registry.js'
 import { ConfigResolver } from './code/config-resolver.js'
 import { resolveHostLimits } from './default-limits.js'
 import type {
@@ -28,10 +28,10 @@ import type {
   InPlaceSwitchResult
 } from './host-types.js'
 import { createSinglePeerMembership, encodeMembers, MembershipSnapshot } from './members.js'
-import { createOpenStateComponents, type BackgroundWorkContext, type OpenStateComponents } from './open-state.js'
+import { createHostStateComponents, type BackgroundWorkContext, type HostStateComponents } from './open-state.js'
 import { applyHostPlanToState } from './open/apply-plan.js'
 import {
-  findMachineFault,
+  findDiskOrSystemError,
   flushLogToTables,
   openStateDatabase,
   toStateBuildError,
@@ -40,7 +40,7 @@ import {
 import { type LoadedCode, loadHostPlanCode, loadUpgradeStepCode, ModuleCache } from './code/load-code.js'
 import { putMetaRecord } from './state/meta.js'
 import { toKeySpacePrefix } from './state/key-spaces.js'
-import { startRollbackReadCheck } from './open/rollback-read-check.js'
+import { startRollbackCompatibilityCheck } from './open/rollback-read-check.js'
 import { estimateKeySpacesBytes, listOldStatesWithSizes } from './state/state-sizes.js'
 import { UpgradeStatePreparation } from './build/state-preparation.js'
 import { ProgramClient } from './call/program-client.js'
@@ -68,7 +68,7 @@ export class HostRuntime {
   readonly #backgroundWork: BackgroundWorkContext
   #plan: HostPlan
   #code: LoadedCode | undefined
-  #serving: OpenStateComponents | undefined
+  #serving: HostStateComponents | undefined
   #members: MembershipSnapshot
   #preparation: UpgradeStatePreparation | undefined
   #stopRollbackCheck: (() => void) | undefined
@@ -224,7 +224,7 @@ export class HostRuntime {
    * Deletes the retained states of earlier versions in the background, except those whose ids (generation numbers) are in `stay`. Returns
    * the remaining states, or `undefined` if the database is not open.
    */
-  async keepStates(stay: readonly number[] | 'all'): Promise<readonly OldState[] | undefined> {
+  async keepStates(stay: readonly number[] | 'all'): Promise<readonly OldStateBackup[] | undefined> {
     const serving = this.#openStateIfAccepting()
     if (serving === undefined) return undefined
     const { db, store, simulations, leftOvers } = serving
@@ -308,7 +308,7 @@ export class HostRuntime {
     } catch (error) {
       await begun.abandon()
       signal.throwIfAborted()
-      const fault = findMachineFault(error)
+      const fault = findDiskOrSystemError(error)
       if (fault !== undefined) throw toStateBuildError(fault, this.#init.stateDirectory)
       const what = `The transform to version ${step.to} of ${next.className} failed: ${messageOf(error)}.`
       throw new InstarError('TransformFailed', what, { cause: error })
@@ -430,7 +430,7 @@ export class HostRuntime {
   }
 
   /** Returns the open state, or `undefined` if it is not open yet, or the host is draining or closed. */
-  #openStateIfAccepting(): OpenStateComponents | undefined {
+  #openStateIfAccepting(): HostStateComponents | undefined {
     return this.#draining || this.#closed ? undefined : this.#serving
   }
 
@@ -447,7 +447,7 @@ export class HostRuntime {
   /** Creates the components that use the open database, such as the outbox and the timers, and starts their background work. */
   async #startServing(db: BinaryLevelDatabase, code: LoadedCode, meta: StateMeta): Promise<void> {
     const isPreparing = (space: string): boolean => this.#preparation?.isBuilding(space) === true
-    this.#serving = await createOpenStateComponents(
+    this.#serving = await createHostStateComponents(
       db,
       toServedCodeAndMeta(this.#plan, code, meta),
       this.#init,
@@ -467,12 +467,12 @@ export class HostRuntime {
    * Checks that the old class can read what the new class writes during the trial (§8). This applies to patches and extensions, whose
    * rollback reuses the current state.
    */
-  #checkOldClassCanRead({ store, simulations: { meta } }: OpenStateComponents, { readByOld }: LoadedCode): void {
+  #checkOldClassCanRead({ store, simulations: { meta } }: HostStateComponents, { readByOld }: LoadedCode): void {
     this.#stopRollbackCheck?.()
     this.#stopRollbackCheck = undefined
     const { object, rollback } = this.#plan
     if (readByOld === undefined || rollback?.by !== 'exact') return
-    this.#stopRollbackCheck = startRollbackReadCheck({
+    this.#stopRollbackCheck = startRollbackCompatibilityCheck({
       store,
       prefix: toKeySpacePrefix(meta.spaces.object),
       readEntry: readByOld,
@@ -495,6 +495,6 @@ export interface StateCopyOptions {
 }
 
 /** Combines the code and the `meta` record that this host serves. `onTrial` is true if the plan still allows a rollback. */
-function toServedCodeAndMeta(plan: HostPlan, code: LoadedCode, meta: StateMeta): ServedCodeAndMeta {
+function toServedCodeAndMeta(plan: HostPlan, code: LoadedCode, meta: StateMeta): ServedVersionsConfig {
   return { code, className: plan.className, meta, onTrial: plan.rollback !== undefined }
 }

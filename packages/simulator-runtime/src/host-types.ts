@@ -38,7 +38,7 @@ export interface HostRuntimeInit {
   readonly createSeed?: (() => Uint8Array) | undefined
   readonly log: HostLog
   /** Called at every step of opening the state, in order. */
-  readonly onProgress: (progress: StateOpenProgress) => void
+  readonly onProgress: (progress: HostStartupProgress) => void
   /**
    * Called once if the state can no longer be written, for example because the disk is full. From then on commands are refused, but queries
    * still work.
@@ -156,7 +156,7 @@ export interface CompletedOutgoingCall extends Pick<OutgoingCall, 'version' | 'p
 }
 
 /** The progress that a host reports while it opens its state and runs transforms. */
-export type StateOpenProgress =
+export type HostStartupProgress =
   | { readonly stage: 'opened' }
   | { readonly stage: 'transforming'; readonly to: number; readonly done: number; readonly total?: number }
   | { readonly stage: 'transformed'; readonly to: number }

@@ -4,13 +4,13 @@ export type {
   FacadeDescription,
   HostCallRequest,
   HostRuntimeInit,
+  HostStartupProgress,
   HttpExchange,
   InPlaceSwitchResult,
   OutboxStats,
   OutgoingCall,
   SimulationObjectFailure,
   StalledOutboxCall,
-  StateOpenProgress,
   TwinBuildProgress
 } from './host-types.js'
 export { isUnawaitedCallError } from './call/pending-flow-calls.js'
@@ -23,7 +23,7 @@ export {
   type TransformRehearsalInit,
   type TransformRehearsalResult
 } from './rehearse/transform-rehearsal.js'
-export type { QueuedCall, QueuedCallQuery, QueuedCallSelection } from './outbox/queued-call.js'
+export type { QueuedCall, QueuedCallListOptions, QueuedCallSelection } from './outbox/queued-call.js'
 export { anyTimerRevision, membersChangedTimerName, timerLimits } from './timers/timer.js'
 export type { DueTimers, TimerControl, TimerInfo, TimerSelection } from './timers/timers.js'
 export type { DeadLetter } from './outbox/dead-letter.js'
@@ -33,25 +33,25 @@ export type {
   DeadLetterSelection,
   DeadLetterStats
 } from './outbox/dead-letter-queue.js'
-export { markRestoredCallsAsMaybeRun } from './outbox/restored-calls.js'
-export { collectProgramConfigs, ConfigResolver } from './code/config-resolver.js'
+export { markRestoredCallsAsPossiblyDelivered } from './outbox/restored-calls.js'
+export { collectProgramConfigValidators, ConfigResolver } from './code/config-resolver.js'
 export { classifyOutgoingCallError, exceptionChannel } from './code/call-errors.js'
 export { addFailedStepToError } from './code/load-code.js'
 export { planStateVersionChanges, type StateVersionChange } from './open/changes.js'
-export { useRetainedStateForRollback } from './open/retained-states.js'
+export { selectRetainedStateAsRollbackTarget } from './open/retained-states.js'
 export {
   createInitialMetaRecord,
-  finaliseMetaRecord,
   keepOnlyCurrentState,
+  prepareMetaRecordForServing,
   readValidatedMetaRecord,
   writeMetaRecord,
-  type MetaRecordContext
+  type HostDatabaseContext
 } from './open/meta-record.js'
 export { restoreRetainedState } from './open/restore-state.js'
 export { toRollbackRehearsalError } from './rehearse/rehearse-rollback.js'
 export {
   createDamagedStateFileError,
-  findMachineFault,
+  findDiskOrSystemError,
   openStateDatabase,
   toStateBuildError,
   toStateDatabaseError
@@ -59,12 +59,12 @@ export {
 export { readStateMeta, type StoredMetaRecord, writeStateMarkerFile } from './state/meta.js'
 export { backgroundPauseFactorMax, BackgroundThrottle } from './state/background-throttle.js'
 export {
+  clearUniqueWritesMark,
   exportStateToAsideFolder,
   listSetAsideData,
   listStatesToSetAside,
-  markUniqueWrites,
-  prepareSetAsidePath,
-  unmarkUniqueWrites,
+  markStatesWithUniqueWrites,
+  prepareStateExportPath,
   type SetAsideData
 } from './state/set-aside.js'
 export { listOldStatesWithSizes } from './state/state-sizes.js'

@@ -1,7 +1,7 @@
 import type { BinaryLevelDatabase } from '@instar/disk/level'
-import type { ServingComponents } from './call/request-environment.js'
+import type { HostComponents } from './call/request-environment.js'
 import { SessionTable } from './sessions/sessions.js'
-import { ServedVersionRegistry, type ServedCodeAndMeta } from './code/served-version-registry.js'
+import { ServedVersionRegistry, type ServedVersionsConfig } from './code/served-version-registry.js'
 import type { HostRuntimeInit, HostRuntimeLimits, SimulationObjectFailure } from './host-types.js'
 import { toStateWriteError } from './state/database.js'
 import { UnusedStateCleaner } from './state/unused-state-cleaner.js'
@@ -9,11 +9,11 @@ import { Outbox } from './outbox/outbox.js'
 import { StateStore } from './state/store.js'
 import { TimerManager } from './timers/timers.js'
 import { TwinStateBuilder, type TwinStateBuilderInit } from './build/twin-state-builder.js'
-import { unmarkUniqueWrites } from './state/set-aside.js'
+import { clearUniqueWritesMark } from './state/set-aside.js'
 import { WatchedQueryTracker } from './watch/watched-queries.js'
 
 /** The open database of a host, and the components that use it. */
-export interface OpenStateComponents extends ServingComponents {
+export interface HostStateComponents extends HostComponents {
   readonly db: BinaryLevelDatabase
   readonly builds: TwinStateBuilder
   readonly leftOvers: UnusedStateCleaner
@@ -30,13 +30,13 @@ export type BackgroundWorkContext = Pick<TwinStateBuilderInit, 'lane' | 'deadlin
  * background work.
  * @param isPreparing whether a key space holds the next upgrade's new state, which is still being built
  */
-export async function createOpenStateComponents(
+export async function createHostStateComponents(
   db: BinaryLevelDatabase,
-  first: ServedCodeAndMeta,
+  first: ServedVersionsConfig,
   init: HostRuntimeInit,
   building: BackgroundWorkContext,
   isPreparing: (space: string) => boolean
-): Promise<OpenStateComponents> {
+): Promise<HostStateComponents> {
   const { stateDirectory: directory, plan, random, log, onBuilt } = init
   const { lane, limits, deadlines, calls } = building
   const { meta } = first
@@ -90,7 +90,7 @@ export async function createOpenStateComponents(
     // The host exports the unused states of a class for the operator. A program's state includes files, so the peer process exports it instead.
     setsAside: plan.object.program === undefined,
     onSetAside: space =>
-      lane.runExclusive(() => simulations.storeMeta(unmarkUniqueWrites(simulations.meta, space), store)),
+      lane.runExclusive(() => simulations.storeMeta(clearUniqueWritesMark(simulations.meta, space), store)),
     isBuilding: space => builds.isBuilding(space) || isPreparing(space)
   })
   const outbox = await Outbox.load({ ...init, store, limits, deadlines, meta: () => simulations.meta })

@@ -24,7 +24,7 @@ import {
   decompress
 } from '../../../packages/network/dist/overlay/compression.js'
 import { decodeMessageContainer, encodeMessageContainer } from '../../../packages/network/dist/overlay/container.js'
-import { buildHeadMessage, readHeadMessage } from '../../../packages/network/dist/overlay/head-message.js'
+import { buildTrustUpdateMessage, readTrustUpdateMessage } from '../../../packages/network/dist/overlay/head-message.js'
 import { decodeStoredRecord, encodeStoredRecord } from '../../../packages/network/dist/store/stored-record.js'
 import { decodeSyncMessage, encodeSyncMessage } from '../../../packages/network/dist/sync/messages.js'
 import { decodeRollCall, encodeRollCall } from '../../../packages/network/dist/liveness/roll-call-streams.js'
@@ -86,7 +86,7 @@ export async function nodeDecoders(net: FuzzedNetwork): Promise<readonly Decoder
     encodeSyncMessage({ type: 'pull', heads }),
     encodeSyncMessage({ type: 'documents', documents })
   ]
-  const headMessage = buildHeadMessage(state)
+  const headMessage = buildTrustUpdateMessage(state)
   const opened = (bytes: Uint8Array) => [openAnnouncement(bytes, network).verdict, readStoredAnnouncement(bytes)]
   return [
     {
@@ -147,11 +147,11 @@ export async function nodeDecoders(net: FuzzedNetwork): Promise<readonly Decoder
     },
     {
       name: 'head message',
-      covers: ['network:readHeadMessage'],
+      covers: ['network:readTrustUpdateMessage'],
       seeds: [headMessage],
       decode: bytes => {
         const container = decodeMessageContainer(bytes)
-        return container.verdict === 'accept' ? readHeadMessage(container.value) : container
+        return container.verdict === 'accept' ? readTrustUpdateMessage(container.value) : container
       }
     },
     {

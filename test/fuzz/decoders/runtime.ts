@@ -11,16 +11,16 @@ import {
   toGrpcBody
 } from '@instar/simulator-runtime/codec'
 import { parseResponseBody } from '../../../packages/driver/dist/replay/response-summary.js'
-import { parseCounterLine } from '../../../packages/program/dist/count/counter-output.js'
+import { parseCounterOutputLine } from '../../../packages/program/dist/count/counter-output.js'
 import {
   parseDatabaseNames,
   parseTableCatalog,
   parseTableCounts
 } from '../../../packages/program/dist/count/server-tables.js'
 import {
+  createDeadLetterForUnreadableCall,
   decodeDeadLetter,
-  encodeDeadLetter,
-  toUnreadableDeadLetter
+  encodeDeadLetter
 } from '../../../packages/simulator-runtime/dist/outbox/dead-letter.js'
 import { decodeOutboxCall, encodeOutboxCall } from '../../../packages/simulator-runtime/dist/outbox/outbox-call.js'
 import { decodeTimer, encodeTimer } from '../../../packages/simulator-runtime/dist/timers/timer.js'
@@ -86,9 +86,9 @@ export function runtimeDecoders(): readonly Decoder[] {
     databaseClientOutput,
     {
       name: 'line of the counter',
-      covers: ['program:parseCounterLine'],
+      covers: ['program:parseCounterOutputLine'],
       seeds: [Buffer.from('{"kind":"rows","name":"data/app.db","tables":[{"name":"a","rows":3,"parents":["b"]}]}')],
-      decode: bytes => parseCounterLine(Buffer.from(bytes).toString())
+      decode: bytes => parseCounterOutputLine(Buffer.from(bytes).toString())
     },
     {
       name: 'traceparent',
@@ -131,7 +131,7 @@ export function runtimeDecoders(): readonly Decoder[] {
     {
       name: 'dead letter',
       covers: ['simulator-runtime:decodeDeadLetter'],
-      seeds: [encodeDeadLetter(toUnreadableDeadLetter('o!1', 9, 5))],
+      seeds: [encodeDeadLetter(createDeadLetterForUnreadableCall('o!1', 9, 5))],
       decode: decodeDeadLetter
     },
     { name: 'send that waits', covers: ['simulator-runtime:decodeOutboxCall'], seeds: [send], decode: decodeOutboxCall }

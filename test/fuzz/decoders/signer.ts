@@ -15,16 +15,16 @@ import {
   parseInvitation,
   parseProposal,
   parseTrustHeads,
-  restoreTrust,
+  restoreTrustState,
   summariseTrustHeads,
   trustFreshUntilMs,
   type TrustState,
   verifyCurrentCertificate,
   verifyTrustDocument
 } from '@instar/signer'
-import { buildHeadMessage } from '../../../packages/network/dist/overlay/head-message.js'
+import { buildTrustUpdateMessage } from '../../../packages/network/dist/overlay/head-message.js'
 import { encodeKeyFile, parseKeyFile, type PrivateKeySection } from '../../../packages/signer/dist/keys/key-file.js'
-import { parseLedger } from '../../../packages/signer/dist/keys/ledger.js'
+import { parseSigningLedger } from '../../../packages/signer/dist/keys/ledger.js'
 import { createAdmissionPage, readAdmissionPage } from '../../../packages/signer/dist/metadata/admission-page.js'
 import { toKeyJson, readKeyJson } from '../../../packages/signer/dist/metadata/public-key.js'
 import { hashCanonicalJson, validateJsonValues } from '../../../packages/signer/dist/metadata/canonical-json.js'
@@ -71,7 +71,7 @@ export function signerDecoders(net: FuzzedNetwork): readonly Decoder[] {
       name: 'trust documents on disk',
       covers: [],
       seeds: documents,
-      decode: bytes => restoreTrust(network, [bytes]).roots.length
+      decode: bytes => restoreTrustState(network, [bytes]).roots.length
     },
     {
       name: 'proposal',
@@ -106,15 +106,15 @@ function exerciseTrustState(state: TrustState, network: string, documents: reado
     explainTrust(each, nowMs)
     effectiveAdmissionRules(each)
     forkDecisionsOf(each)
-    buildHeadMessage(each)
+    buildTrustUpdateMessage(each)
     listUnresolvedForks(each)
     trustFreshUntilMs(each)
     effectiveHaltOrders(each)
     listMissingDescriptors(each)
     listTrustedUpgrades(each)
     const stored = listDocumentsToStore(each).map(({ bytes }) => bytes)
-    const [held, again] = [summariseTrustHeads(each), summariseTrustHeads(restoreTrust(network, stored))].map(heads =>
-      JSON.stringify(heads)
+    const [held, again] = [summariseTrustHeads(each), summariseTrustHeads(restoreTrustState(network, stored))].map(
+      heads => JSON.stringify(heads)
     )
     if (held !== again) throw new Error(`after a restart, the heads are ${String(again)} instead of ${String(held)}`)
   }
@@ -126,20 +126,20 @@ const trustReaders = [
   'parseEnvelope',
   'parseSignatures',
   'readDocumentContent',
-  'readRoot',
+  'readRootMetadata',
   'readRootKeys',
   'readRoleKeys',
-  'readTargets',
-  'readSnapshot',
-  'readTimestamp',
-  'readAdmission',
-  'readDelegatedValues',
+  'readTargetsMetadata',
+  'readSnapshotMetadata',
+  'readTimestampMetadata',
+  'readAdmissionMetadata',
+  'readEmbeddedTargetValues',
   'parseTargetValue',
-  'readHaltDocument',
+  'readHaltMetadata',
   'readKeyTable',
   'readTargetTable',
   'readTargetEntry',
-  'readPathVersion',
+  'readVersionFromTargetPath',
   'readKeyJson',
   'verifyRootDocument',
   'verifyRoleDocument',
@@ -168,9 +168,9 @@ function admissionDecoders({
       covers: [
         'verifyCurrentCertificate',
         'readCertificate',
-        'readEnvelope',
+        'readAdmissionEnvelope',
         'readInvitation',
-        'readCachedInvitation',
+        'readCachedInvitationEnvelope',
         'parseBoundedCertificate'
       ].map(name => `signer:${name}`),
       seeds: certificates,
@@ -250,9 +250,9 @@ function keyDecoders(isBadInput: (thrown: unknown) => boolean): readonly Decoder
     },
     {
       name: 'ledger',
-      covers: ['signer:parseLedger', 'signer:parseLedgerLines'],
+      covers: ['signer:parseSigningLedger', 'signer:parseLedgerLines'],
       seeds: [toSeed(`${JSON.stringify(line)}\n${JSON.stringify({ ...line, number: 3 })}\n{"torn`)],
-      decode: bytes => parseLedger(Buffer.from(bytes).toString(), 'a file'),
+      decode: bytes => parseSigningLedger(Buffer.from(bytes).toString(), 'a file'),
       mayThrow: isBadInput
     }
   ]

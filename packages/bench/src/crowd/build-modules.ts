@@ -16,7 +16,7 @@ interface Publisher {
   announce(content: AnnouncementContent): void
 }
 
-export interface CrowdSyncHello {
+export interface CrowdSyncHelloMessage {
   readonly version: number
   readonly chainId: string
   readonly digest: readonly string[]
@@ -46,7 +46,7 @@ interface Gossipsub {
 
 export type GossipNode = Libp2p<{ pubsub: Gossipsub }>
 
-export interface BuildInternals {
+export interface InstarInternalModules {
   readonly AnnouncementPublisher: new (init: object) => Publisher
   readonly defaultRates: object
   sealAnnouncement(statement: Announcement, key: SigningKey): Promise<Uint8Array>
@@ -64,7 +64,11 @@ export interface BuildInternals {
   toRosterStamp(entry: object): unknown
   computeRosterDigest(stamps: readonly unknown[], bucketCount: number): string[]
   computeRosterBucketCount(stampCount: number): number
-  buildDifferencesResponse(roster: object, request: object, asking: string): Pick<CrowdSyncHello, 'announcements'>
+  buildRosterCompareResponse(
+    roster: object,
+    request: object,
+    asking: string
+  ): Pick<CrowdSyncHelloMessage, 'announcements'>
 
   readonly shortNameLength: number
   lpStream(stream: Stream): LengthPrefixedStream
@@ -98,19 +102,19 @@ const formerFiles: Readonly<Record<string, string>> = {
 }
 
 /** The exports that had another name in Instar 0.4.0. */
-const formerNames: Partial<Record<keyof BuildInternals, string>> = {
+const formerNames: Partial<Record<keyof InstarInternalModules, string>> = {
   SyncMessageStream: 'Frames',
   toRosterStamp: 'stampOf',
   computeRosterDigest: 'digestOf',
   computeRosterBucketCount: 'bucketCountFor',
-  buildDifferencesResponse: 'differencesFor',
+  buildRosterCompareResponse: 'differencesFor',
   importInvitationKey: 'bearerKey',
   encodeCanonicalJson: 'canonicalBytes',
   encodeConfirmationPayload: 'confirmedBytes'
 }
 
 /** Imports from a built clone of Instar the internal modules that the emulated members need. */
-export async function loadBuildInternals(clone: string): Promise<BuildInternals> {
+export async function loadInstarInternalModules(clone: string): Promise<InstarInternalModules> {
   const files = Object.entries(filesByFolder).flatMap(([folder, names]) =>
     names.map(name => {
       const file = `${folder}/${name}.js`
@@ -120,5 +124,5 @@ export async function loadBuildInternals(clone: string): Promise<BuildInternals>
   const modules = await Promise.all(files.map(file => importFromClone<object>(clone, file)))
   const exports = Object.assign({}, ...modules) as Record<string, unknown>
   for (const [name, former] of Object.entries(formerNames)) exports[name] ??= exports[former]
-  return exports as unknown as BuildInternals
+  return exports as unknown as InstarInternalModules
 }

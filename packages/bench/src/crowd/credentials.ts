@@ -1,9 +1,9 @@
 import { createPrivateKey, randomBytes, sign } from 'node:crypto'
 import { invariant, parseTicket } from '@instar/core'
-import { acceptInvitation } from '@instar/signer'
+import { createCertificateFromInvitation } from '@instar/signer'
 import { generateKeyPair } from '@libp2p/crypto/keys'
 import type { PrivateKey } from '@libp2p/interface'
-import type { BuildInternals, SigningKey } from './build-modules.js'
+import type { InstarInternalModules, SigningKey } from './build-modules.js'
 
 export interface MemberCredentials {
   readonly identity: PrivateKey
@@ -22,14 +22,18 @@ interface CertificateJson {
  * @param witness the key of the peer that the ticket names. This key confirms each new certificate
  */
 export async function createMemberCredentialIssuer(
-  modules: BuildInternals,
+  modules: InstarInternalModules,
   ticket: string,
   witness: PrivateKey
 ): Promise<() => Promise<MemberCredentials>> {
   const { network, invitation } = parseTicket(ticket)
   invariant(invitation !== undefined, 'a ticket that is made with keys has an invitation')
   const terms = { secret: invitation.secret, document: Buffer.from(invitation.document, 'base64') }
-  const real = await acceptInvitation(terms, { network, peer: witness.publicKey.toString(), nowMs: Date.now() })
+  const real = await createCertificateFromInvitation(terms, {
+    network,
+    peer: witness.publicKey.toString(),
+    nowMs: Date.now()
+  })
   const model = JSON.parse(Buffer.from(real).toString()) as CertificateJson
   const [bearer, confirmer] = [modules.importInvitationKey(invitation.secret), toCachedSigningKey(witness)]
   const invited = { body: modules.encodeCanonicalJson(model.invitation.signed) }

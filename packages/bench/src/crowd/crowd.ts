@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { invariant, type Announcement, type AnnouncementContent } from '@instar/core'
 import type { PrivateKey } from '@libp2p/interface'
-import type { BuildInternals } from './build-modules.js'
+import type { InstarInternalModules } from './build-modules.js'
 import { toCachedSigningKey, type MemberCredentials } from './credentials.js'
 import { CrowdVirtualClock } from './virtual-clock.js'
 
@@ -32,12 +32,12 @@ const regionCount = 5
 export class EmulatedMemberCrowd {
   readonly clock = new CrowdVirtualClock()
   readonly members: EmulatedMember[] = []
-  readonly #modules: BuildInternals
+  readonly #modules: InstarInternalModules
   readonly #network: string
   readonly #published: PublishedAnnouncement[] = []
   #warning: string | undefined
 
-  constructor(modules: BuildInternals, network: string) {
+  constructor(modules: InstarInternalModules, network: string) {
     this.#modules = modules
     this.#network = network
   }

@@ -5,7 +5,7 @@ import { setImmediate as nextTurn, setTimeout as wait } from 'node:timers/promis
 import { invariant } from '@instar/core'
 import type { InstarBuild } from '../other-build.js'
 import type { PeerResourceUsage } from '../probe/probe.js'
-import { loadBuildInternals } from './build-modules.js'
+import { loadInstarInternalModules } from './build-modules.js'
 import { createMemberCredentialIssuer } from './credentials.js'
 import { EmulatedMemberCrowd, toAnnouncementContent, type PublishedAnnouncement } from './crowd.js'
 import { EmulatedNeighbours } from './neighbours.js'
@@ -149,7 +149,7 @@ export class EmulatedNetwork {
 }
 
 async function createEmulatedNetwork(init: EmulatedNetworkInit, peer: MeasuredPeer): Promise<EmulatedNetwork> {
-  const modules = await loadBuildInternals(init.build.clone)
+  const modules = await loadInstarInternalModules(init.build.clone)
   const issue = await createMemberCredentialIssuer(modules, await peer.runCommand('ticket'), peer.identity)
   const { announcements } = JSON.parse(await peer.fetchControlApi('announcements')) as {
     announcements: [{ envelope: string }]

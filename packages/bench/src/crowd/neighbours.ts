@@ -6,11 +6,11 @@ import { invariant, isNewerAnnouncement, type Announcement } from '@instar/core'
 import { generateKeyPair } from '@libp2p/crypto/keys'
 import type { Connection, Stream } from '@libp2p/interface'
 import { multiaddr } from '@multiformats/multiaddr'
-import type { BuildInternals, CrowdSyncHello, GossipNode, LengthPrefixedStream } from './build-modules.js'
+import type { CrowdSyncHelloMessage, GossipNode, InstarInternalModules, LengthPrefixedStream } from './build-modules.js'
 import type { EmulatedMember, PublishedAnnouncement } from './crowd.js'
 
 export interface EmulatedNeighboursInit {
-  readonly modules: BuildInternals
+  readonly modules: InstarInternalModules
   readonly members: readonly EmulatedMember[]
   /** The first announcement of each member. */
   readonly published: readonly PublishedAnnouncement[]
@@ -50,7 +50,7 @@ export class EmulatedNeighbours {
   readonly #unrelayed = new Map<string, number>()
   #timers: NodeJS.Timeout[] = []
   #realEnvelope: Uint8Array | undefined
-  #realHello: CrowdSyncHello | undefined
+  #realHello: CrowdSyncHelloMessage | undefined
   #digests: Record<'whole' | 'buckets', string[]> | undefined
 
   constructor(init: EmulatedNeighboursInit) {
@@ -109,7 +109,7 @@ export class EmulatedNeighbours {
   }
 
   /** Begins a sync (an exchange of announcements) with the real peer, and returns the hello message with which that peer responds. */
-  async exchangeHellos(): Promise<CrowdSyncHello> {
+  async exchangeHellos(): Promise<CrowdSyncHelloMessage> {
     const { modules } = this.#init
     const neighbour = this.#neighbours.findLast(({ connection }) => connection?.status === 'open')
     if (neighbour?.connection === undefined) throw new Error('the peer has closed all connections')
@@ -190,9 +190,9 @@ export class EmulatedNeighbours {
     return (this.#digests = { whole: modules.computeRosterDigest(stamps, 1), buckets })
   }
 
-  #receiveHello(message: object | undefined): CrowdSyncHello {
+  #receiveHello(message: object | undefined): CrowdSyncHelloMessage {
     if (message === undefined) throw new Error('the peer has ended a sync without a hello')
-    this.#realHello = message as CrowdSyncHello
+    this.#realHello = message as CrowdSyncHelloMessage
     this.#recordRealAnnouncement(this.#realHello.announcements[0])
     return this.#realHello
   }
@@ -215,7 +215,7 @@ export class EmulatedNeighbours {
     await frames.send(this.#createHello(neighbour, differs ? this.#computeDigests().buckets : []))
     let sentCount = 0
     for (let request = await frames.receive(); request?.type === 'compare'; request = await frames.receive()) {
-      const response = modules.buildDifferencesResponse(
+      const response = modules.buildRosterCompareResponse(
         { passedOn: () => [...this.#roster.values()] },
         request,
         this.real.peer

@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { messageOf } from '@instar/core'
 import { compareWithBaselines } from '../measurement/measurement.js'
 import { measureSelectedCases } from '../measurement/cases.js'
-import { createSubjectPerBuild, labelAsOtherBuild } from '../other-build.js'
+import { labelAsOtherBuild, loadBuildsToCompare } from '../other-build.js'
 import type { BenchmarkSuite, BenchmarkSuiteContext } from '../suite.js'
 import { withEmulatedNetwork, type EmulatedNetworkInit } from './emulated-network.js'
 import { crowdStages, recordPeerStatesDuringPatch, type CrowdStage } from './stages.js'
@@ -32,7 +32,7 @@ export const crowdSuite: BenchmarkSuite = {
       const samples = await measureSelectedCases(
         { ...context, only: undefined },
         {
-          subjects: await createSubjectPerBuild(own, against),
+          subjects: await loadBuildsToCompare(own, against),
           rounds: runs,
           measure({ name, build }) {
             const profilePrefix = profiles && join(profiles, `${memberCount}${name === own ? '' : '-other'}`)

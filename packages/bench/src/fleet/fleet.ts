@@ -6,7 +6,7 @@ import type { store } from '../fixtures/store.js'
 import { importFromClone, loadInstarBuild, type InstarBuild } from '../other-build.js'
 import { PeerUsageProbe } from '../probe/probe.js'
 import { readCpuMsWithExitedChildren, readLoopbackBytes, readProcessTreeMemoryMB } from '../processes/usage.js'
-import { VerifiedWriteLoad } from './verified-writes.js'
+import { VerifyingWriteClient } from './verified-writes.js'
 
 /**
  * The unit of each metric of the fleet benchmark. Processor time, traffic and memory are per peer. `cpu` is the sum of `join cpu` and
@@ -89,7 +89,7 @@ class Fleet {
     const joined = await this.#measureUsagePerPeer()
     const fixture = await importFromClone<{ store: typeof store }>(build.clone, 'bench/dist/fixtures/store.js')
     const client = await this.#network.client()
-    const calls = new VerifiedWriteLoad(
+    const calls = new VerifyingWriteClient(
       peers.map(({ id }) => client.object(fixture.store, id, { version: 1, deadlineMs: 120_000 }))
     )
     try {

@@ -1,4 +1,4 @@
-/** The methods of one peer's object that {@link VerifiedWriteLoad} uses. */
+/** The methods of one peer's object that {@link VerifyingWriteClient} uses. */
 export interface WritableEntryStore {
   write(at: number, value: number): Promise<unknown>
   read(at: number): Promise<number | undefined>
@@ -7,7 +7,7 @@ export interface WritableEntryStore {
 const callEveryMs = 200
 
 /** Writes a new entry five times a second, to the objects in round-robin order. Afterwards, it can verify that no write was lost. */
-export class VerifiedWriteLoad {
+export class VerifyingWriteClient {
   readonly #writes: Array<{ readonly object: WritableEntryStore; readonly failure: Promise<string | undefined> }> = []
   readonly #timer: NodeJS.Timeout
 

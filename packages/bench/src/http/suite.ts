@@ -15,7 +15,7 @@ import {
   runWrk,
   startNginx,
   type HttpLoadTarget,
-  type HttpRequestLoad
+  type HttpWorkload
 } from './tools.js'
 
 interface Subject extends HttpLoadTarget {
@@ -29,7 +29,7 @@ const warmUpRequests = 20_000
 const baselines = ['nginx']
 const scopedTokenCaseName = 'Instar, scoped token'
 const betweenMembersCaseName = 'Instar, between members'
-const loads: readonly HttpRequestLoad[] = [
+const loads: readonly HttpWorkload[] = [
   { verb: 'GET', path: '/notes/7' },
   { verb: 'POST', path: '/notes', body: JSON.stringify('x'.repeat(98)) }
 ].flatMap(request => [64, 1].map(inFlight => ({ ...request, inFlight })))
@@ -114,7 +114,7 @@ function readCpuTimeMs(pid = 0): number {
 async function measureRequests(
   context: BenchmarkSuiteContext,
   subjects: Subject[],
-  load: HttpRequestLoad,
+  load: HttpWorkload,
   folder: string
 ) {
   const { quick, runs: rounds = quick ? 1 : 5, report } = context

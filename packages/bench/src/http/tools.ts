@@ -7,7 +7,7 @@ import { setTimeout as pause } from 'node:timers/promises'
 import { promisify } from 'node:util'
 
 /** An HTTP request that the load generator wrk repeats, and the number of concurrent requests. */
-export interface HttpRequestLoad {
+export interface HttpWorkload {
   readonly verb: string
   readonly path: string
   readonly body?: string
@@ -61,7 +61,7 @@ export async function startNginx(folder: string, programPort: number) {
 export async function runWrk(
   folder: string,
   { url, headers = [] }: HttpLoadTarget,
-  load: HttpRequestLoad,
+  load: HttpWorkload,
   seconds: number
 ) {
   const script = join(folder, 'wrk.lua')

@@ -9,7 +9,7 @@ import type { BenchmarkSuiteContext } from '../suite.js'
  * Each metric is the time until all members show a stopped, killed or frozen peer as unreachable. `newcomer` is the time until a peer that
  * joins after the stop shows the stopped peer as unreachable. That time is counted from when the joining peer begins to serve calls.
  */
-export const lossDetectionUnits = { stop: 's', newcomer: 's', kill: 's', freeze: 's' } as const
+export const peerLossMetricUnits = { stop: 's', newcomer: 's', kill: 's', freeze: 's' } as const
 
 /** The timeout for a lost peer to be shown as unreachable. If the detection takes longer, the benchmark reports this value. */
 const lossDetectionMsMax = 150_000
@@ -66,7 +66,7 @@ export class IdleFleet {
    * Measures how soon members detect a lost peer. It stops one peer, kills a second and freezes a third, each after the previous loss has
    * been detected.
    */
-  async measureLossDetection(): Promise<Record<keyof typeof lossDetectionUnits, number>> {
+  async measureLossDetection(): Promise<Record<keyof typeof peerLossMetricUnits, number>> {
     const others = [...this.#network.peers]
     const [stopped, killed, frozen] = others.splice(-3) as [LocalPeer, LocalPeer, LocalPeer]
     const [stop] = await Promise.all([

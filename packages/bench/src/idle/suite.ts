@@ -1,7 +1,7 @@
 import { compareWithBaselines } from '../measurement/measurement.js'
 import { labelAsOtherBuild } from '../other-build.js'
 import type { BenchmarkSuite, BenchmarkSuiteContext } from '../suite.js'
-import { IdleFleet, lossDetectionUnits } from './idle-fleet.js'
+import { IdleFleet, peerLossMetricUnits } from './idle-fleet.js'
 
 const minute = 60_000
 
@@ -42,7 +42,7 @@ async function measure(context: BenchmarkSuiteContext, fleets: readonly IdleFlee
   if (only?.test('losses') ?? true)
     show(
       `losses, ${count} real peers`,
-      lossDetectionUnits,
+      peerLossMetricUnits,
       await Promise.all(fleets.map(fleet => fleet.measureLossDetection()))
     )
 }

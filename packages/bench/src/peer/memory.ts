@@ -16,7 +16,7 @@ const waitTimeoutMs = 600_000
  * Measures the memory of all processes of a peer, except the program that it runs. Meanwhile, this function polls the peer's status and the
  * program, as a monitoring system would.
  */
-export async function measureMemoryWithoutProgram(
+export async function measurePeerMemoryExcludingProgram(
   build: InstarBuild,
   { restMs, signal }: IdlePeriodOptions
 ): Promise<{ memory: number }> {

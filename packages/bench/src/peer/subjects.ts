@@ -70,7 +70,7 @@ async function measureProcessCost(pid = 0, { restMs, signal }: IdlePeriodOptions
 }
 
 /** Returns the mean processor time of a short Node program, in milliseconds. */
-export function measureCommandCpuTime(args: readonly string[]): { cpu: number } {
+export function measureNodeScriptCpuTime(args: readonly string[]): { cpu: number } {
   const times = 10
   const before = readExitedChildrenCpuMs()
   for (let i = 0; i < times; i++) execFileSync(process.execPath, args, { stdio: 'ignore' })

@@ -2,12 +2,12 @@ import { measureSelectedCases } from '../measurement/cases.js'
 import { compareWithBaselines } from '../measurement/measurement.js'
 import { labelAsOtherBuild, loadInstarBuild, type InstarBuild } from '../other-build.js'
 import type { BenchmarkSuite } from '../suite.js'
-import { measureMemoryAfterReleases, measureMemoryWithoutProgram } from './memory.js'
+import { measureMemoryAfterReleases, measurePeerMemoryExcludingProgram } from './memory.js'
 import {
   bareLibp2pArgs,
   bareNodeArgs,
-  measureCommandCpuTime,
   measureNodeProcessCost,
+  measureNodeScriptCpuTime,
   measurePeerProcessCost,
   processCostUnits
 } from './subjects.js'
@@ -51,7 +51,7 @@ export const peerSuite: BenchmarkSuite = {
     ])
     // Wait more than a minute before measuring, because the host process of a program exits after one idle minute.
     const longRest = { restMs: quick ? 1000 : 70_000, signal }
-    const besideProgram = eachBuild('beside a program', build => measureMemoryWithoutProgram(build, longRest))
+    const besideProgram = eachBuild('beside a program', build => measurePeerMemoryExcludingProgram(build, longRest))
     const releases = quick ? 2 : 80
     const afterReleases = eachBuild(`after ${releases} releases`, build =>
       measureMemoryAfterReleases(build, releases, rest)
@@ -60,8 +60,8 @@ export const peerSuite: BenchmarkSuite = {
     const growthUnits = { resident: 'MB', anonymous: 'MB', 'resident growth': '%', 'anonymous growth': '%' }
     await measureGroup('memory', growthUnits, 3, afterReleases)
     await measureGroup('command', { cpu: 'ms' }, 5, [
-      [baseline, () => measureCommandCpuTime(['--eval', '0'])],
-      ...eachBuild('instar --help', build => measureCommandCpuTime([build.instarExecutablePath, '--help']))
+      [baseline, () => measureNodeScriptCpuTime(['--eval', '0'])],
+      ...eachBuild('instar --help', build => measureNodeScriptCpuTime([build.instarExecutablePath, '--help']))
     ])
   }
 }

@@ -8,7 +8,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { instarVersion } from '@instar/core'
 import { compareWithBaselines } from '../measurement/measurement.js'
-import { labelAsOtherBuild, loadInstarBuild, ownCloneDirectory } from '../other-build.js'
+import { labelAsOtherBuild, loadInstarBuild, thisRepositoryRoot } from '../other-build.js'
 import type { BenchmarkSuiteContext } from '../suite.js'
 import { NamespaceNetwork } from './namespace-network.js'
 
@@ -37,7 +37,7 @@ export async function measureFirstUpdateDownload(context: BenchmarkSuiteContext)
   const scratch = await mkdtemp(join(tmpdir(), 'instar-bench-'))
   try {
     progress('packing archives')
-    const builds = [packAndInstall('Instar', ownCloneDirectory, scratch)]
+    const builds = [packAndInstall('Instar', thisRepositoryRoot, scratch)]
     if (against !== undefined) builds.push(packAndInstall(labelAsOtherBuild('Instar'), against, scratch))
     for (const name of chosen) {
       const samples = new Map<string, { received: number }[]>()

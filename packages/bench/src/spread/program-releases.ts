@@ -7,7 +7,7 @@ import { basename, join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import type * as localNetwork from '@instar/local-network'
 import { compareWithBaselines } from '../measurement/measurement.js'
-import { createSubjectPerBuild, loadInstarBuild, ownCloneDirectory, type InstarBuild } from '../other-build.js'
+import { loadBuildsToCompare, loadInstarBuild, thisRepositoryRoot, type InstarBuild } from '../other-build.js'
 import { readExitedChildrenCpuMs, readProcessTreeCpuMs, watchPeakMemory } from '../processes/usage.js'
 import type { BenchmarkSuiteContext } from '../suite.js'
 import { type NamespaceMachine, NamespaceNetwork } from './namespace-network.js'
@@ -84,7 +84,7 @@ const allSeries: readonly ReleaseSeries[] = [
 /** Measures how releases of real software spread between network namespaces, compared with `rsync`, `tar` and another build. */
 export async function measureProgramDistribution(context: BenchmarkSuiteContext): Promise<void> {
   const { only, against, runs = 1, report, progress } = context
-  const builds = await createSubjectPerBuild('Instar', against)
+  const builds = await loadBuildsToCompare('Instar', against)
   for (const series of allSeries.filter(({ name }, i) => only?.test(name) ?? (i === 0 || !context.quick))) {
     const scratch = await mkdtemp(join(tmpdir(), 'instar-bench-'))
     try {
@@ -316,7 +316,7 @@ function createLargeProgramWriter(version: string): (folder: string) => void {
 
 /** Copies this repository's installed packages, without the large tools, until there are 7,000 files. */
 function copyPackages(folder: string): void {
-  const installed = join(ownCloneDirectory, 'node_modules')
+  const installed = join(thisRepositoryRoot, 'node_modules')
   mkdirSync(join(folder, 'node_modules'))
   let count = 0
   for (const name of readdirSync(installed).filter(each => /^(?!instar)\w/.test(each))) {

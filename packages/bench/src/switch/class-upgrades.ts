@@ -1,7 +1,7 @@
 import { compareWithBaselines } from '../measurement/measurement.js'
 import { measureInInterleavedRounds } from '../measurement/rounds.js'
 import { median } from '../measurement/statistics.js'
-import { createSubjectPerBuild, labelAsOtherBuild, type InstarBuild } from '../other-build.js'
+import { labelAsOtherBuild, loadBuildsToCompare, type InstarBuild } from '../other-build.js'
 import type { BenchmarkSuiteContext } from '../suite.js'
 import { StorePeerUnderLoad, switchMetricUnits, type StateUpgradeKind, type SwitchSample } from './store-peer.js'
 
@@ -43,7 +43,7 @@ export async function measureClassUpgrades(context: BenchmarkSuiteContext, round
   const { quick, against } = context
   const subjects: Subject[] = []
   for (const shape of upgradeKinds)
-    subjects.push(...(await createSubjectPerBuild(shape, against)).map(each => ({ ...each, shape })))
+    subjects.push(...(await loadBuildsToCompare(shape, against)).map(each => ({ ...each, shape })))
   for (const size of quick ? megabytes.quick : megabytes.full)
     for (const pace of quick ? callRates.quick : callRates.full)
       await measureLoad(context, rounds, subjects, { bytes: size * 2 ** 20, pace })

@@ -5,7 +5,7 @@ import { DatabaseSync } from 'node:sqlite'
 import { fixturePath } from '../fixture.js'
 import { measureSelectedCases } from '../measurement/cases.js'
 import { compareWithBaselines } from '../measurement/measurement.js'
-import { createSubjectPerBuild, labelAsOtherBuild, type InstarBuild } from '../other-build.js'
+import { labelAsOtherBuild, loadBuildsToCompare, type InstarBuild } from '../other-build.js'
 import { findDescendantByCommandLine, readCpuMsWithExitedChildren, readProcessTreeCpuMs } from '../processes/usage.js'
 import type { BenchmarkSuiteContext } from '../suite.js'
 import { measureLongestOutageMs } from './program-pause.js'
@@ -18,7 +18,7 @@ const waitMs = 600_000
  * `--only`.
  */
 export async function measureRowCountCost(context: BenchmarkSuiteContext, rounds: number): Promise<void> {
-  const subjects = context.only === undefined ? [] : await createSubjectPerBuild('count', context.against)
+  const subjects = context.only === undefined ? [] : await loadBuildsToCompare('count', context.against)
   for (const rows of [10, context.quick ? 50_000 : 1_000_000]) {
     const caseOf = (name: string): string => `${name} of ${rows} rows`
     const samples = await measureSelectedCases(context, {

@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { measureSelectedCases } from '../measurement/cases.js'
 import { compareWithBaselines } from '../measurement/measurement.js'
-import { createSubjectPerBuild, type InstarBuild } from '../other-build.js'
+import { type InstarBuild, loadBuildsToCompare } from '../other-build.js'
 import { watchPeakMemory } from '../processes/usage.js'
 import type { BenchmarkSuiteContext } from '../suite.js'
 
@@ -18,8 +18,8 @@ const buildImageScript = (files: number, fileBytes: number): string => `mkdir -p
   echo '[{"Config":"config.json","Layers":["layer.tar"]}]' > manifest.json`
 
 /** Measures the peak memory for releasing container images of 200 MB and 4 GB. It needs GNU time and 20 GB of disk, so it runs only with `--only`. */
-export async function measureImageMemory(context: BenchmarkSuiteContext, rounds: number): Promise<void> {
-  const subjects = (context.only === undefined ? [] : await createSubjectPerBuild('image memory', undefined)).flatMap(
+export async function measureImageReleasePeakMemory(context: BenchmarkSuiteContext, rounds: number): Promise<void> {
+  const subjects = (context.only === undefined ? [] : await loadBuildsToCompare('image memory', undefined)).flatMap(
     each => [7500, 150_000].map(files => ({ ...each, files, name: `${each.name}: ${files} files` }))
   )
   const measure = ({ build, files }: (typeof subjects)[number]) =>

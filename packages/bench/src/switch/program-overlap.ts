@@ -3,7 +3,7 @@ import { unlessAborted } from '@instar/core'
 import { fixturePath } from '../fixture.js'
 import { measureSelectedCases } from '../measurement/cases.js'
 import { compareWithBaselines } from '../measurement/measurement.js'
-import { createSubjectPerBuild, labelAsOtherBuild, type InstarBuild } from '../other-build.js'
+import { labelAsOtherBuild, loadBuildsToCompare, type InstarBuild } from '../other-build.js'
 import type { BenchmarkSuiteContext } from '../suite.js'
 
 interface Subject {
@@ -19,8 +19,8 @@ const caseOf = (name: string): string => `program without data, 3 s to start: ${
 export async function measureOverlapUpgradePause(context: BenchmarkSuiteContext, rounds: number): Promise<void> {
   const { against, signal, report } = context
   const subjects: Subject[] = [
-    ...(await createSubjectPerBuild('overlap', against)).map(each => ({ ...each, next: 'slow-program-overlap' })),
-    ...(await createSubjectPerBuild('upgrade', against)).map(each => ({ ...each, next: 'slow-program-next' }))
+    ...(await loadBuildsToCompare('overlap', against)).map(each => ({ ...each, next: 'slow-program-overlap' })),
+    ...(await loadBuildsToCompare('upgrade', against)).map(each => ({ ...each, next: 'slow-program-next' }))
   ]
   const samples = await measureSelectedCases(context, {
     subjects,

@@ -11,7 +11,7 @@ import { unlessAborted } from '@instar/core'
 import { fixturePath } from '../fixture.js'
 import { measureSelectedCases } from '../measurement/cases.js'
 import { compareWithBaselines } from '../measurement/measurement.js'
-import { createSubjectPerBuild, labelAsOtherBuild, type InstarBuild } from '../other-build.js'
+import { labelAsOtherBuild, loadBuildsToCompare, type InstarBuild } from '../other-build.js'
 import type { BenchmarkSuiteContext } from '../suite.js'
 
 const hourMs = 3_600_000
@@ -19,7 +19,7 @@ const hourMs = 3_600_000
 /** Compares the pause of a program's upgrade with a manual restart. The pause is the longest time between two successful responses. */
 export async function measureProgramPauses(context: BenchmarkSuiteContext, rounds: number): Promise<void> {
   const { quick, against, signal, report } = context
-  const subjects = [{ name: 'restart by hand', build: undefined }, ...(await createSubjectPerBuild('upgrade', against))]
+  const subjects = [{ name: 'restart by hand', build: undefined }, ...(await loadBuildsToCompare('upgrade', against))]
   const share = quick ? 0.05 : 1
   for (const [place, fill] of [
     [`${2 * share} GB in ${41_000 * share} files`, writeRandomFiles],

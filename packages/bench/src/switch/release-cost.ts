@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { fixturePath } from '../fixture.js'
 import { measureSelectedCases } from '../measurement/cases.js'
 import { compareWithBaselines } from '../measurement/measurement.js'
-import { createSubjectPerBuild, labelAsOtherBuild, type InstarBuild } from '../other-build.js'
+import { labelAsOtherBuild, loadBuildsToCompare, type InstarBuild } from '../other-build.js'
 import type { BenchmarkSuiteContext } from '../suite.js'
 import { measureLongestOutageMs, writeRandomDatabase, writeRandomFiles } from './program-pause.js'
 
@@ -24,7 +24,7 @@ const units = {
  * `--only`.
  */
 export async function measureReleaseTimeAndDisk(context: BenchmarkSuiteContext, rounds: number): Promise<void> {
-  const subjects = context.only === undefined ? [] : await createSubjectPerBuild('cost', context.against)
+  const subjects = context.only === undefined ? [] : await loadBuildsToCompare('cost', context.against)
   const share = context.quick ? 0.05 : 1
   for (const [place, fill] of [
     [`${20_000 * share} files`, (data: string) => writeRandomFiles(data, share, 200, 100_000)],

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { measureSelectedCases } from '../measurement/cases.js'
 import { compareWithBaselines } from '../measurement/measurement.js'
-import { createSubjectPerBuild, labelAsOtherBuild, type InstarBuild } from '../other-build.js'
+import { labelAsOtherBuild, loadBuildsToCompare, type InstarBuild } from '../other-build.js'
 import type { BenchmarkSuiteContext } from '../suite.js'
 import { measureLongestOutageMs } from './program-pause.js'
 
@@ -32,7 +32,7 @@ const services = {
  * runs only with `--only`.
  */
 export async function measureComposeUpgradePause(context: BenchmarkSuiteContext, rounds: number): Promise<void> {
-  const subjects = context.only === undefined ? [] : await createSubjectPerBuild('upgrade', context.against)
+  const subjects = context.only === undefined ? [] : await loadBuildsToCompare('upgrade', context.against)
   const samples = await measureSelectedCases(context, {
     subjects,
     rounds,

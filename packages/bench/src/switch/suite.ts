@@ -1,7 +1,7 @@
 import type { BenchmarkSuite } from '../suite.js'
 import { measureClassUpgrades } from './class-upgrades.js'
 import { measureRowCountCost } from './count-cost.js'
-import { measureImageMemory } from './image-memory.js'
+import { measureImageReleasePeakMemory } from './image-memory.js'
 import { measureOverlapUpgradePause } from './program-overlap.js'
 import { measureProgramPauses } from './program-pause.js'
 import { measureReleaseTimeAndDisk } from './release-cost.js'
@@ -18,7 +18,7 @@ export const switchSuite: BenchmarkSuite = {
     await measureReleaseTimeAndDisk(context, rounds)
     await measureRowCountCost(context, rounds)
     await measureComposeUpgradePause(context, rounds)
-    await measureImageMemory(context, rounds)
+    await measureImageReleasePeakMemory(context, rounds)
     await measureOverlapUpgradePause(context, rounds)
     await measureClassUpgrades(context, rounds)
   }

@@ -5,10 +5,10 @@ import type { CheckedCall } from '../reference/calls.js'
 import type { ArgumentsArbitrary } from '../specification.js'
 import {
   contractOfVersion,
-  haveSameTypes,
+  haveSameContractTypes,
   revisionOfVersion,
   type CheckedVersions,
-  type DerivedUpgradeStep
+  type DerivedUpgradeOrExtension
 } from '../versions.js'
 import { createArbitraryFromSchema, UnsupportedSchemaError, type ValidatorJsonSchema } from './from-json-schema.js'
 import { toJsonSchema } from './from-shape.js'
@@ -44,7 +44,7 @@ export function generateCallPools(
   for (let version = 1; version <= lineage.versions.length; version++) {
     const { commands, queries } = generateVersionCallPool(lineage, version, given, seed)
     const complete = (pool: MethodCallPool) =>
-      withOldCalls(pool, lineage.derived.get(version), listMethodPools(pools.slice(-1)))
+      withOldCalls(pool, lineage.derived.get(version), listMethodCallPools(pools.slice(-1)))
     pools.push({ commands: commands.map(complete), queries: queries.map(complete) })
   }
   return pools
@@ -56,7 +56,7 @@ export function generateCallPools(
  */
 function withOldCalls(
   pool: MethodCallPool,
-  step: DerivedUpgradeStep | undefined,
+  step: DerivedUpgradeOrExtension | undefined,
   previous: readonly MethodCallPool[]
 ): MethodCallPool {
   const { version, method, calls, accepts } = pool
@@ -90,13 +90,13 @@ function collectInheritedFunctions<T>(
       const [old, own] = [contractOfVersion(lineage, earlier).methods[name], contract.methods[name]]
       if (old === undefined || own === undefined) continue
       const taking = ({ input }: Method): Contract => ({ ...contract, methods: { [name]: { ...own, input } } })
-      if (haveSameTypes(taking(old), taking(own))) inherited[name] = given as T
+      if (haveSameContractTypes(taking(old), taking(own))) inherited[name] = given as T
     }
   }
   return inherited
 }
 
-export function listMethodPools(pools: readonly VersionCallPool[]): readonly MethodCallPool[] {
+export function listMethodCallPools(pools: readonly VersionCallPool[]): readonly MethodCallPool[] {
   return pools.flatMap(({ commands, queries }) => [...commands, ...queries])
 }
 
@@ -187,7 +187,7 @@ interface WithJsonSchema {
   readonly jsonSchema?: { input(options: object): ValidatorJsonSchema }
 }
 
-/** Derives arguments from a validator's Standard JSON Schema, or else from its shape. @throws NotDerivable */
+/** Derives arguments from a validator's Standard JSON Schema, or else from its shape. @throws UnsupportedSchemaError */
 function deriveArgumentsArbitrary({ input }: Method): fc.Arbitrary<ArgumentList> {
   try {
     const schema = (input['~standard'] as WithJsonSchema).jsonSchema?.input({ target: 'draft-2020-12' })

@@ -88,7 +88,7 @@ export function createEdgeCaseMutator(turn: number, limits: ValidatorLimits, ran
  * Like {@link createEdgeCaseMutator}, but for values that real callers often send: names in upper and lower case, very large numbers, and names
  * of time zones.
  */
-export function createCommonCaseMutator(turn: number, limits: ValidatorLimits, random: Random): EdgeCaseMutator {
+export function createRealisticValueMutator(turn: number, limits: ValidatorLimits, random: Random): EdgeCaseMutator {
   return createMutator(pickRoundRobin(commonFamilies, turn), limits, random)
 }
 

@@ -3,10 +3,15 @@ import { splitSublevelKey, type ByteKey } from '@instar/simulator-runtime/intern
 import { isList, isPlainObject, listNestedValues } from '../arguments/nested-values.js'
 import { collectDeclaredPropertyNames } from '../arguments/call-pools.js'
 import { areSameResponses, type CheckedCall, formatCheckedCall } from '../reference/calls.js'
-import { toStoredValue, type StoredEntries } from '../reference/memory-state.js'
-import { isErrorResponse, isNoPeersFailure, type CallResponse } from '../reference/reference-object.js'
-import { contractOfVersion, revisionOfVersion, type CheckedVersions, type DerivedUpgradeStep } from '../versions.js'
-import { formatGapId, type CheckCoverage, type CheckGap } from './gaps.js'
+import { decodeStoredValue, type StoredEntries } from '../reference/memory-state.js'
+import { isErrorResponse, isPeerCallUnsupportedResponse, type CallResponse } from '../reference/reference-object.js'
+import {
+  contractOfVersion,
+  revisionOfVersion,
+  type CheckedVersions,
+  type DerivedUpgradeOrExtension
+} from '../versions.js'
+import { formatCoverageGapId, type CheckGap, type GeneratedTestCoverage } from './gaps.js'
 
 /**
  * A collection counts as growing if one generated test adds this many items. The threshold excludes small sets of fixed keys, such as
@@ -32,7 +37,7 @@ export class CoverageRecorder {
     }
   }
 
-  get coverage(): CheckCoverage {
+  get coverage(): GeneratedTestCoverage {
     return { open: [...this.#open.values()], closed: [...this.#closed] }
   }
 
@@ -43,7 +48,7 @@ export class CoverageRecorder {
   /** Records that the check skipped a call, because an older class breaks its contract on that call even without an upgrade. */
   recordSkippedCall(call: CheckedCall, message: string): void {
     const subject = this.#formatSubject(call)
-    this.#open.set(formatGapId('ownFault', subject), {
+    this.#open.set(formatCoverageGapId('ownFault', subject), {
       kind: 'ownFault',
       subject,
       example: `${formatCheckedCall(call)}: ${message}`
@@ -69,7 +74,7 @@ export class CoverageRecorder {
   }
 
   /** Records which names in a derived upgrade's `stored` option have matched an entry of the state. That option lists the entries to convert. */
-  recordStoredMatches({ version, derivation }: DerivedUpgradeStep, names: ReadonlySet<string>): void {
+  recordStoredMatches({ version, derivation }: DerivedUpgradeOrExtension, names: ReadonlySet<string>): void {
     for (const name of derivation.stored)
       this.#recordGap('neverStored', `"${name}" of version ${version}`, names.has(name))
   }
@@ -93,13 +98,13 @@ export class CoverageRecorder {
 
   recordResponse(call: CheckedCall, response: CallResponse): void {
     const subject = this.#formatSubject(call)
-    if (isNoPeersFailure(response)) {
+    if (isPeerCallUnsupportedResponse(response)) {
       // This query calls another peer, so other arguments would not make it succeed. Report only that it needs a network.
       this.#recordGap('neverSucceeded', subject, true)
       return this.#recordGap('flow', subject, false)
     }
     const method = contractOfVersion(this.#lineage, call.version).methods[call.method] as Method
-    if (method.kind === 'query' && !this.#closed.has(formatGapId('sameAnswer', subject))) {
+    if (method.kind === 'query' && !this.#closed.has(formatCoverageGapId('sameAnswer', subject))) {
       const first = this.#firstResponses.get(subject) ?? response
       this.#firstResponses.set(subject, first)
       if (!isErrorResponse(response) || !isErrorResponse(first))
@@ -149,8 +154,8 @@ export class CoverageRecorder {
   }
 
   #recordGap(kind: CheckGap['kind'], subject: string, isClosed: boolean): void {
-    if (isClosed) this.#closed.add(formatGapId(kind, subject))
-    else this.#open.set(formatGapId(kind, subject), { kind, subject })
+    if (isClosed) this.#closed.add(formatCoverageGapId(kind, subject))
+    else this.#open.set(formatCoverageGapId(kind, subject), { kind, subject })
   }
 
   #formatSubject({ version, method }: Omit<CheckedCall, 'args'>): string {
@@ -171,6 +176,6 @@ function describeCollection(key: ByteKey): string {
 
 /** Returns the number of values inside a stored value, and the lengths of its lists. */
 function measureStoredValue(bytes: Buffer | undefined): { readonly items: number; readonly lists: readonly number[] } {
-  const parts = bytes === undefined ? [] : listNestedValues([toStoredValue(bytes)])
+  const parts = bytes === undefined ? [] : listNestedValues([decodeStoredValue(bytes)])
   return { items: parts.length, lists: parts.flatMap(({ value }) => (isList(value) ? [value.length] : [])) }
 }

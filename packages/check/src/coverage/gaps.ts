@@ -32,23 +32,23 @@ export interface CheckGap {
 }
 
 /** The coverage that the generated tests have achieved. Contains only plain values, because workers send it as JSON. */
-export interface CheckCoverage {
+export interface GeneratedTestCoverage {
   /** Possible coverage gaps. Each one is reported unless some generated test covers it. */
   readonly open: readonly CheckGap[]
-  /** The ids of the gaps that a generated test has covered; see {@link formatGapId}. */
+  /** The ids of the gaps that a generated test has covered; see {@link formatCoverageGapId}. */
   readonly closed: readonly string[]
 }
 
-export const emptyCheckCoverage: CheckCoverage = { open: [], closed: [] }
+export const emptyTestCoverage: GeneratedTestCoverage = { open: [], closed: [] }
 
-export function formatGapId(kind: CheckGap['kind'], subject: string): string {
+export function formatCoverageGapId(kind: CheckGap['kind'], subject: string): string {
   return `${kind} ${subject}`
 }
 
 /** Adds up the coverage of generated tests. The result lists only the gaps that no test has covered. */
-export function mergeCoverage(a: CheckCoverage, b: CheckCoverage): CheckCoverage {
+export function mergeCoverage(a: GeneratedTestCoverage, b: GeneratedTestCoverage): GeneratedTestCoverage {
   const closed = new Set([...a.closed, ...b.closed])
-  const open = new Map([...b.open, ...a.open].map(gap => [formatGapId(gap.kind, gap.subject), gap]))
+  const open = new Map([...b.open, ...a.open].map(gap => [formatCoverageGapId(gap.kind, gap.subject), gap]))
   const ids = [...open.keys()].filter(id => !closed.has(id)).sort()
   return { open: ids.flatMap(id => open.get(id) ?? []), closed: [...closed] }
 }

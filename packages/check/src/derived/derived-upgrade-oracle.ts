@@ -22,7 +22,7 @@ import {
   isErrorResponse,
   ReferenceObject,
   type CallResponse,
-  type RequestConditions
+  type CheckedRequestContext
 } from '../reference/reference-object.js'
 import type { ReferenceModel } from '../reference/reference-model.js'
 import {
@@ -30,17 +30,17 @@ import {
   contractOfVersion,
   revisionOfVersion,
   type CheckedVersions,
-  type DerivedUpgradeStep
+  type DerivedUpgradeOrExtension
 } from '../versions.js'
 import {
+  convertArgumentsToNewVersion,
+  convertArgumentsToOldVersion,
   declaresDataLoss,
   findMethodPair,
-  toNewArguments,
-  toOldArguments,
   type ConverterDirection
 } from './round-trip.js'
 import { StateConverter } from './state-converter.js'
-import { WriteBackChecker } from './write-back.js'
+import { WriteBackDataLossChecker } from './write-back.js'
 
 interface DerivedUpgradeOracleInit {
   readonly lineage: CheckedVersions
@@ -56,11 +56,11 @@ interface DerivedUpgradeOracleInit {
  * are none.
  */
 export class DerivedUpgradeOracle {
-  readonly converters: ReadonlyMap<DerivedUpgradeStep, StateConverter>
+  readonly converters: ReadonlyMap<DerivedUpgradeOrExtension, StateConverter>
   readonly #init: DerivedUpgradeOracleInit
-  readonly #steps: readonly DerivedUpgradeStep[]
+  readonly #steps: readonly DerivedUpgradeOrExtension[]
   /** The upgrades whose new class has run a command that the old contract cannot express. */
-  readonly #withNewData = new Set<DerivedUpgradeStep>()
+  readonly #withNewData = new Set<DerivedUpgradeOrExtension>()
   /** The calls whose arguments have already been checked. The cache saves time, because most queries repeat after each step. */
   readonly #checkedCalls = new WeakSet<CheckedCall>()
   /**
@@ -131,7 +131,7 @@ export class DerivedUpgradeOracle {
     for (const step of this.#listSteps(call.version, this.#init.lineage.versions.length)) {
       const pair = findMethodPair(step, 'up', method)
       const next: ArgumentList | undefined =
-        pair?.byHand.past === false ? await toNewArguments(step, pair, args) : undefined
+        pair?.byHand.past === false ? await convertArgumentsToNewVersion(step, pair, args) : undefined
       if (pair === undefined || next === undefined) break
       args = next
       method = pair.new
@@ -166,17 +166,17 @@ export class DerivedUpgradeOracle {
    * Creates the checker that detects whether an old version's commands erase new fields in the current state. This requires that `version`
    * is older than the running version, and is served through derived simulation objects. Otherwise returns `undefined`.
    */
-  createWriteBackChecker(
+  createWriteBackDataLossChecker(
     version: number,
     probes: readonly CheckedCall[],
-    moment: RequestConditions
-  ): WriteBackChecker | undefined {
+    moment: CheckedRequestContext
+  ): WriteBackDataLossChecker | undefined {
     const { lineage, life } = this.#init
     const steps = version < life.current ? this.#listSteps(version, life.current) : []
     if (this.#running === undefined || steps.at(-1)?.version !== revisionOfVersion(lineage, life.current))
       return undefined
     const queries = probes.filter(each => each.version === life.current)
-    return new WriteBackChecker({ steps, object: this.#running, queries, moment })
+    return new WriteBackDataLossChecker({ steps, object: this.#running, queries, moment })
   }
 
   /** An instance of the running version's class that holds the real state, as of the last {@link refresh}. */
@@ -264,7 +264,7 @@ export class DerivedUpgradeOracle {
     for (const step of this.#listSteps(call.version, 1)) {
       const pair = findMethodPair(step, 'down', method)
       const old: ArgumentList | undefined =
-        pair?.byHand.future === false ? await toOldArguments(step, pair, args) : undefined
+        pair?.byHand.future === false ? await convertArgumentsToOldVersion(step, pair, args) : undefined
       if (pair === undefined || old === undefined) break
       args = old
       method = pair.old
@@ -292,11 +292,11 @@ export class DerivedUpgradeOracle {
   }
 
   /** Lists the upgrades on the way from one version to another. The list ends before the first one that is not derived. */
-  #listSteps(from: number, to: number): readonly DerivedUpgradeStep[] {
+  #listSteps(from: number, to: number): readonly DerivedUpgradeOrExtension[] {
     const { classes, derived } = this.#init.lineage
     const revisions = [...classes.keys()].filter(each => each > Math.min(from, to) && each <= Math.max(from, to))
     const steps = (from < to ? revisions : revisions.toReversed()).map(each => derived.get(each))
-    return steps.slice(0, [...steps, undefined].indexOf(undefined)) as DerivedUpgradeStep[]
+    return steps.slice(0, [...steps, undefined].indexOf(undefined)) as DerivedUpgradeOrExtension[]
   }
 }
 

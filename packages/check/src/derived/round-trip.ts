@@ -1,20 +1,20 @@
 // Tests the author's converters on single values. These tests apply the same rules as a peer, but also name the converter that is at fault.
 
 import { messageOf } from '@instar/core'
-import { findLostItemPath, findLostValuePath, formatFirstIssue } from '@instar/simulator-runtime/internal'
+import { findPathOfLostArrayItem, findPathOfLostValue, formatFirstIssue } from '@instar/simulator-runtime/internal'
 import { isList, isPlainObject, type ArgumentList } from '../arguments/nested-values.js'
 import { createViolationError, ViolationError } from '../violation.js'
 import { formatValueDifference, formatValueShort } from '../plain-values.js'
 import type { UpgradeSide } from '../reference/specification-runner.js'
-import type { DerivedUpgradeStep } from '../versions.js'
+import type { DerivedUpgradeOrExtension } from '../versions.js'
 
 /** The direction of a conversion: `up` goes from the old version to the new one, and `down` goes back. */
 export type ConverterDirection = 'up' | 'down'
-type MethodPair = DerivedUpgradeStep['derivation']['methods'][number]
+type MethodPair = DerivedUpgradeOrExtension['derivation']['methods'][number]
 
 /** The converters and validators of one type. */
 export interface TypeConverters extends Readonly<Record<ConverterDirection, (value: unknown) => unknown>> {
-  readonly step: DerivedUpgradeStep
+  readonly step: DerivedUpgradeOrExtension
   /** Names the value in messages, such as `the entry "issues/1"`. */
   readonly subject: string
   /** Validates a value, and returns it in the form that the class receives. @throws Error with the validator's message */
@@ -23,7 +23,7 @@ export interface TypeConverters extends Readonly<Record<ConverterDirection, (val
 
 /** Finds the pair of an old method and its new counterpart. `method` is the old name for `up`, and the new name for `down`. */
 export function findMethodPair(
-  { derivation }: DerivedUpgradeStep,
+  { derivation }: DerivedUpgradeOrExtension,
   direction: ConverterDirection,
   method: string
 ): MethodPair | undefined {
@@ -31,7 +31,7 @@ export function findMethodPair(
 }
 
 /** Returns whether the author has declared that the upgrade's `up` converter drops data. */
-export function declaresDataLoss({ derivation }: DerivedUpgradeStep): boolean {
+export function declaresDataLoss({ derivation }: DerivedUpgradeOrExtension): boolean {
   return derivation.removed.length > 0 || derivation.loses.length > 0
 }
 
@@ -68,7 +68,7 @@ export async function convertUpAndBack(type: TypeConverters, value: unknown): Pr
   const { version, derivation } = type.step
   const converted = await convertAndValidate(type, 'up', value)
   const restored = await convertAndValidate(type, 'down', converted)
-  const lost = findLostValuePath(withoutFields(value, derivation.removed), restored)
+  const lost = findPathOfLostValue(withoutFields(value, derivation.removed), restored)
   if (lost === undefined || derivation.loses.length > 0) return converted
   const part = lost === '' ? '' : `${lost.replace(/^\./, '')} in `
   const text = `\`up\` and then \`down\` of version ${version} change ${part}${type.subject}. \`up\` gives ${formatValueShort(converted)}`
@@ -80,8 +80,8 @@ export async function convertUpAndBack(type: TypeConverters, value: unknown): Pr
  *
  * @throws ViolationError if an upgraded peer would refuse the call for no declared reason
  */
-export async function toNewArguments(
-  step: DerivedUpgradeStep,
+export async function convertArgumentsToNewVersion(
+  step: DerivedUpgradeOrExtension,
   pair: MethodPair,
   args: ArgumentList
 ): Promise<ArgumentList | undefined> {
@@ -97,8 +97,8 @@ export async function toNewArguments(
 }
 
 /** Converts the arguments of a new call to the old version. Returns `undefined` if the old contract cannot express them. */
-export async function toOldArguments(
-  step: DerivedUpgradeStep,
+export async function convertArgumentsToOldVersion(
+  step: DerivedUpgradeOrExtension,
   pair: MethodPair,
   args: ArgumentList
 ): Promise<ArgumentList | undefined> {
@@ -106,7 +106,7 @@ export async function toOldArguments(
   try {
     const valid = (await type.validate('new', args)) as ArgumentList
     const old = (await convertAndValidate(type, 'down', valid)) as ArgumentList
-    return findLostItemPath(valid, (await convertAndValidate(type, 'up', old)) as ArgumentList) === undefined
+    return findPathOfLostArrayItem(valid, (await convertAndValidate(type, 'up', old)) as ArgumentList) === undefined
       ? old
       : undefined
   } catch (error) {
@@ -115,7 +115,7 @@ export async function toOldArguments(
   }
 }
 
-function createArgumentConverters(step: DerivedUpgradeStep, pair: MethodPair): TypeConverters {
+function createArgumentConverters(step: DerivedUpgradeOrExtension, pair: MethodPair): TypeConverters {
   return {
     ...pair.args,
     step,

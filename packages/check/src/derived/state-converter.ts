@@ -2,8 +2,8 @@ import { LazyStateEntry, type ByteKey } from '@instar/simulator-runtime/internal
 import { isPlainObject, listNestedValues } from '../arguments/nested-values.js'
 import { createViolationError } from '../violation.js'
 import { formatValueShort } from '../plain-values.js'
-import { formatEntryKey, toStoredValue, type StoredEntries } from '../reference/memory-state.js'
-import type { DerivedUpgradeStep } from '../versions.js'
+import { decodeStoredValue, formatEntryKey, type StoredEntries } from '../reference/memory-state.js'
+import type { DerivedUpgradeOrExtension } from '../versions.js'
 import { convertAndValidate, convertUpAndBack, type ConverterDirection, type TypeConverters } from './round-trip.js'
 
 const unnamedEntriesMax = 5
@@ -12,7 +12,7 @@ const unnamedEntriesMax = 5
 export class StateConverter {
   /** The names in the upgrade's `stored` option that have matched an entry. */
   readonly matchedNames = new Set<string>()
-  readonly #step: DerivedUpgradeStep
+  readonly #step: DerivedUpgradeOrExtension
   /**
    * For each sublevel (key prefix) of the state, one example of an entry that the author may have forgotten: the entry contains an object,
    * but the upgrade's `stored` option does not list it.
@@ -21,7 +21,7 @@ export class StateConverter {
   /** Caches the last conversion in each direction, because most entries stay the same from one step to the next. */
   readonly #last = new Map<ConverterDirection, { readonly from: StoredEntries; readonly to: StoredEntries }>()
 
-  constructor(step: DerivedUpgradeStep) {
+  constructor(step: DerivedUpgradeOrExtension) {
     this.#step = step
   }
 
@@ -53,7 +53,7 @@ export class StateConverter {
 
   async #convertEntry(key: ByteKey, bytes: Buffer, direction: ConverterDirection): Promise<Buffer> {
     const step = this.#step
-    const [entry, name, value] = [new LazyStateEntry(key, bytes), formatEntryKey(key), toStoredValue(bytes)]
+    const [entry, name, value] = [new LazyStateEntry(key, bytes), formatEntryKey(key), decodeStoredValue(bytes)]
     const stored = step.derivation.findStored(entry)
     if (stored === undefined) {
       if (listNestedValues([value]).some(part => isPlainObject(part.value)))

@@ -20,9 +20,9 @@ import { createViolationError } from '../violation.js'
 import { areEqualValues, formatValueInFull, formatValueShort } from '../plain-values.js'
 import { pickRandom, type Random } from '../random.js'
 import { formatCheckedCall, type CheckedCall } from '../reference/calls.js'
-import { toStoredValue } from '../reference/memory-state.js'
-import { isErrorResponse, type ReferenceObject, type RequestConditions } from '../reference/reference-object.js'
-import type { DerivedUpgradeStep } from '../versions.js'
+import { decodeStoredValue } from '../reference/memory-state.js'
+import { type CheckedRequestContext, isErrorResponse, type ReferenceObject } from '../reference/reference-object.js'
+import type { DerivedUpgradeOrExtension } from '../versions.js'
 import { findMethodPair, type ConverterDirection } from './round-trip.js'
 
 /** A value that the running class returns, but that old clients cannot see. */
@@ -31,17 +31,17 @@ interface HiddenValue extends NestedValue {
   /** The complete response as an old client sees it, converted back to the new types. */
   readonly known: unknown
   /** The upgrade whose `down` converter drops this value. */
-  readonly step: DerivedUpgradeStep
+  readonly step: DerivedUpgradeOrExtension
 }
 
-interface WriteBackCheckerInit {
+interface WriteBackDataLossCheckerInit {
   /** The upgrades from the old client's version to the running one, oldest first. */
-  readonly steps: readonly DerivedUpgradeStep[]
+  readonly steps: readonly DerivedUpgradeOrExtension[]
   /** An instance of the running version's class, which holds the state from before the command. */
   readonly object: ReferenceObject
   /** Queries of the running version. */
   readonly queries: readonly CheckedCall[]
-  readonly moment: RequestConditions
+  readonly moment: CheckedRequestContext
 }
 
 const attemptsMax = 24
@@ -55,11 +55,11 @@ const hiddenValuesPerQueryMax = 8
  * Checks whether the commands of one old version erase new fields when they write back a record (read-modify-write). Each checker is valid
  * for only one state of the object.
  */
-export class WriteBackChecker {
-  readonly #init: WriteBackCheckerInit
+export class WriteBackDataLossChecker {
+  readonly #init: WriteBackDataLossCheckerInit
   #hidden: Promise<readonly HiddenValue[]> | undefined
 
-  constructor(init: WriteBackCheckerInit) {
+  constructor(init: WriteBackDataLossCheckerInit) {
     this.#init = init
   }
 
@@ -163,7 +163,7 @@ export class WriteBackChecker {
       .map(part => {
         const step = steps.findLast(
           (_, i) => !areEqualValues(valueAtPath(knownBefore[i], part.path), part.value)
-        ) as DerivedUpgradeStep
+        ) as DerivedUpgradeOrExtension
         return { ...part, query, known, step }
       })
   }
@@ -171,7 +171,7 @@ export class WriteBackChecker {
 
 /** Converts the arguments or the result of a method through several upgrades. Returns `undefined` if one of the upgrades cannot convert the value. */
 function convertAcrossUpgrades(
-  steps: readonly DerivedUpgradeStep[],
+  steps: readonly DerivedUpgradeOrExtension[],
   direction: ConverterDirection,
   part: 'args' | 'result',
   method: string,
@@ -254,7 +254,7 @@ function withRecord(args: ArgumentList, hidden: HiddenValue, random: Random): Ar
 function countStoredCopies({ state }: ReferenceObject, value: unknown): number {
   const toText = (each: unknown): string => formatValueInFull(each).replaceAll('"', '')
   const wanted = toText(value)
-  return listNestedValues([...state.entries().values()].map(toStoredValue)).filter(
+  return listNestedValues([...state.entries().values()].map(decodeStoredValue)).filter(
     part => toText(part.value) === wanted
   ).length
 }

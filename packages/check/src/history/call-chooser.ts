@@ -1,5 +1,5 @@
 import { createSeededRandom } from '@instar/simulator-runtime/internal'
-import { EarlierCalls } from '../arguments/earlier-calls.js'
+import { EarlierCallCache } from '../arguments/earlier-calls.js'
 import {
   isList,
   isPlainObject,
@@ -8,15 +8,15 @@ import {
   type ArgumentList,
   type ArgumentsPredicate
 } from '../arguments/nested-values.js'
-import { listMethodPools, type MethodCallPool, type VersionCallPool } from '../arguments/call-pools.js'
-import type { WriteBackChecker } from '../derived/write-back.js'
+import { listMethodCallPools, type MethodCallPool, type VersionCallPool } from '../arguments/call-pools.js'
+import type { WriteBackDataLossChecker } from '../derived/write-back.js'
 import { formatValueInFull } from '../plain-values.js'
 import { pickRandom, type Random } from '../random.js'
 import {
   isErrorResponse,
   type CallResponse,
-  type ReferenceObject,
-  type RequestConditions
+  type CheckedRequestContext,
+  type ReferenceObject
 } from '../reference/reference-object.js'
 import { secondMemberId } from '../versions.js'
 import type { CallStep, TestHistory } from './steps.js'
@@ -43,13 +43,13 @@ export class CallChooser {
   readonly #queries: ReadonlySet<MethodCallPool>
   readonly #history: TestHistory
   readonly #objectOf: ReferenceObjectLookup
-  readonly #earlier = new EarlierCalls()
+  readonly #earlier = new EarlierCallCache()
   readonly #addedProbes = new Map<MethodCallPool, readonly CheckedCall[]>()
   /** The queries that fetch the later pages of paginated results. They run once, after an event such as an upgrade. */
   #pages: readonly CheckedCall[] = []
 
   constructor(pools: readonly VersionCallPool[], history: TestHistory, objectOf: ReferenceObjectLookup) {
-    this.#methods = listMethodPools(pools)
+    this.#methods = listMethodCallPools(pools)
     this.#queries = new Set(pools.flatMap(each => each.queries))
     this.#history = history
     this.#objectOf = objectOf
@@ -75,7 +75,8 @@ export class CallChooser {
     const object = this.#objectOf(call.version)
     if (this.#history.isFixed || object === undefined || moment.seed < 0.3) return step
     const fromMember = { ...moment, caller: secondMemberId }
-    const fails = async (at: RequestConditions) => isErrorResponse(await object.copy().call(call.method, call.args, at))
+    const fails = async (at: CheckedRequestContext) =>
+      isErrorResponse(await object.copy().call(call.method, call.args, at))
     return (await fails(moment)) && !(await fails(fromMember)) ? { ...step, moment: fromMember } : step
   }
 
@@ -83,7 +84,7 @@ export class CallChooser {
    * Chooses the call to make for a test step. If `writeBack` is given, this often chooses a read-modify-write by an old client: an old
    * version's command whose arguments contain a record from an earlier read.
    */
-  async choose({ call, moment, isOpening }: CallStep, writeBack?: WriteBackChecker): Promise<CheckedCall> {
+  async choose({ call, moment, isOpening }: CallStep, writeBack?: WriteBackDataLossChecker): Promise<CheckedCall> {
     const random = createSeededRandom(moment.seed)
     const chance = random()
     // Sometimes keep the call unchanged. Calls with no effect, such as a call with an unknown id, also reveal mistakes.
@@ -123,7 +124,7 @@ export class CallChooser {
   async renewProbes(
     after: 'call' | 'event',
     serves: (version: number) => boolean,
-    moment: RequestConditions
+    moment: CheckedRequestContext
   ): Promise<void> {
     if (this.#history.isFixed) return
     const random = createSeededRandom(1 - moment.seed)
@@ -144,7 +145,7 @@ export class CallChooser {
     }
   }
 
-  async #listLaterPageCalls(pool: MethodCallPool, moment: RequestConditions): Promise<readonly CheckedCall[]> {
+  async #listLaterPageCalls(pool: MethodCallPool, moment: CheckedRequestContext): Promise<readonly CheckedCall[]> {
     const { version, method, accepts } = pool
     const object = this.#objectOf(version)
     if (object === undefined) return []
@@ -160,7 +161,7 @@ export class CallChooser {
   async #findQuery(
     query: CheckedCall,
     attempts: number,
-    moment: RequestConditions,
+    moment: CheckedRequestContext,
     random: Random,
     known?: ReadonlySet<string>
   ): Promise<CheckedCall> {

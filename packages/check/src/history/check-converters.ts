@@ -1,7 +1,7 @@
 import { isStatePreservingVersion } from '@instar/simulator-runtime/internal'
 import type { VersionCallPool } from '../arguments/call-pools.js'
-import { emptyCheckCoverage } from '../coverage/gaps.js'
-import { findMethodPair, toNewArguments } from '../derived/round-trip.js'
+import { emptyTestCoverage } from '../coverage/gaps.js'
+import { convertArgumentsToNewVersion, findMethodPair } from '../derived/round-trip.js'
 import { StateConverter } from '../derived/state-converter.js'
 import { ViolationError } from '../violation.js'
 import { formatCallAndResponse } from '../reference/calls.js'
@@ -23,7 +23,7 @@ export async function checkConvertersInMemory(
 ): Promise<HistoryResult> {
   const lines: TranscriptLine[] = []
   const steps: CallStep[] = []
-  const result = { lines, calls: 0, events: 0, coverage: emptyCheckCoverage, ran: { ...history, steps, isFixed: true } }
+  const result = { lines, calls: 0, events: 0, coverage: emptyTestCoverage, ran: { ...history, steps, isFixed: true } }
   let object: ReferenceObject
   const chooser = new CallChooser(pools, history, () => object)
 
@@ -57,7 +57,7 @@ export async function checkConvertersInMemory(
         by: 'the class alone'
       })
       const pair = next && findMethodPair(next, 'up', call.method)
-      if (next !== undefined && pair?.byHand.past === false) await toNewArguments(next, pair, call.args)
+      if (next !== undefined && pair?.byHand.past === false) await convertArgumentsToNewVersion(next, pair, call.args)
       await backward?.convert(object.state.entries(), 'down')
       await forward?.convert(object.state.entries(), 'up')
     }

@@ -97,7 +97,7 @@ export class ExecutionRecorder {
   }
 
   async recordMethodCall(
-    place: RecordedClassRole,
+    place: InstrumentedClassInfo,
     method: string,
     isCommand: boolean,
     args: readonly unknown[],
@@ -132,7 +132,7 @@ export class ExecutionRecorder {
   }
 }
 
-export interface RecordedClassRole {
+export interface InstrumentedClassInfo {
   /** Describes the role of the class in messages, for example "the class of version 2". */
   readonly role: string
   readonly revision: number

@@ -1,7 +1,7 @@
 import { createSeededRandom } from '@instar/simulator-runtime/internal'
 import {
-  createCommonCaseMutator,
   createEdgeCaseMutator,
+  createRealisticValueMutator,
   type EdgeCaseMutator,
   findValidatorLimits,
   type ValidatorLimits
@@ -9,7 +9,7 @@ import {
 import { replaceNestedValues } from '../arguments/nested-values.js'
 import {
   generateCallPools,
-  listMethodPools,
+  listMethodCallPools,
   type ArgumentsByMethod,
   type MethodCallPool,
   type VersionCallPool
@@ -20,7 +20,7 @@ import { ReferenceObject } from '../reference/reference-object.js'
 import { type CheckedVersions, classOfRevision } from '../versions.js'
 import { CallChooser } from './call-chooser.js'
 import { createEdgeCaseClock, createRegularUtcClock, runInTimeZone, type HistoryClock } from './clock.js'
-import { OpeningCalls, type OpeningSequence } from './opening-calls.js'
+import { type OpeningCallSequence, OpeningCallsGenerator } from './opening-calls.js'
 import {
   isLifecycleEvent,
   testCallerNames,
@@ -50,7 +50,7 @@ const probesPerQuery = 6
  * would fail after such a command.
  */
 const loggedInShare = 0.8
-const noOpeningCalls: OpeningSequence = { steps: [], closingMethods: new Set(), withOpeningValues: call => call }
+const noOpeningCalls: OpeningCallSequence = { steps: [], closingMethods: new Set(), withOpeningValues: call => call }
 
 /** Generates sequences of calls and events for the checked versions. The same seed always gives the same sequence. */
 export class HistoryGenerator {
@@ -58,7 +58,7 @@ export class HistoryGenerator {
   readonly #lineage: CheckedVersions
   readonly #seed: number
   readonly #limits: ValidatorLimits
-  readonly #openings: readonly OpeningCalls[]
+  readonly #openings: readonly OpeningCallsGenerator[]
 
   /**
    * Creates the generator of histories (sequences of calls and events). The kind of a history depends only on its index. So every seed and
@@ -71,10 +71,10 @@ export class HistoryGenerator {
     this.#seed = seed
     this.pools = generateCallPools(lineage, given, seed)
     this.#openings = this.pools.flatMap((pool, i) =>
-      lineage.calls.get(i + 1)?.opening === undefined ? [] : [new OpeningCalls(i + 1, lineage, pool)]
+      lineage.calls.get(i + 1)?.opening === undefined ? [] : [new OpeningCallsGenerator(i + 1, lineage, pool)]
     )
     this.#limits = findValidatorLimits(
-      listMethodPools(this.pools).flatMap(({ calls, accepts }) =>
+      listMethodCallPools(this.pools).flatMap(({ calls, accepts }) =>
         calls.slice(0, 6).map(({ args }) => ({ args, accepts }))
       )
     )
@@ -106,7 +106,7 @@ export class HistoryGenerator {
 
   #chooseEdgeCases(number: number, random: Random): EdgeCaseMutator {
     if (number % 2 === 1) return createEdgeCaseMutator((number - 1) / 2, this.#limits, random)
-    return number % 10 === 8 ? createCommonCaseMutator((number - 8) / 10, this.#limits, random) : args => args
+    return number % 10 === 8 ? createRealisticValueMutator((number - 8) / 10, this.#limits, random) : args => args
   }
 
   async #generateOfSize(number: number, size: keyof typeof historySizes): Promise<TestHistory> {
@@ -132,7 +132,7 @@ export class HistoryGenerator {
    * Picks the opening calls, such as a login, of the newest version that is served at the start. If only a later version has opening calls,
    * they are picked for only some of the tests, because such a test must first advance to that version.
    */
-  #pickOpening(life: VersionLifecycle, random: Random): OpeningCalls | undefined {
+  #pickOpening(life: VersionLifecycle, random: Random): OpeningCallsGenerator | undefined {
     const openings = this.#openings.filter(({ version }) => version >= life.low)
     const served = openings.findLast(({ version }) => version <= life.high)
     return served ?? (openings.length > 0 && random() < 0.7 ? openings[0] : undefined)
@@ -148,7 +148,7 @@ function withoutCommands(pool: VersionCallPool, methods: ReadonlySet<string>): V
 interface HistoryChoices {
   readonly random: Random
   readonly start: number
-  readonly opened: OpeningSequence
+  readonly opened: OpeningCallSequence
   readonly edgeCases: EdgeCaseMutator
   readonly clock: HistoryClock
   readonly hasManyCallers: boolean

@@ -20,7 +20,7 @@ import { MemoryState } from '../reference/memory-state.js'
 import type { TranslatedCall } from '../reference/equivalent-calls.js'
 import { createViolationError, ViolationError } from '../violation.js'
 import type { CheckedVersions, VersionDefinitions } from '../versions.js'
-import type { ExecutionRecorder, RecordedClassRole } from './execution-recorder.js'
+import type { ExecutionRecorder, InstrumentedClassInfo } from './execution-recorder.js'
 
 type AnyClass = new (...args: never[]) => object
 
@@ -188,7 +188,7 @@ const contexts = new WeakMap<object, ObjectContext>()
 function createRecordingSubclass<T extends AnyClass>(
   implementation: T,
   contract: Contract,
-  place: RecordedClassRole,
+  place: InstrumentedClassInfo,
   recorder: ExecutionRecorder
 ): T {
   const Watched = class extends (implementation as unknown as new (ctx: ObjectContext) => object) {

@@ -4,18 +4,18 @@ import { createTestObject, TestBrowser, type TestObject } from '@instar/simulato
 import { createViolationError } from '../violation.js'
 import {
   captureCallResponse,
-  createNoPeersError,
+  createPeerCallUnsupportedError,
   isErrorResponse,
   listSingleNodeMembers,
   type CallResponse,
-  type RequestConditions
+  type CheckedRequestContext
 } from '../reference/reference-object.js'
 import type { MemoryState } from '../reference/memory-state.js'
 import type { ReferenceModel } from '../reference/reference-model.js'
 import {
   classOfRevision,
+  findReverseTransformDefinition,
   hasLosslessRollback,
-  reverseDefinitionOf,
   revisionOfVersion,
   validateContractSequence,
   type CheckedVersions,
@@ -54,7 +54,7 @@ export class ObjectUnderTest {
   readonly stored = new StoredStateReader()
   readonly failures: SimulationObjectFailure[] = []
   /** The time, the seed and the caller of the next calls. */
-  moment: RequestConditions
+  moment: CheckedRequestContext
   readonly #lineage: CheckedVersions
   readonly #versions: VersionDefinitions
   readonly #lastIds = new Map<string, CommandId>()
@@ -62,7 +62,7 @@ export class ObjectUnderTest {
   #runningCalls = 0
   #calls = 0
 
-  constructor(lineage: CheckedVersions, moment: RequestConditions) {
+  constructor(lineage: CheckedVersions, moment: CheckedRequestContext) {
     this.#lineage = lineage
     this.#versions = instrumentVersions(lineage, this.recorder)
     this.moment = moment
@@ -111,7 +111,7 @@ export class ObjectUnderTest {
           random: () => (this.#runningCalls > 0 ? this.moment.seed : Math.random()),
           // Fail every outgoing call, even one to the node's own id, because the reference model, which predicts the responses, does not
           // deliver calls either.
-          outgoing: () => Promise.reject(createNoPeersError()),
+          outgoing: () => Promise.reject(createPeerCallUnsupportedError()),
           limits: relaxedLimits,
           onSimulationFailed: failed => this.failures.push(failed),
           openState: this.stored.open
@@ -219,7 +219,7 @@ async function applyEvent(step: LifecycleEvent, init: ApplyLifecycleEventInit): 
       for (let version = low; version < life.low; version++) drop(version)
       return
     case 'rollBack':
-      if (reverseDefinitionOf(lineage.versions[current - 1]) !== undefined) {
+      if (findReverseTransformDefinition(lineage.versions[current - 1]) !== undefined) {
         await object.rollBack(life.current, 'transform')
         // The reverse transform keeps the old version's data, so drop only the predictions for the newer versions.
         for (let version = life.high + 1; version <= high; version++) drop(version)

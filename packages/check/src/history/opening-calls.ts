@@ -19,10 +19,10 @@ import {
   type ArgumentsPredicate,
   type NestedValue
 } from '../arguments/nested-values.js'
-import { listMethodPools, type MethodCallPool, type VersionCallPool } from '../arguments/call-pools.js'
+import { listMethodCallPools, type MethodCallPool, type VersionCallPool } from '../arguments/call-pools.js'
 import { pickRandom, type Random } from '../random.js'
 import { formatCallAndResponse, formatCallResponse, type CheckedCall } from '../reference/calls.js'
-import { isErrorResponse, ReferenceObject, type RequestConditions } from '../reference/reference-object.js'
+import { type CheckedRequestContext, isErrorResponse, ReferenceObject } from '../reference/reference-object.js'
 import { type CheckedVersions, classOfRevision } from '../versions.js'
 import { createRegularUtcClock } from './clock.js'
 import { type CallStep, testCallerNames, type TestHistory } from './steps.js'
@@ -31,13 +31,14 @@ import { type CallStep, testCallerNames, type TestHistory } from './steps.js'
 export class OpeningCallsError extends TypeError {}
 
 /** The opening calls of one generated test (its first calls, such as a login), and the values from them that later calls reuse. */
-export interface OpeningSequence extends Pick<TestHistory, 'withOpeningValues'>, Pick<RequestConditions, 'headers'> {
+export interface OpeningCallSequence
+  extends Pick<TestHistory, 'withOpeningValues'>, Pick<CheckedRequestContext, 'headers'> {
   readonly steps: readonly CallStep[]
   /** The commands, such as a logout, that end a login session. They invalidate a cookie, or the token that is passed in their arguments. */
   readonly closingMethods: ReadonlySet<string>
 }
 
-interface OpeningRun extends Pick<RequestConditions, 'headers'> {
+interface OpeningRun extends Pick<CheckedRequestContext, 'headers'> {
   readonly steps: readonly CallStep[]
   /**
    * The strings and numbers in the arguments and results of the opening calls. They have the same order in each run, so an index identifies
@@ -66,7 +67,7 @@ interface OpeningValueUsage {
 const slotFillShare = { first: 0.92, later: 0.4 } as const
 
 /** Generates the opening calls (the first calls of a test, such as a login) that the author has defined for one version. */
-export class OpeningCalls {
+export class OpeningCallsGenerator {
   readonly #lineage: CheckedVersions
   readonly #pool: VersionCallPool
   #usage: OpeningValueUsage | undefined
@@ -81,7 +82,7 @@ export class OpeningCalls {
   }
 
   /** Returns the opening calls for a generated test that begins at the time `nowMs`. @throws OpeningCallsError */
-  async generateSequence(nowMs: number, random: Random): Promise<OpeningSequence> {
+  async generateSequence(nowMs: number, random: Random): Promise<OpeningCallSequence> {
     const { slots, closingMethods } = (this.#usage ??= await this.#findUsage())
     const { steps, values, headers } = await this.#run(nowMs, random)
     const firstSlots = [...slots.values()].flatMap(each => each.slice(0, 1))
@@ -146,7 +147,7 @@ export class OpeningCalls {
     const run = await this.#run(now, createSeededRandom(0))
     const moment = { now, seed: 0, caller: testCallerNames[0], headers: run.headers }
     const usage = { slots: new Map<string, readonly ArgumentSlot[]>(), closingMethods: new Set<string>() }
-    for (const pool of listMethodPools([this.#pool])) {
+    for (const pool of listMethodCallPools([this.#pool])) {
       const { slots, isClosing } = await findSlots(pool, run, moment)
       usage.slots.set(pool.method, slots)
       if (isClosing || (await changesCookies(pool, run, moment))) usage.closingMethods.add(pool.method)
@@ -155,7 +156,7 @@ export class OpeningCalls {
   }
 }
 
-function copyHeaders({ headers }: TestBrowser): Pick<RequestConditions, 'headers'> {
+function copyHeaders({ headers }: TestBrowser): Pick<CheckedRequestContext, 'headers'> {
   return [...headers].length === 0 ? {} : { headers: Object.fromEntries(headers) }
 }
 
@@ -163,7 +164,7 @@ function copyHeaders({ headers }: TestBrowser): Pick<RequestConditions, 'headers
 async function changesCookies(
   { method, calls }: MethodCallPool,
   { object, headers }: OpeningRun,
-  moment: RequestConditions
+  moment: CheckedRequestContext
 ): Promise<boolean> {
   const cookies = headers?.['cookie']?.split('; ')
   if (cookies === undefined) return false
@@ -176,7 +177,7 @@ async function changesCookies(
 async function findSlots(
   { method, calls, accepts }: MethodCallPool,
   { object, values }: OpeningRun,
-  moment: RequestConditions
+  moment: CheckedRequestContext
 ): Promise<{ readonly slots: readonly ArgumentSlot[]; readonly isClosing: boolean }> {
   async function tryCall(target: ReferenceObject, given: ArgumentList) {
     const before = target.state.copy()

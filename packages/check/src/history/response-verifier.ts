@@ -11,7 +11,7 @@ import {
   isErrorResponse,
   ReferenceObject,
   type CallResponse,
-  type RequestConditions
+  type CheckedRequestContext
 } from '../reference/reference-object.js'
 import type { ReferenceModel } from '../reference/reference-model.js'
 import { revisionOfVersion, type CheckedVersions } from '../versions.js'
@@ -195,7 +195,7 @@ export async function assertShadowRunConsistent(
   run: RecordedShadowRun,
   lineage: CheckedVersions,
   probes: readonly CheckedCall[],
-  moment: RequestConditions
+  moment: CheckedRequestContext
 ): Promise<void> {
   const definition = lineage.classes.get(run.revision)
   if (definition === undefined) return

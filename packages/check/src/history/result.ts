@@ -1,4 +1,4 @@
-import type { CheckCoverage } from '../coverage/gaps.js'
+import type { GeneratedTestCoverage } from '../coverage/gaps.js'
 import type { CheckViolation } from '../violation.js'
 import type { TestHistory } from './steps.js'
 
@@ -20,7 +20,7 @@ export interface HistoryResult {
   readonly lines: readonly TranscriptLine[]
   readonly calls: number
   readonly events: number
-  readonly coverage: CheckCoverage
+  readonly coverage: GeneratedTestCoverage
   /** The steps that actually ran, with their final arguments. Steps after a failure are omitted. */
   readonly ran: TestHistory
 }

@@ -3,7 +3,7 @@ import type { ReverseDefinition } from '@instar/simulator-runtime'
 import { isStatePreservingVersion } from '@instar/simulator-runtime/internal'
 import type { VersionCallPool } from '../arguments/call-pools.js'
 import { CoverageRecorder } from '../coverage/coverage-recorder.js'
-import { emptyCheckCoverage } from '../coverage/gaps.js'
+import { emptyTestCoverage } from '../coverage/gaps.js'
 import { DerivedUpgradeOracle } from '../derived/derived-upgrade-oracle.js'
 import { createViolationError, ViolationError } from '../violation.js'
 import type { SampleCallSource } from '../reference/equivalent-calls.js'
@@ -11,14 +11,14 @@ import {
   isErrorResponse,
   ReferenceObject,
   type CallResponse,
-  type RequestConditions
+  type CheckedRequestContext
 } from '../reference/reference-object.js'
 import { ReferenceModel, type RoundTrippedState } from '../reference/reference-model.js'
 import {
   classOfRevision,
   contractOfVersion,
+  findReverseTransformDefinition,
   hasCompleteState,
-  reverseDefinitionOf,
   revisionOfVersion,
   secondMemberId,
   type CheckedVersions
@@ -43,7 +43,7 @@ import {
   formatCheckedCall,
   formatResponseDifference
 } from '../reference/calls.js'
-import { formatExpectedStates, formatStoredStates, TrialWriteChecker } from './stored-state.js'
+import { formatExpectedStates, formatStoredStates, RollbackCompatibilityChecker } from './stored-state.js'
 
 interface HistoryRun {
   readonly lineage: CheckedVersions
@@ -80,7 +80,7 @@ class HistoryRunner {
   readonly #oracle: DerivedUpgradeOracle
   readonly #chooser: CallChooser
   readonly #coverage: CoverageRecorder
-  readonly #trialWrites: TrialWriteChecker
+  readonly #trialWrites: RollbackCompatibilityChecker
   readonly #references: ReferenceModels = { now: undefined, before: undefined }
   readonly #lines: TranscriptLine[] = []
   readonly #executedSteps: HistoryStep[] = []
@@ -106,7 +106,7 @@ class HistoryRunner {
       this.#reference.objectOf(revisionOfVersion(lineage, version))
     )
     this.#coverage = new CoverageRecorder(lineage)
-    this.#trialWrites = new TrialWriteChecker(stored)
+    this.#trialWrites = new RollbackCompatibilityChecker(stored)
   }
 
   async run(): Promise<HistoryResult> {
@@ -166,7 +166,9 @@ class HistoryRunner {
     if (step.event === 'upgrade') await this.#trialWrites.begin()
     const unreadable = step.event === 'rollBack' ? await this.#findUnreadableAfterRollback() : undefined
     const reverse =
-      step.event === 'rollBack' ? reverseDefinitionOf(lineage.versions[this.#lifecycle.current - 1]) : undefined
+      step.event === 'rollBack'
+        ? findReverseTransformDefinition(lineage.versions[this.#lifecycle.current - 1])
+        : undefined
     const { current } = this.#lifecycle
     await applyLifecycleEvent(step, {
       lineage,
@@ -221,7 +223,7 @@ class HistoryRunner {
     if (!this.#lifecycle.serves(planned.call.version)) return
     const step = await this.#chooser.chooseCaller(planned)
     const { beside, moment } = step
-    const writeBack = this.#oracle.createWriteBackChecker(step.call.version, this.#chooser.probes, moment)
+    const writeBack = this.#oracle.createWriteBackDataLossChecker(step.call.version, this.#chooser.probes, moment)
     const call = await this.#chooser.choose(step, writeBack)
     if ((await this.#preexistingFaults?.isFaulty(call, moment)) === true) return
     this.#executedSteps.push({ ...step, call })
@@ -386,7 +388,7 @@ export async function checkSpecificationInMemory({
   const chooser = new CallChooser(pools, history, version => reference?.objectOf(revisionOfVersion(lineage, version)))
   const result = (): HistoryResult => {
     const ran = { ...history, steps, probes: chooser.probes, isFixed: true }
-    return { lines, calls: 0, events: 0, coverage: emptyCheckCoverage, ran }
+    return { lines, calls: 0, events: 0, coverage: emptyTestCoverage, ran }
   }
   const note = async (what: string): Promise<void> => {
     const expected = showsStates && reference !== undefined ? await formatExpectedStates(lineage, reference) : ''
@@ -439,7 +441,7 @@ async function assertViewsLossless(
   rewritten: readonly RoundTrippedState[],
   reference: ReferenceModel,
   probes: readonly CheckedCall[],
-  moment: RequestConditions
+  moment: CheckedRequestContext
 ): Promise<void> {
   for (const probe of probes) {
     for (const { revision, side, object } of rewritten) {
@@ -479,7 +481,7 @@ class PreexistingFaults {
    * Runs a call, and returns whether the class broke its contract. Always returns false for the newest class: the author can still fix that
    * class, so its faults must fail the check.
    */
-  async isFaulty(call: CheckedCall, moment: RequestConditions): Promise<boolean> {
+  async isFaulty(call: CheckedCall, moment: CheckedRequestContext): Promise<boolean> {
     const revision = revisionOfVersion(this.#lineage, call.version)
     if (revision === this.#lineage.versions.length) return false
     const object =

@@ -2,8 +2,13 @@ import { canExtendSimulationChain, type SimulationModel } from '@instar/core'
 import { computeContractRevisions } from '@instar/simulator-runtime/internal'
 import type { ArgumentsPredicate } from '../arguments/nested-values.js'
 import type { Random } from '../random.js'
-import type { RequestConditions } from '../reference/reference-object.js'
-import { hasLosslessRollback, reverseDefinitionOf, type CheckedVersions, type VersionDefinitions } from '../versions.js'
+import type { CheckedRequestContext } from '../reference/reference-object.js'
+import {
+  findReverseTransformDefinition,
+  hasLosslessRollback,
+  type CheckedVersions,
+  type VersionDefinitions
+} from '../versions.js'
 import type { CheckedCall } from '../reference/calls.js'
 
 /**
@@ -23,7 +28,7 @@ export interface CallStep {
    * The call's time, seed and caller. The clock advances only at calls. It stands still during an event such as an upgrade, so that no data
    * expires during the event.
    */
-  readonly moment: RequestConditions
+  readonly moment: CheckedRequestContext
   readonly beside?: CheckedCall
   /** Whether this is one of the author's opening calls, such as a login. Its arguments are never replaced. */
   readonly isOpening?: boolean
@@ -37,7 +42,7 @@ export interface TestHistory {
   /** The time zone of the process. */
   readonly zone: string
   /** The time and the caller that the object sees before the test's first call. */
-  readonly first: RequestConditions
+  readonly first: CheckedRequestContext
   /** Commands of version 1 that build the initial state. They run in memory, and are not checked. */
   readonly setup: readonly CallStep[]
   readonly steps: readonly HistoryStep[]
@@ -102,7 +107,7 @@ export class VersionLifecycle {
         return (
           this.before === this.current - 1 &&
           this.before >= this.low &&
-          (reverseDefinitionOf(this.#versions[this.before]) !== undefined ||
+          (findReverseTransformDefinition(this.#versions[this.before]) !== undefined ||
             this.#canChainSimulations(this.before, this.high)) &&
           (hasLosslessRollback(this.#versions[this.current - 1]) || this.#hasNoPastStates(this.before))
         )
@@ -133,7 +138,8 @@ export class VersionLifecycle {
         break
       case 'rollBack':
         // A peer that rolls back with a reverse transform stops serving the newer version.
-        if (reverseDefinitionOf(this.#versions[this.current - 1]) !== undefined) this.high = this.before ?? this.high
+        if (findReverseTransformDefinition(this.#versions[this.current - 1]) !== undefined)
+          this.high = this.before ?? this.high
         this.current = this.before ?? this.current
         this.before = undefined
         break

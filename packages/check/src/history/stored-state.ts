@@ -13,10 +13,10 @@ import {
 import { ViolationError, type CheckViolation } from '../violation.js'
 import { areEqualValues, formatValueShort } from '../plain-values.js'
 import {
+  decodeStoredValue,
   formatEntryKey,
   formatStoredEntries,
   MemoryState,
-  toStoredValue,
   type StoredEntries
 } from '../reference/memory-state.js'
 import type { ReferenceModel } from '../reference/reference-model.js'
@@ -105,7 +105,7 @@ interface OldClass {
  * Finds entries that the new class wrote during the trial of a patch, and that the old class could not use after a rollback (§8). A patch
  * is an upgrade that keeps the contract.
  */
-export class TrialWriteChecker {
+export class RollbackCompatibilityChecker {
   readonly #stored: StoredStateReader
   #before: StoredEntries = new Map()
   /** Describes the first entry written by the new class that differs from what the old class would have written. */
@@ -150,9 +150,9 @@ export class TrialWriteChecker {
 }
 
 function isSameValue(a: Buffer, b: Buffer): boolean {
-  return a.equals(b) || areEqualValues(toStoredValue(a), toStoredValue(b))
+  return a.equals(b) || areEqualValues(decodeStoredValue(a), decodeStoredValue(b))
 }
 
 function formatStoredValue(bytes: Buffer): string {
-  return formatValueShort(toStoredValue(bytes))
+  return formatValueShort(decodeStoredValue(bytes))
 }

@@ -25,12 +25,12 @@ import { pickRandom } from '../random.js'
 import { formatCheckedCall } from '../reference/calls.js'
 import {
   contractOfVersion,
-  haveSameTypes,
-  reverseDefinitionOf,
+  findReverseTransformDefinition,
+  haveSameContractTypes,
   type CheckedVersions,
   type VersionDefinitions
 } from '../versions.js'
-import { introduceEvent, type NetworkEvent, type NetworkScenario, type NetworkStep } from './scenario.js'
+import { type NetworkEvent, type NetworkScenario, type NetworkStep, versionIntroductionEvent } from './scenario.js'
 import { atRestCallerName, formatNetworkTranscript, type NetworkTranscriptLine } from './network-transcript.js'
 
 export interface NetworkHistoryRun {
@@ -145,12 +145,14 @@ class NetworkRunner {
     const nodes = Object.fromEntries(names.map(name => [name, this.#addNode(name)]))
     this.#openNetwork = await createTestNetwork({ nodes, directory, onCall: call => this.#onNodeCall(call) })
     this.#network.slowShare = scenario.slowShare
-    const ahead = this.#checkedNodes.filter(node => scenario.isIntroduced && node.life.canApply(introduceEvent))
+    const ahead = this.#checkedNodes.filter(
+      node => scenario.isIntroduced && node.life.canApply(versionIntroductionEvent)
+    )
     const also = ahead.length === 0 ? '' : `, and serve version ${scenario.start + 1} too`
     this.#addTranscriptLine(`${specification.nodes.join(', ')} run version ${scenario.start}${also}`)
     for (const [name, ms] of Object.entries(scenario.clocksAheadMs))
       if (ms > 0) this.#addTranscriptLine(`the clock of ${name} is ${ms} ms ahead`)
-    for (const node of ahead) await node.switch(introduceEvent, this.#network)
+    for (const node of ahead) await node.switch(versionIntroductionEvent, this.#network)
   }
 
   #addNode(name: string): TestNodeInit {
@@ -230,8 +232,8 @@ class NetworkRunner {
     for (const node of this.#nodes.keys())
       for (const kind of ['restart', 'reconnect'] as const) await this.#applyEvent({ kind, node })
     for (const { name, life } of this.#checkedNodes)
-      while (life.high < highest && life.canApply(introduceEvent))
-        await this.#applyEvent({ kind: 'switch', node: name, step: introduceEvent })
+      while (life.high < highest && life.canApply(versionIntroductionEvent))
+        await this.#applyEvent({ kind: 'switch', node: name, step: versionIntroductionEvent })
     await this.#awaitQueues()
     await network.run(specification.restMs ?? defaultRestMs)
     // A queued call can be stuck, waiting for a version that its receiver does not serve yet. The network is then not at rest, so `atRest`
@@ -444,7 +446,7 @@ class CheckedNode {
       if (step.event === 'introduce') return object.introduce(life.high)
       if (step.event === 'upgrade') return object.upgrade(life.current)
       if (step.event === 'commit') return object.commit()
-      return object.rollBack(life.current, reverseDefinitionOf(this.versions[current - 1]) && 'transform')
+      return object.rollBack(life.current, findReverseTransformDefinition(this.versions[current - 1]) && 'transform')
     })
   }
 
@@ -456,7 +458,7 @@ class CheckedNode {
     const alike = all.filter(version => areSameContracts(contractOfVersion(this, version), contract))
     // Among the versions with the same methods, prefer those whose types also match. The versions before and after a derived upgrade often
     // have the same methods, and differ only in their types.
-    const same = alike.filter(version => haveSameTypes(contractOfVersion(this, version), contract))
+    const same = alike.filter(version => haveSameContractTypes(contractOfVersion(this, version), contract))
     return same.length > 0 ? same : alike
   }
 }

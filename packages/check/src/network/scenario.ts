@@ -38,7 +38,7 @@ const pausePatternsMs = [
 ]
 
 /** Generates a scenario. Each one leaves out some actions and faults, so that the remaining ones interact more often (swarm testing). */
-export function generateScenario(
+export function generateNetworkScenario(
   versions: VersionDefinitions,
   network: NetworkSpecification,
   random: Random
@@ -47,7 +47,8 @@ export function generateScenario(
   const start = pickRandom([1, previous, previous, versions.length], random)
   const isIntroduced = random() < 0.6
   const lives = new Map(network.nodes.map(name => [name, new VersionLifecycle({ versions }, start)]))
-  for (const life of lives.values()) if (isIntroduced && life.canApply(introduceEvent)) life.apply(introduceEvent)
+  for (const life of lives.values())
+    if (isIntroduced && life.canApply(versionIntroductionEvent)) life.apply(versionIntroductionEvent)
   for (const [name, versions] of Object.entries(network.others ?? {}))
     lives.set(name, new VersionLifecycle({ versions }))
   const skewMs = random() < 0.3 ? (network.clockSkewMs ?? 0) : 0
@@ -58,10 +59,10 @@ export function generateScenario(
   return { start, isIntroduced, slowShare: pickRandom([0, 0.1, 0.3, 0.5], random), clocksAheadMs, steps }
 }
 
-export const introduceEvent: LifecycleEvent = { event: 'introduce' }
+export const versionIntroductionEvent: LifecycleEvent = { event: 'introduce' }
 const upgradeEvent: LifecycleEvent = { event: 'upgrade', by: 1 }
 const switchEvents: readonly LifecycleEvent[] = [
-  introduceEvent,
+  versionIntroductionEvent,
   upgradeEvent,
   upgradeEvent,
   { event: 'rollBack' },
@@ -132,7 +133,7 @@ function generateEvents(
 }
 
 /** Simplifies a failed scenario. @param fails runs a variant, and returns the steps that ran if it fails in the same way */
-export async function shrinkScenario(
+export async function shrinkNetworkScenario(
   failed: NetworkScenario,
   fails: (scenario: NetworkScenario) => Promise<NetworkScenario | undefined>
 ): Promise<void> {

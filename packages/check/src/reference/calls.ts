@@ -1,5 +1,5 @@
 import { areEqualValues, formatValueDifference, formatValueInFull, formatValueShort } from '../plain-values.js'
-import { isErrorResponse, isNoPeersFailure, type CallResponse } from './reference-object.js'
+import { isErrorResponse, isPeerCallUnsupportedResponse, type CallResponse } from './reference-object.js'
 
 export interface CheckedCall {
   readonly version: number
@@ -43,7 +43,7 @@ export function formatResponseDifference(
  * unknown, so it matches any response.
  */
 export function areSameResponses(a: CallResponse, b: CallResponse): boolean {
-  if (isNoPeersFailure(a) || isNoPeersFailure(b)) return true
+  if (isPeerCallUnsupportedResponse(a) || isPeerCallUnsupportedResponse(b)) return true
   if (isErrorResponse(a) || isErrorResponse(b)) return isErrorResponse(a) && isErrorResponse(b) && a.code === b.code
   return areEqualValues(a.value, b.value)
 }

@@ -1,13 +1,13 @@
 import { createViolationError } from '../violation.js'
 import { areEqualValues, formatValueDifference, formatValueShort } from '../plain-values.js'
 import type { ExecutedCommand } from './specification-runner.js'
-import { isErrorResponse, type ReferenceObject, type RequestConditions } from './reference-object.js'
+import { type CheckedRequestContext, isErrorResponse, type ReferenceObject } from './reference-object.js'
 import type { MemoryState } from './memory-state.js'
 
 /** A call at one version that reproduces the effect of a call at a different version. */
 export type TranslatedCall = Pick<ExecutedCommand, 'method' | 'args' | 'result'>
 
-export type SampleCallSource = (target: EquivalentCallSearch) => readonly TranslatedCall[]
+export type SampleCallSource = (target: EquivalentCallSearchTarget) => readonly TranslatedCall[]
 
 /**
  * Searches for calls at the target version that reproduce a state change made at another version. Normally a shadow method (`$m`), which
@@ -18,7 +18,7 @@ export type SampleCallSource = (target: EquivalentCallSearch) => readonly Transl
  * `undefined`, and the responses of later versions cannot be predicted.
  */
 export async function findEquivalentCalls(
-  target: EquivalentCallSearch,
+  target: EquivalentCallSearchTarget,
   samples: SampleCallSource
 ): Promise<readonly ExecutedCommand[] | undefined> {
   if (areEqualValues(await target.reads(target.object.state), target.value)) return []
@@ -46,7 +46,7 @@ export async function toValidatedArguments(
 export async function runCallsOnCopy(
   from: ReferenceObject,
   calls: readonly TranslatedCall[],
-  moment: RequestConditions
+  moment: CheckedRequestContext
 ): Promise<readonly ExecutedCommand[] | undefined> {
   const object = from.copy()
   const executed: ExecutedCommand[] = []
@@ -67,11 +67,11 @@ export async function runCallsOnCopy(
   return executed
 }
 
-export interface EquivalentCallSearch {
+export interface EquivalentCallSearchTarget {
   readonly object: ReferenceObject
   readonly value: unknown
   readonly reads: (state: MemoryState) => Promise<unknown>
-  readonly moment: RequestConditions
+  readonly moment: CheckedRequestContext
   /** The calls that ran at the other version, and whose effect the search must reproduce. */
   readonly origin: readonly ExecutedCommand[]
 }
@@ -83,7 +83,7 @@ export interface EquivalentCallSearch {
 export async function assertCallsHaveSpecifiedEffect(
   executed: readonly ExecutedCommand[] | undefined,
   calls: readonly TranslatedCall[],
-  target: EquivalentCallSearch,
+  target: EquivalentCallSearchTarget,
   version: number
 ): Promise<void> {
   const what = `the code translates ${formatCallList(target.origin)} to ${formatCallList(calls) || 'no call'} at version ${version}`

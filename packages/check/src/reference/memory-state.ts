@@ -118,7 +118,7 @@ function createLayerAccess(
 }
 
 /** Decodes a value as JSON, the default encoding. Returns the raw bytes if the class uses another encoding. */
-export function toStoredValue(bytes: Buffer): unknown {
+export function decodeStoredValue(bytes: Buffer): unknown {
   try {
     return toDecodedStateValue(bytes)
   } catch {
@@ -133,5 +133,5 @@ export function formatEntryKey(key: ByteKey): string {
 }
 
 export function formatStoredEntries(entries: StoredEntries): string {
-  return formatValueShort(new Map([...entries].map(([key, value]) => [formatEntryKey(key), toStoredValue(value)])))
+  return formatValueShort(new Map([...entries].map(([key, value]) => [formatEntryKey(key), decodeStoredValue(value)])))
 }

@@ -11,7 +11,7 @@ import {
   type TranslatedCall
 } from './equivalent-calls.js'
 import { SpecificationRunner, type ExecutedCommand, type UpgradeSide } from './specification-runner.js'
-import { isErrorResponse, ReferenceObject, type CallResponse, type RequestConditions } from './reference-object.js'
+import { isErrorResponse, ReferenceObject, type CallResponse, type CheckedRequestContext } from './reference-object.js'
 import type { MemoryState } from './memory-state.js'
 import type { CheckedCall } from './calls.js'
 
@@ -193,7 +193,7 @@ export class ReferenceModel {
   /** Returns the correct response to a query, or `undefined` if the responses of its version cannot be predicted. */
   async predictResponse(
     { version, method, args }: CheckedCall,
-    moment: RequestConditions
+    moment: CheckedRequestContext
   ): Promise<CallResponse | undefined> {
     return this.#objects.get(this.revisionOf(version))?.call(method, args, moment)
   }
@@ -205,7 +205,7 @@ export class ReferenceModel {
    */
   async call(
     { version, method, args }: CheckedCall,
-    moment: RequestConditions,
+    moment: CheckedRequestContext,
     observed: ObservedCallsLookup = () => undefined
   ): Promise<CallResponse | undefined> {
     const revision = this.revisionOf(version)
@@ -243,7 +243,7 @@ export class ReferenceModel {
     revision: number,
     direction: -1 | 1,
     calls: readonly ExecutedCommand[] | undefined,
-    moment: RequestConditions,
+    moment: CheckedRequestContext,
     observed: ObservedCallsLookup
   ): Promise<void> {
     const next = this.#adjacentRevision(revision, direction)
@@ -291,7 +291,7 @@ export class ReferenceModel {
   async #forwardAcrossDerived(
     revision: number,
     calls: readonly ExecutedCommand[] | undefined,
-    moment: RequestConditions
+    moment: CheckedRequestContext
   ): Promise<readonly ExecutedCommand[] | undefined> {
     const [call, ...others] = calls ?? []
     const object = this.#objects.get(revision)

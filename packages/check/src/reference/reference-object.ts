@@ -2,8 +2,7 @@ import { CallError } from '@instar/core'
 import { decodeValue, encodeValue } from '@instar/simulator-runtime/codec'
 import type { Contract, ObjectContext, StateView } from '@instar/simulator-runtime'
 import {
-  allowUnawaited,
-  assertDeclaresHeaders,
+  assertHeadersOptionDeclared,
   authorErrorToCallError,
   type ClassMembers,
   ConfigResolver,
@@ -15,7 +14,8 @@ import {
   normaliseHeaderName,
   placeholderPeerId,
   RandomStream,
-  StagedHeaders,
+  StagedResponseHeaders,
+  suppressUnhandledCallRejection,
   toTestSeed,
   validateWithSchema,
   wrapPeerCallError
@@ -27,12 +27,12 @@ import { MemoryState } from './memory-state.js'
 const noPeersMessage = 'a history of one node reaches no peer'
 
 /** Creates the error with which every call to another peer fails in a generated test with a single node. */
-export function createNoPeersError(): CallError {
+export function createPeerCallUnsupportedError(): CallError {
   return new CallError('Unreachable', { message: noPeersMessage })
 }
 
 /** Whether a call has failed because the method calls another peer. Only a generated test with several nodes can verify such a call. */
-export function isNoPeersFailure(response: CallResponse): boolean {
+export function isPeerCallUnsupportedResponse(response: CallResponse): boolean {
   return isErrorResponse(response) && response.code === 'Failed' && response.message.includes(noPeersMessage)
 }
 
@@ -50,7 +50,7 @@ function memberListOf(definition: CheckedClass): MembershipSnapshot {
 }
 
 /** The time, the random seed and the caller of a request. Every version that handles the request sees the same values. */
-export interface RequestConditions {
+export interface CheckedRequestContext {
   readonly now: number
   readonly seed: number
   readonly caller: string
@@ -128,7 +128,7 @@ export class ReferenceObject {
   call(
     method: string,
     args: readonly unknown[],
-    moment: RequestConditions,
+    moment: CheckedRequestContext,
     browser?: TestBrowser
   ): Promise<CallResponse> {
     return captureCallResponse(this.#call(method, args, moment, browser))
@@ -137,7 +137,7 @@ export class ReferenceObject {
   async #call(
     name: string,
     args: readonly unknown[],
-    moment: RequestConditions,
+    moment: CheckedRequestContext,
     browser?: TestBrowser
   ): Promise<unknown> {
     const method = this.#definition.contract.methods[name]
@@ -149,7 +149,7 @@ export class ReferenceObject {
     )
     const run = async (state: StateView): Promise<unknown> => {
       try {
-        const staged = new StagedHeaders()
+        const staged = new StagedResponseHeaders()
         const result = await this.#run(name, valid, state, moment, staged)
         const head = staged.toResponseHead()
         browser?.receive(head, moment.now)
@@ -168,8 +168,8 @@ export class ReferenceObject {
     name: string,
     args: readonly unknown[],
     state: StateView,
-    moment: RequestConditions,
-    staged: StagedHeaders
+    moment: CheckedRequestContext,
+    staged: StagedResponseHeaders
   ): unknown {
     let created: RandomStream | undefined
     const stream = (): RandomStream => (created ??= new RandomStream(toTestSeed(moment.seed)))
@@ -195,8 +195,10 @@ export class ReferenceObject {
       ...createHeaderMethods(facade, moment, staged),
       peer: (peer, contract) =>
         createContractStub(contract, name =>
-          allowUnawaited(
-            Promise.reject(wrapPeerCallError(createNoPeersError(), { facade, peer, contract, name }) as Error)
+          suppressUnhandledCallRejection(
+            Promise.reject(
+              wrapPeerCallError(createPeerCallUnsupportedError(), { facade, peer, contract, name }) as Error
+            )
           )
         ),
       // Ignore the calls that the object queues for other peers, because they cannot affect this object.
@@ -216,20 +218,20 @@ export class ReferenceObject {
 
 function createHeaderMethods(
   facade: FacadeCode,
-  { headers = {} }: RequestConditions,
-  staged: StagedHeaders
+  { headers = {} }: CheckedRequestContext,
+  staged: StagedResponseHeaders
 ): Pick<ObjectContext, 'header' | 'setHeader' | 'redirect'> {
   return {
     header(name) {
-      assertDeclaresHeaders(facade, 'ctx.header')
+      assertHeadersOptionDeclared(facade, 'ctx.header')
       return new Map(Object.entries(headers)).get(normaliseHeaderName(name))
     },
     setHeader(name, value) {
-      assertDeclaresHeaders(facade, 'ctx.setHeader')
+      assertHeadersOptionDeclared(facade, 'ctx.setHeader')
       staged.set(name, value)
     },
     redirect(url, status) {
-      assertDeclaresHeaders(facade, 'ctx.redirect')
+      assertHeadersOptionDeclared(facade, 'ctx.redirect')
       staged.redirect(url, status)
     }
   }

@@ -4,7 +4,7 @@ import { fileURLToPath, pathToFileURL } from 'node:url'
 import { InstarError } from '@instar/core'
 import { forkConfined, listModuleLookupPaths } from '@instar/simulator-runtime/confinement'
 import {
-  formatTestPath,
+  formatGeneratedTestId,
   type GeneratedTest,
   type GeneratedTestResult,
   type HistoryChecker
@@ -98,7 +98,7 @@ export class WorkerHistoryChecker implements HistoryChecker {
     this.#pendingReply = Promise.withResolvers()
     const timer = setTimeout(() => {
       this.#fail(
-        `The code under check did not finish history ${formatTestPath(unit)} within ${testTimeoutMs} ms. If a method cannot handle large numbers, limit them in its validator, or with assume in defineCalls.`
+        `The code under check did not finish history ${formatGeneratedTestId(unit)} within ${testTimeoutMs} ms. If a method cannot handle large numbers, limit them in its validator, or with assume in defineCalls.`
       )
       this.#worker.process.kill('SIGKILL')
     }, testTimeoutMs)

@@ -1,7 +1,7 @@
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
-import type { AssetsInit, BuiltBundle, ModuleMetadata } from '@instar/bundler'
+import type { AddAssetsToBundleInit, BuiltBundle, ModuleMetadata } from '@instar/bundler'
 import { classesAtVersion, InstarError, noServiceClassName, type CodeRef, type VersionLog } from '@instar/core'
 import { bundleFolderOf } from '@instar/node/control'
 import { stripUpgradeCode, type BuiltClass } from '@instar/planner'
@@ -40,7 +40,7 @@ export async function toBuiltClass(
   entry: string,
   path: string,
   inspected: Promise<ModuleMetadata>,
-  options: Pick<AssetsInit, 'forDebugger' | 'onSource' | 'onFolder'> = {}
+  options: Pick<AddAssetsToBundleInit, 'forDebugger' | 'onSource' | 'onFolder'> = {}
 ): Promise<BuiltClass> {
   try {
     const facts = await inspected
@@ -66,7 +66,7 @@ export async function toBuiltClass(
 }
 
 /** Reads the classes of published versions from the bundles of the local peer, so that a command does not need the source code of old versions. */
-export class PublishedClasses {
+export class PublishedClassLoader {
   readonly #log: VersionLog
   readonly #dataDirectory: string
   readonly #fetch: ((bundle: string) => Promise<void>) | undefined

@@ -11,13 +11,13 @@ import {
   noServiceClassName,
   omitUndefined,
   type Token,
-  withRequiredRuntime
+  withMinimumInstarVersion
 } from '@instar/core'
 import { createFirstPeerIdentity, storeProgramFiles, writeGenesisSeed } from '@instar/node/control'
 import {
   assertCalledContractsServed,
+  assertMigrationStepOrder,
   assertNoRemovedFeature,
-  assertStepOrder,
   createUnknownContractError,
   hashContract,
   type BuiltClass
@@ -76,11 +76,11 @@ export function buildGenesis(init: GenesisInit): BuiltGenesis {
     })
     assertNoRemovedFeature(entry, { ...facts, program: builtProgram?.program, back: 'none' })
     assertNoSecrets(builtProgram, init.public)
-    assertStepOrder(builtProgram?.steps ?? {})
+    assertMigrationStepOrder(builtProgram?.steps ?? {})
     classes.push({ ...module, calls })
   }
   const descriptor = (network: string): Descriptor =>
-    withRequiredRuntime({
+    withMinimumInstarVersion({
       format: 1,
       network,
       version: 1,

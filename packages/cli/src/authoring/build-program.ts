@@ -57,7 +57,7 @@ export async function buildProgram(facts: ProgramMetadata, module: string): Prom
  * from `folder`.
  * @throws InstarError `BundleBuildFailed`
  */
-export async function buildProgramFolder(earlier: Program, folder: string): Promise<BuiltProgram> {
+export async function buildProgramFromFolder(earlier: Program, folder: string): Promise<BuiltProgram> {
   const read = await readPublicFiles(folder)
   const [platform = 'any'] = Object.keys(earlier.files)
   const program = { ...earlier, files: { [platform]: read.bundle } }

@@ -9,7 +9,7 @@ import {
   requiredSoakMs,
   stripFullStop,
   versionEntryOf,
-  withRequiredRuntime
+  withMinimumInstarVersion
 } from '@instar/core'
 import type { Io } from '../io.js'
 import type { UpgradeOptions } from '../options/upgrade.js'
@@ -28,7 +28,7 @@ export async function buildInstarUpdate(
   options: UpgradeOptions & { readonly title?: string },
   io: Io
 ): Promise<ProposedUpgrade> {
-  const { effectiveAdmissionRules, nextVersionFields, createProposal } = await import('@instar/signer')
+  const { effectiveAdmissionRules, buildNextDescriptorHeader, createProposal } = await import('@instar/signer')
   const archives: InstarArchive[] = []
   for (const path of paths) archives.push(await loadArchive(resolve(io.cwd, path)))
   const release = archives[0]?.release ?? ''
@@ -46,9 +46,9 @@ export async function buildInstarUpdate(
     deadlineSpreadMs: options.deadlineSpread
   }
   const stableMs = Math.max(options.stable, requiredSoakMs(strategy))
-  const descriptor = withRequiredRuntime({
+  const descriptor = withMinimumInstarVersion({
     format: 1,
-    ...nextVersionFields(trusted),
+    ...buildNextDescriptorHeader(trusted),
     title: options.title ?? `Instar ${release}`,
     notes: options.notes,
     createdAt: new Date(nowMs).toISOString(),

@@ -28,28 +28,28 @@ import { withControlClient } from '../control/connect.js'
 import { writeAtomically } from '../files.js'
 import { type Io, resolveKeystoreFolder } from '../io.js'
 import { type PeerCommandOptions, resolveDataDirectory } from '../options/global.js'
-import type { ProgramCommandSettings } from '../options/program.js'
+import type { ProgramCliSettings } from '../options/program.js'
 import type { UpgradeOptions } from '../options/upgrade.js'
-import { buildClass, PublishedClasses } from './build-class.js'
+import { buildClass, PublishedClassLoader } from './build-class.js'
 import {
   assertCanBuildNextVersion,
   fetchVerifiedTrust,
   writeProposal,
   type VerifiedTrust
 } from '../trust/fetch-trust.js'
-import { assertNoSecrets, buildProgramFolder } from './build-program.js'
+import { assertNoSecrets, buildProgramFromFolder } from './build-program.js'
 import { buildSchedule, validateScheduleFeasibility } from './build-schedule.js'
 import { copyCheckRecords, describeFailedChecks } from './check-record.js'
 import { computeProgramFileChanges, formatProgramFileChanges } from './file-changes.js'
 import { assertNoPrivateFolderInside, resolveProgramSettings } from './program-folder.js'
 import { buildProgramFromImages, classifySourceArgument } from './program-images.js'
 import { listSchedulingFunctionRefs } from './schedule-code.js'
-import { assertMigrationsNotOmitted, listPreviouslyShippedSteps } from './step-files.js'
+import { assertMigrationsOptionNotOmitted, listStepFilesInEarlierRelease } from './step-files.js'
 
 /** The local peer's view of the network (its versions, trust documents and peers), from which a command builds a release. */
 export interface AuthoringContext extends PlannerContext {
   readonly trust: VerifiedTrust
-  readonly published: PublishedClasses
+  readonly published: PublishedClassLoader
 }
 
 export interface ProposedUpgrade extends ReleaseDraft {
@@ -79,7 +79,7 @@ export interface BuildUpgradeOptions extends UpgradeOptions, SourceVersionOption
   readonly workplace: ImageBuildContext
   readonly keys?: string
   readonly public?: readonly string[]
-  readonly program?: ProgramCommandSettings
+  readonly program?: ProgramCliSettings
 }
 
 /**
@@ -120,7 +120,7 @@ export function readAuthoringContext(options: PeerCommandOptions, io: Io): Promi
   return withControlClient(options, io, async client => {
     const trust = await fetchVerifiedTrust(client, io.now())
     const { log } = trust
-    const published = new PublishedClasses(log, resolveDataDirectory(options, io), bundle =>
+    const published = new PublishedClassLoader(log, resolveDataDirectory(options, io), bundle =>
       withControlClient(options, io, patient => maybeFetchBundle(patient, bundle, options.timeout, io), 'endless')
     )
     const status = await client.wholeStatus()
@@ -152,16 +152,19 @@ export async function buildNextVersion(
     async function readModule(): Promise<BuiltClass> {
       const module = await buildClass(path)
       assertNoSecrets(module.builtProgram, options.public)
-      if (module.builtProgram !== undefined) assertMigrationsNotOmitted(module.builtProgram, view.log, entry)
+      if (module.builtProgram !== undefined) assertMigrationsOptionNotOmitted(module.builtProgram, view.log, entry)
       return module
     }
     async function readProgram(earlier: Program | undefined): Promise<BuiltProgram> {
       const built = await (kind === 'folder'
-        ? buildProgramFolder(resolveProgramSettings(entry, given, earlier), path)
+        ? buildProgramFromFolder(resolveProgramSettings(entry, given, earlier), path)
         : buildProgramFromImages(source, { ...options, privateFolders, given, earlier }))
       assertNoSecrets(built, options.public)
-      if (given.migrations === undefined) assertMigrationsNotOmitted(built, view.log)
-      return { ...built, shipped: await listPreviouslyShippedSteps(built, earlier, resolveDataDirectory(options, io)) }
+      if (given.migrations === undefined) assertMigrationsOptionNotOmitted(built, view.log)
+      return {
+        ...built,
+        shipped: await listStepFilesInEarlierRelease(built, earlier, resolveDataDirectory(options, io))
+      }
     }
     if (kind === 'module' && from === undefined && Object.keys(given).length > 0)
       throw new InstarError(

@@ -83,7 +83,7 @@ function describeCheckRecord(className: string, record: UpgradeCheckRecord | und
 /**
  * Reports for each upgraded class whether `instar upgrade check` has tested it. Skips new classes. @param folder the folder of the proposal
  */
-export function describeUpgradeChecks(
+export function describeUpgradeCheckResults(
   { classes }: Descriptor,
   folder: string,
   cwd: string

@@ -6,7 +6,7 @@ import { readFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import {
   classesAtVersion,
-  findReplacedBundle,
+  findBundleInEarlierRelease,
   formatCount,
   ignoreMissingFile,
   listProcessBundles,
@@ -22,7 +22,7 @@ import { maybeFetchBundle } from '../control/bundle-copies.js'
 import { withControlClient } from '../control/connect.js'
 import type { CommandOutput, Io } from '../io.js'
 import { type PeerCommandOptions, resolveDataDirectory } from '../options/global.js'
-import { fetchTrustWithOptionalVersions } from '../trust/fetch-trust.js'
+import { fetchTrustAllowingNoVersions } from '../trust/fetch-trust.js'
 
 const changeKinds = ['added', 'changed', 'removed'] as const
 
@@ -115,7 +115,7 @@ export async function computeProgramFileChanges(
         })
         continue
       }
-      const base = before && findReplacedBundle(before, files)
+      const base = before && findBundleInEarlierRelease(before, files)
       const old = base === undefined ? undefined : await find(base)
       const isLost = base !== undefined && old === undefined
       const warning = isLost ? `NOT compared, because no connected peer has the files of version ${start}.` : undefined
@@ -126,7 +126,7 @@ export async function computeProgramFileChanges(
 }
 
 /** Like {@link computeProgramFileChanges}, but reads the new bundles from the folder of a proposal. @param path the file of the proposal */
-export async function computeProposalFileChanges(
+export async function computeProgramFileChangesFromProposal(
   proposal: Proposal,
   path: string,
   options: PeerCommandOptions,
@@ -136,9 +136,12 @@ export async function computeProposalFileChanges(
   const { descriptor } = proposal.change
   const programFiles = []
   for (const bundle of programBundlesOf(descriptor))
-    programFiles.push({ bundle, manifest: await findManifestWithId(join(dirname(path), 'bundles', bundle), bundle) })
+    programFiles.push({
+      bundle,
+      manifest: await findManifestWithExpectedId(join(dirname(path), 'bundles', bundle), bundle)
+    })
   if (programFiles.length === 0) return []
-  const { log } = await withControlClient(options, io, client => fetchTrustWithOptionalVersions(client, io.now()))
+  const { log } = await withControlClient(options, io, client => fetchTrustAllowingNoVersions(client, io.now()))
   return computeProgramFileChanges({ descriptor, log, programFiles }, options, io)
 }
 
@@ -167,7 +170,7 @@ async function loadManifestBytes(folder: string, id: string): Promise<Buffer | u
 }
 
 /** Reads the manifest in the folder of a bundle. Returns undefined if it is missing or invalid, or if its hash is not `id`. */
-export async function findManifestWithId(folder: string, id: string): Promise<BundleManifest | undefined> {
+export async function findManifestWithExpectedId(folder: string, id: string): Promise<BundleManifest | undefined> {
   const bytes = await loadManifestBytes(folder, id)
   const parsed = bytes && parseBundleManifest(bytes)
   return parsed?.verdict === 'accept' ? parsed.value : undefined

@@ -1,15 +1,20 @@
 import {
   describeUngroupedReplicas,
+  type DownLimitGroup,
   formatCount,
   formatShortPeerIds,
-  type LimitedGroup,
   type RemotePeerAttributes
 } from '@instar/core'
 import { wait } from '@instar/scheduler'
-import { estimateTrialMs, type PlannedPeer, type RollOutSimulationInit, type WaitDecision } from './planned-peer.js'
+import {
+  estimateTrialMs,
+  type RollOutSimulationInit,
+  type SimulatedRollOutPeer,
+  type WaitDecision
+} from './planned-peer.js'
 
 interface CountedGroup {
-  readonly group: LimitedGroup
+  readonly group: DownLimitGroup
   readonly index: number
   /**
    * The members that are down, because they are unreachable or on trial. They are in the same order as in the group. The next call of
@@ -27,7 +32,7 @@ export class SimulatedGroupLimits {
   constructor(
     { groups, others = [] }: RollOutSimulationInit,
     peers: readonly RemotePeerAttributes[],
-    planned: ReadonlyMap<string, PlannedPeer>
+    planned: ReadonlyMap<string, SimulatedRollOutPeer>
   ) {
     const reachable = new Set([...peers.filter(each => each.reachable), ...others].map(each => each.peer))
     // While one member stays on its version, no other member is the last to upgrade.
@@ -56,7 +61,7 @@ export class SimulatedGroupLimits {
    * Returns the reason why one of the peer's groups keeps the peer from upgrading now, or undefined if no group does. The schedule may
    * require an approval before the last member of a group upgrades. For that member, this method also simulates the approval.
    */
-  findWait(planned: PlannedPeer, nowMs: number): WaitDecision | undefined {
+  findWait(planned: SimulatedRollOutPeer, nowMs: number): WaitDecision | undefined {
     const { beforeLast } = planned.upgrade.schedule
     for (const { counted } of this.#byPeer.get(planned.peer) ?? []) {
       const { limit } = counted.group
@@ -75,7 +80,7 @@ export class SimulatedGroupLimits {
   }
 
   /** Begins the upgrade of a peer. The peer counts as down until its trial ends. */
-  beginUpgrade(planned: PlannedPeer, nowMs: number): void {
+  beginUpgrade(planned: SimulatedRollOutPeer, nowMs: number): void {
     const { peer } = planned
     planned.startMs = nowMs
     planned.endMs = nowMs + estimateTrialMs(planned)

@@ -34,15 +34,15 @@ import {
   hourMs,
   isActiveInRollOut,
   simulatedIdleMsMax,
-  type PlannedPeer,
   type RollOutSimulationInit,
+  type SimulatedRollOutPeer,
   type WaitDecision
 } from './planned-peer.js'
 import { WaveTracker } from './wave-tracker.js'
 
 /** A first-in, first-out queue of peers. */
 interface Queue {
-  readonly peers: PlannedPeer[]
+  readonly peers: SimulatedRollOutPeer[]
   nextIndex: number
 }
 
@@ -50,7 +50,7 @@ interface Queue {
  * A queue of similar peers that the waves already allow to upgrade. `wait` and `isLimited` say why the queue is blocked. They are copied
  * from the last of its peers that had to wait.
  */
-interface EligibleQueue extends Queue, Pick<PlannedPeer, 'wait' | 'isLimited'> {
+interface EligibleQueue extends Queue, Pick<SimulatedRollOutPeer, 'wait' | 'isLimited'> {
   /** The strategy's conditions other than its waves, such as a maintenance window. Undefined if the strategy consists only of waves. */
   readonly conditions: Strategy | undefined
   /** The earliest time at which `conditions` must be evaluated again. */
@@ -71,10 +71,10 @@ interface ScheduleAlternative {
  */
 const recountsMax = 1000
 
-/** Simulates a roll-out in about linear time. It writes its results, such as start times, into the {@link PlannedPeer} objects that it is given. */
+/** Simulates a roll-out in about linear time. It writes its results, such as start times, into the {@link SimulatedRollOutPeer} objects that it is given. */
 export class LargeRollOutSimulation {
   readonly #init: RollOutSimulationInit
-  readonly #planned: ReadonlyMap<string, PlannedPeer>
+  readonly #planned: ReadonlyMap<string, SimulatedRollOutPeer>
   readonly #limits: SimulatedGroupLimits
   readonly #alternatives: ScheduleAlternative[] = []
   readonly #samples: readonly PeerSample[]
@@ -95,7 +95,7 @@ export class LargeRollOutSimulation {
   constructor(
     init: RollOutSimulationInit,
     peers: readonly RemotePeerAttributes[],
-    planned: ReadonlyMap<string, PlannedPeer>
+    planned: ReadonlyMap<string, SimulatedRollOutPeer>
   ) {
     this.#init = init
     this.#planned = planned
@@ -129,7 +129,7 @@ export class LargeRollOutSimulation {
   async run(): Promise<boolean> {
     while (this.#nowMs < Infinity && !this.#isAborted) {
       this.#endTrials()
-      const begun: PlannedPeer[] = []
+      const begun: SimulatedRollOutPeer[] = []
       for (const alternative of this.#alternatives) {
         if (this.#nowMs < alternative.readyMs) continue
         this.#enqueueEligiblePeers(alternative)
@@ -151,7 +151,7 @@ export class LargeRollOutSimulation {
     return this.#planned.has(facts.peer) ? 'waiting' : 'passed'
   }
 
-  #sampleOf({ peer }: PlannedPeer): PeerSample {
+  #sampleOf({ peer }: SimulatedRollOutPeer): PeerSample {
     return this.#sampleByPeer.get(peer) as PeerSample
   }
 
@@ -175,7 +175,7 @@ export class LargeRollOutSimulation {
 
   #enqueueEligiblePeers({ strategy, line, queues }: ScheduleAlternative): void {
     line.advance((peer, waveIndex, reason) => {
-      const planned = this.#planned.get(peer) as PlannedPeer
+      const planned = this.#planned.get(peer) as SimulatedRollOutPeer
       if (planned.startMs < Infinity) return
       if (reason !== undefined) planned.wait = wait(reason)
       const key = `${waveIndex} ${this.#sampleOf(planned).kind} ${this.#limits.groupsKeyOf(peer)}`
@@ -192,7 +192,7 @@ export class LargeRollOutSimulation {
   }
 
   /** Starts the upgrades of the peers in a queue, until it reaches a peer that must wait. Adds the started peers to `begun`. */
-  async #drain(queue: EligibleQueue, begun: PlannedPeer[]): Promise<void> {
+  async #drain(queue: EligibleQueue, begun: SimulatedRollOutPeer[]): Promise<void> {
     const { conditions } = queue
     for (let next = headOf(queue); next !== undefined; next = queue.peers[++queue.nextIndex]) {
       if (next.startMs < Infinity) continue
@@ -214,7 +214,7 @@ export class LargeRollOutSimulation {
     }
   }
 
-  #evaluateConditions(conditions: Strategy, planned: PlannedPeer): Promise<WaitDecision | undefined> {
+  #evaluateConditions(conditions: Strategy, planned: SimulatedRollOutPeer): Promise<WaitDecision | undefined> {
     const { version } = this.#init
     const own = this.#sampleOf(planned)
     const countPeers = () =>
@@ -251,7 +251,11 @@ export class LargeRollOutSimulation {
    * Returns the time at which to evaluate these parts of a schedule again. If the result is the current time, they are evaluated in the
    * next round of the simulation.
    */
-  #computeRecheckMs({ untilMs = 0 }: WaitDecision, parts: readonly SimpleStrategy[], planned: PlannedPeer): number {
+  #computeRecheckMs(
+    { untilMs = 0 }: WaitDecision,
+    parts: readonly SimpleStrategy[],
+    planned: SimulatedRollOutPeer
+  ): number {
     const nowMs = this.#nowMs
     if (untilMs > nowMs) return untilMs
     // If parts are combined with `and`, and the wait of one part has no end time, the combined wait has none either. So compute the
@@ -300,16 +304,16 @@ export class LargeRollOutSimulation {
   }
 }
 
-function earliestMs(part: SimpleStrategy, { readyMs, facts }: PlannedPeer): number {
+function earliestMs(part: SimpleStrategy, { readyMs, facts }: SimulatedRollOutPeer): number {
   if (part.type === 'gradual') return readyMs + Math.floor(facts.place * part.overMs)
   return 'time' in part ? Date.parse(part.time) : 0
 }
 
-function headOf({ peers, nextIndex }: Queue): PlannedPeer | undefined {
+function headOf({ peers, nextIndex }: Queue): SimulatedRollOutPeer | undefined {
   return peers[nextIndex]
 }
 
-function copyWait(queue: EligibleQueue, planned: PlannedPeer): void {
+function copyWait(queue: EligibleQueue, planned: SimulatedRollOutPeer): void {
   if (queue.wait === undefined) return
   planned.wait = queue.wait
   planned.isLimited = queue.isLimited

@@ -12,8 +12,8 @@ import {
   computeRollOutPosition,
   describeClassUpgrade,
   type Descriptor,
+  findClassLineage,
   findClassUpgrade,
-  findLineage,
   formatDuration,
   formatShortPeerIds,
   formatSize,
@@ -21,17 +21,17 @@ import {
   InstarError,
   type InstarUpdate,
   isLaterRelease,
+  isMoreThanOneMinorVersionAhead,
+  lacksUpgradeToRepairVersion,
   listChannelUpgradePath,
   listDatabaseVolumes,
-  listLimitedGroups,
+  listDownLimitGroups,
   lowestServableVersion,
   missesVersion,
   omitUndefined,
-  repairLacksUpgrade,
   satisfiesRuntime,
   serviceTraitsOf,
   shortenPeerId,
-  skipsReleaseSeries,
   sourceVersionOf,
   sourceVersionsOf,
   takesPartInRollOut,
@@ -58,7 +58,7 @@ import { formatVersionRange, peerRowsMax } from '../output/status-text.js'
 import { sharedScheduleSandbox } from './build-schedule.js'
 import { listSchedulingFunctionRefs } from './schedule-code.js'
 import { formatRollOutPlan, simulateRollOut, type RollOutPlan } from './simulate-roll-out.js'
-import { listNewRequirements } from './requirements.js'
+import { listNewPeerRequirements } from './requirements.js'
 
 /** What an upgrade will probably do at each peer, according to what the local peer knows now. */
 export interface UpgradePlan {
@@ -178,7 +178,7 @@ export async function planUpgrade(
       ...listDatabaseWarnings(descriptor),
       ...(status.joined ? (status.warnings ?? []) : [])
     ],
-    requirements: listNewRequirements(log, descriptor),
+    requirements: listNewPeerRequirements(log, descriptor),
     blockers: [...tooOld, ...listNetworkBlockers(status, descriptor.supersedes)]
   }
 }
@@ -188,7 +188,7 @@ function describeUpdateOutcomes({ release }: InstarUpdate, members: readonly Kno
   const byOutcome = Map.groupBy(members, ({ instar, selfUpdate, asks }) => {
     if (!isLaterRelease(release, instar)) return `Already on Instar ${instar}`
     if (selfUpdate === undefined) return `Not opted in, so staying on Instar ${instar}`
-    return `Updating from Instar ${instar}${asks ? " after its operator's approval" : ''}, ${skipsReleaseSeries(release, instar) ? 'but only through updates to the series in between' : 'with one restart of the service'}`
+    return `Updating from Instar ${instar}${asks ? " after its operator's approval" : ''}, ${isMoreThanOneMinorVersionAhead(release, instar) ? 'but only through updates to the series in between' : 'with one restart of the service'}`
   })
   return [...byOutcome].map(([outcome, peers]) => `${outcome}: ${formatShortPeerIds(peers.map(each => each.peer))}.`)
 }
@@ -235,7 +235,7 @@ async function planRollOut(
   if (missing !== undefined)
     return { waves: [], approvals: [], warnings: [`The waves cannot be shown without the code of ${missing.entry}.`] }
   const peers = members.map(({ peer, class: name, channel, groups, labels, running, reachable, asks }) => {
-    const found = findLineage(log, name, running)
+    const found = findClassLineage(log, name, running)
     const lineage = found && { ...found, ran: [running], channel }
     const facts = {
       peer,
@@ -259,7 +259,7 @@ async function planRollOut(
   const replicas = peers.filter(each => serviceTraitsOf(each.upgrade).isReplicated).map(each => each.facts)
   const groups = [...Map.groupBy(replicas, each => each.class)]
     .map(([name, cluster]) => [...cluster, ...others.filter(each => each.class === name)].map(each => each.peer))
-    .reduce(listLimitedGroups, [...effectiveAdmissionRules(init.trusted).groups.values()])
+    .reduce(listDownLimitGroups, [...effectiveAdmissionRules(init.trusted).groups.values()])
   return simulateRollOut({
     version,
     nowMs: init.nowMs,
@@ -275,7 +275,7 @@ async function planRollOut(
 }
 
 function planPeer(peer: KnownMember, log: VersionLog, { version, runtime, reverts }: Descriptor): PeerPlan {
-  const found = findLineage(log, peer.class, peer.running)
+  const found = findClassLineage(log, peer.class, peer.running)
   const lineage = found === undefined ? undefined : { ...found, ran: [peer.running], channel: peer.channel }
   const upgrade = lineage === undefined ? undefined : findClassUpgrade(log, lineage, version)
   const low = peer.served?.[0] ?? peer.running
@@ -289,7 +289,7 @@ function planPeer(peer: KnownMember, log: VersionLog, { version, runtime, revert
   ]
   const { peer: id, class: className, running } = peer
   const place = { peer: id, class: className, running: versionInUse(log, running, peer.instar) }
-  if (lineage !== undefined && repairLacksUpgrade(log, lineage, running, version)) {
+  if (lineage !== undefined && lacksUpgradeToRepairVersion(log, lineage, running, version)) {
     const servesAfter = [low, reverts === undefined ? running : version] as const
     const will = reverts === undefined ? 'stay' : 'revert'
     const losesData = reverts === 'snapshot' && classesAtVersion(log, running).get(peer.class)?.program !== undefined

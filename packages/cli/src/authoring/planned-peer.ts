@@ -1,10 +1,10 @@
 import {
   fullTextOf,
-  requiredCaughtUpMs,
+  requiredHealthyDurationMs,
   waveOverheadMs,
   type ClassUpgrade,
   type CodeRef,
-  type LimitedGroup,
+  type DownLimitGroup,
   type LocalPeerAttributes,
   type RemotePeerAttributes,
   type ScheduleDecision,
@@ -26,7 +26,7 @@ export interface RollOutSimulationInit {
   readonly peers: ReadonlyArray<{ readonly facts: RemotePeerAttributes; readonly upgrade: Upgrade | undefined }>
   /** The live members that `peers` leaves out, such as those of other channels. They are up, and so count against no limit. */
   readonly others?: ReadonlyArray<{ readonly peer: string; readonly getsRelease: boolean }>
-  readonly groups: readonly LimitedGroup[]
+  readonly groups: readonly DownLimitGroup[]
   /** Runs an author's scheduling function. */
   readonly decide: (code: CodeRef, inputs: ScheduleInputs) => Promise<ScheduleDecision>
   /** In a large network, aborting this signal ends the simulation at the next run of a scheduling function. */
@@ -40,7 +40,7 @@ export type WaitDecision = Extract<ScheduleDecision, { decision: 'wait' }>
  * A reachable peer that has to upgrade in a simulated roll-out. Its times are on the simulated wall clock. `startMs` and `endMs` are
  * Infinity until its wave begins.
  */
-export interface PlannedPeer {
+export interface SimulatedRollOutPeer {
   readonly peer: string
   readonly facts: RemotePeerAttributes
   readonly upgrade: Upgrade
@@ -67,8 +67,8 @@ export function isActiveInRollOut({ reachable, isBlocked }: RemotePeerAttributes
 }
 
 /** Estimates the time from the start of a peer's upgrade until the other peers learn that it has committed. */
-export function estimateTrialMs({ upgrade }: PlannedPeer): number {
-  return waveOverheadMs + Math.max(upgrade.stableMs, requiredCaughtUpMs(upgrade))
+export function estimateTrialMs({ upgrade }: SimulatedRollOutPeer): number {
+  return waveOverheadMs + Math.max(upgrade.stableMs, requiredHealthyDurationMs(upgrade))
 }
 
 /** The inputs of a schedule that are the same for all peers. They omit the fields about the peer that evaluates the schedule. */
@@ -80,7 +80,7 @@ export type SharedScheduleInputs = Omit<ScheduleInputs, 'self' | 'approved' | 's
  */
 export async function evaluatePeerSchedule(
   strategy: Strategy,
-  planned: PlannedPeer,
+  planned: SimulatedRollOutPeer,
   view: SharedScheduleInputs,
   decide: RollOutSimulationInit['decide']
 ): Promise<WaitDecision | undefined> {

@@ -4,9 +4,9 @@ import { InstarError, mayBeUndeclaredWorker, omitUndefined, type Program, valida
 import { isInsideFolder } from '@instar/node/control'
 import { generatedProgramClassName, type BuiltClass, type BuiltProgram } from '@instar/planner'
 import { isFolder } from '../files.js'
-import type { ProgramCommandSettings } from '../options/program.js'
+import type { ProgramCliSettings } from '../options/program.js'
 import { inspectClassBundle } from './build-class.js'
-import { buildProgramFolder } from './build-program.js'
+import { buildProgramFromFolder } from './build-program.js'
 
 // An author can release a program as a plain folder, without writing a module. Instar then generates the module for version 1. That module
 // declares no routes, so the peer forwards every request to the program. If a later release is also a plain folder, it inherits the module
@@ -20,8 +20,8 @@ export async function buildGeneratedModuleBundle(): Promise<BuiltBundle> {
 }
 
 /** Builds the class for version 1 of a new network from a program's folder. @throws InstarError `BadInput`, `BundleBuildFailed` */
-export async function buildClassFromFolder(folder: string, given: ProgramCommandSettings): Promise<BuiltClass> {
-  return buildClassFromProgram(await buildProgramFolder(resolveProgramSettings(folder, given), folder), folder)
+export async function buildClassFromFolder(folder: string, given: ProgramCliSettings): Promise<BuiltClass> {
+  return buildClassFromProgram(await buildProgramFromFolder(resolveProgramSettings(folder, given), folder), folder)
 }
 
 /** Builds the class for version 1 of a new network from a built program. */
@@ -39,7 +39,7 @@ const workerHint =
  * defaults.
  * @throws InstarError BadInput
  */
-export function resolveProgramSettings(folder: string, given: ProgramCommandSettings, earlier?: Program): Program {
+export function resolveProgramSettings(folder: string, given: ProgramCliSettings, earlier?: Program): Program {
   const defaults = { run: [], ready: 'port', config: [], files: { any: '0'.repeat(64) } } satisfies Program
   const base = {
     ...defaults,
@@ -61,7 +61,7 @@ export function resolveProgramSettings(folder: string, given: ProgramCommandSett
 function withoutImageSettings(
   { chosen, volumes, overlap, migrations, onUpgrade }: Program,
   folder: string,
-  { run }: ProgramCommandSettings
+  { run }: ProgramCliSettings
 ): Partial<Program> {
   if (run === undefined)
     throw createProgramBuildError(folder, 'the last release was an image, so add -- and the command of this folder')
@@ -77,7 +77,7 @@ function withoutImageSettings(
 }
 
 /** Applies the settings of the command line to a program, and checks the result. @throws InstarError BadInput */
-export function applyProgramSettings(source: string, given: ProgramCommandSettings, base: Program): Program {
+export function applyProgramSettings(source: string, given: ProgramCliSettings, base: Program): Program {
   // Merge the new volumes with those of the earlier release. Otherwise adding a volume would silently remove the earlier volumes from
   // rollbacks and backups.
   const volumes = given.volumes && { volumes: { ...base.volumes, ...given.volumes } }

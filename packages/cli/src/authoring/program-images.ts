@@ -3,12 +3,12 @@ import { tmpdir } from 'node:os'
 import { basename, join, resolve } from 'node:path'
 import type { ProgramFiles } from '@instar/bundler'
 import { InstarError, listFolderVolumes, omitUndefined, type Program } from '@instar/core'
-import type { AuthorOverrides, ImageBuildContext } from '@instar/images'
+import type { AuthorImageOptions, ImageBuildContext } from '@instar/images'
 import type { BuiltProgram } from '@instar/planner'
 import { interruptedExitCode } from '../exit-code.js'
 import { isFolderOrArchive } from '../files.js'
 import { passphraseEnvVariable, type Io } from '../io.js'
-import type { ProgramCommandSettings } from '../options/program.js'
+import type { ProgramCliSettings } from '../options/program.js'
 import { assertNoSecrets, listUnusedVolumes } from './build-program.js'
 import { applyProgramSettings } from './program-folder.js'
 import { collectMigrationStepFiles } from './step-files.js'
@@ -59,7 +59,7 @@ export async function withImageWorkspace<T>(io: Io, use: (workplace: ImageBuildC
 
 /** The inputs for building a program from images: the command-line settings and the previous release. */
 export interface ImageProgramInit {
-  readonly given: ProgramCommandSettings
+  readonly given: ProgramCliSettings
   readonly earlier?: Program | undefined
   readonly workplace: ImageBuildContext
   /** The values of `--public`: paths that may be published although they look like secrets. */
@@ -129,9 +129,9 @@ export async function buildProgramBundles(
 
 function resolveImageChoices(
   { kind, path }: SourceArgument,
-  given: AuthorOverrides,
+  given: AuthorImageOptions,
   earlier: Program | undefined
-): AuthorOverrides {
+): AuthorImageOptions {
   const all = { ...extractInheritedChoices(earlier), ...given }
   if (kind === 'compose') {
     if ((given.run ?? given.endpoints ?? given.config) === undefined)
@@ -152,7 +152,7 @@ function resolveImageChoices(
  * Returns the author's settings that a container image inherits from an earlier release. If the earlier release was a folder, the folder's
  * commands and ports are dropped, because they do not apply to an image.
  */
-function extractInheritedChoices(earlier: Program | undefined): AuthorOverrides {
+function extractInheritedChoices(earlier: Program | undefined): AuthorImageOptions {
   if (earlier === undefined || earlier.image !== undefined) return earlier?.chosen ?? {}
   const { ready, config, readyMs, stopMs } = earlier
   return omitUndefined({

@@ -15,7 +15,7 @@ import {
 } from '@instar/core'
 
 /** Lists what an upgrade requires of each peer, beyond the requirements of the version from which it starts. */
-export function listNewRequirements(log: VersionLog, { classes, version, runtime }: Descriptor): string[] {
+export function listNewPeerRequirements(log: VersionLog, { classes, version, runtime }: Descriptor): string[] {
   const ofClasses = classes.flatMap(upgrade => {
     const before = classesAtVersion(log, sourceVersionOf(upgrade, version)).get(upgrade.oldClass ?? '')
     const known = before === undefined ? [] : describeRequirements(before)

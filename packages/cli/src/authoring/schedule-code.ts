@@ -2,7 +2,7 @@ import { existsSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { listSchedulingFunctions, type CodeRef, type Descriptor } from '@instar/core'
 import type { Proposal } from '@instar/signer'
-import { readBundleWithId } from './upload-bundles.js'
+import { readBundleWithExpectedId } from './upload-bundles.js'
 
 /** Returns the scheduling functions of a version, without duplicates. */
 export function listSchedulingFunctionRefs({ classes }: Descriptor): readonly CodeRef[] {
@@ -50,7 +50,7 @@ export async function readSchedulingFunctions(
 
 async function loadFunctionModule({ bundle, entry }: CodeRef, proposalPath: string): Promise<Uint8Array | undefined> {
   const folder = join(dirname(proposalPath), 'bundles', bundle)
-  return existsSync(folder) ? (await readBundleWithId(bundle, folder)).files.get(entry) : undefined
+  return existsSync(folder) ? (await readBundleWithExpectedId(bundle, folder)).files.get(entry) : undefined
 }
 
 /**

@@ -27,9 +27,9 @@ import {
   hourMs,
   isActiveInRollOut,
   simulatedIdleMsMax,
-  type PlannedPeer,
   type RollOutSimulationInit,
-  type SharedScheduleInputs
+  type SharedScheduleInputs,
+  type SimulatedRollOutPeer
 } from './planned-peer.js'
 
 /** The predicted roll-out. Its times are relative to the publication, and exclude downloads and transforms. */
@@ -102,7 +102,7 @@ class RollOutSimulation {
   readonly #init: RollOutSimulationInit
   /** All members, sorted by peer id, like the lists that a real schedule gets. */
   readonly #peers: readonly RemotePeerAttributes[]
-  readonly #planned = new Map<string, PlannedPeer>()
+  readonly #planned = new Map<string, SimulatedRollOutPeer>()
   #nowMs: number
   #work = 0
 
@@ -163,7 +163,7 @@ class RollOutSimulation {
     }
   }
 
-  #waiting(): PlannedPeer[] {
+  #waiting(): SimulatedRollOutPeer[] {
     return [...this.#planned.values()].filter(each => each.startMs === Infinity)
   }
 
@@ -208,7 +208,7 @@ class RollOutSimulation {
   }
 
   #buildScheduleInputs(
-    { upgrade }: PlannedPeer,
+    { upgrade }: SimulatedRollOutPeer,
     self: RemotePeerAttributes,
     peers: readonly RemotePeerAttributes[]
   ): SharedScheduleInputs {
@@ -246,11 +246,11 @@ class RollOutSimulation {
     return Math.min(knownMs, againMs, opensMs > nowMs ? opensMs : Infinity)
   }
 
-  #allowedMs({ upgrade }: PlannedPeer): number {
+  #allowedMs({ upgrade }: SimulatedRollOutPeer): number {
     return Date.parse(upgrade.schedule.deadline) - this.#init.createdMs
   }
 
-  #warnOfLatePeers(begun: readonly PlannedPeer[]): string[] {
+  #warnOfLatePeers(begun: readonly SimulatedRollOutPeer[]): string[] {
     // Ignore the peers that waited because too many members of their group were down. The deadline never overrides a group's limit, so it
     // would not make these peers upgrade earlier.
     const late = begun.filter(each => !each.isLimited && each.startMs > each.readyMs + this.#allowedMs(each))
@@ -275,6 +275,6 @@ class RollOutSimulation {
   }
 }
 
-function formatPeerNames(peers: readonly PlannedPeer[]): string {
+function formatPeerNames(peers: readonly SimulatedRollOutPeer[]): string {
   return formatShortPeerIds(peers.map(each => each.peer))
 }

@@ -6,7 +6,7 @@ import type { ProgramFiles } from '@instar/bundler'
 import {
   imageTreePath,
   InstarError,
-  isStepFile,
+  isMigrationStepFileName,
   iterateImageEntries,
   listReleasedChannels,
   migrationStepsMax,
@@ -21,7 +21,7 @@ import {
 } from '@instar/core'
 import { findLastServiceVersion, type BuiltProgram } from '@instar/planner'
 import { bundleFolderOf } from '@instar/node/control'
-import { findManifestWithId } from './file-changes.js'
+import { findManifestWithExpectedId } from './file-changes.js'
 
 /** A file, folder or symbolic link in a bundle. `hash` is set only for an executable file. */
 interface BundleEntry {
@@ -54,7 +54,7 @@ export function collectMigrationStepFiles(program: Program, bundles: readonly Pr
     refuse(`there are more than ${migrationStepsMax}: run your own tool with --on-upgrade instead`)
   return Object.fromEntries(
     names.map(name => {
-      if (!isStepFile(name))
+      if (!isMigrationStepFileName(name))
         refuse(`${name} is not a valid name: begin with a letter or a digit, and use at most 120 of these and _ . + -`)
       if (platforms.some(each => !each.has(name))) refuse(`only some platforms have ${name}: add it to the others`)
       const hashes = platforms.map(
@@ -72,7 +72,11 @@ export function collectMigrationStepFiles(program: Program, bundles: readonly Pr
  * Without the option, the steps in that folder would not run, so the new code would start on unconverted data.
  * @throws InstarError BadInput
  */
-export function assertMigrationsNotOmitted({ program, bundles }: BuiltProgram, log: VersionLog, module?: string): void {
+export function assertMigrationsOptionNotOmitted(
+  { program, bundles }: BuiltProgram,
+  log: VersionLog,
+  module?: string
+): void {
   const newest = listReleasedChannels(log).map(
     each => versionEntryOf(log, findLastServiceVersion(log, newestVersionInChannel(log, each) ?? 1)).descriptor
   )
@@ -97,7 +101,7 @@ export function assertMigrationsNotOmitted({ program, bundles }: BuiltProgram, l
  * Returns the migration step files that the `earlier` release already contained, but as ordinary files, because it did not set `migrations`
  * (see `BuiltProgram.shipped`). The list is empty if the local peer lacks the earlier release's bundle.
  */
-export async function listPreviouslyShippedSteps(
+export async function listStepFilesInEarlierRelease(
   { program, steps = {} }: BuiltProgram,
   earlier: Program | undefined,
   dataDirectory: string
@@ -105,7 +109,9 @@ export async function listPreviouslyShippedSteps(
   if (program.migrations === undefined || earlier === undefined || earlier.migrations !== undefined) return []
   const folder = folderInBundle(program.migrations, program)
   const [id = ''] = Object.values(earlier.files)
-  const paths = new Set((await findManifestWithId(bundleFolderOf(dataDirectory, id), id))?.files.map(each => each.path))
+  const paths = new Set(
+    (await findManifestWithExpectedId(bundleFolderOf(dataDirectory, id), id))?.files.map(each => each.path)
+  )
   return Object.keys(steps).filter(name => paths.has(folder + name))
 }
 

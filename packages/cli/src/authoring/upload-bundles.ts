@@ -5,7 +5,7 @@ import {
   bundleChunkBytes,
   classesAtVersion,
   errorCodeOf,
-  findReplacedBundle,
+  findBundleInEarlierRelease,
   InstarError,
   listProcessBundles,
   listPublishedUpdates,
@@ -42,13 +42,13 @@ export async function uploadBundles(
 }
 
 /** Reads a bundle from its folder. @throws InstarError BundleInvalid if the bundle does not match its hash in the proposal */
-export async function readBundleWithId(id: string, folder: string): Promise<Bundle> {
+export async function readBundleWithExpectedId(id: string, folder: string): Promise<Bundle> {
   const { readBundle } = await import('@instar/bundler')
   return requireBundleId(id, folder, await readBundle(folder))
 }
 
-/** Verifies a bundle like {@link readBundleWithId}, without keeping its files in memory. */
-export async function verifyBundleWithId(id: string, folder: string): Promise<Omit<Bundle, 'files'>> {
+/** Verifies a bundle like {@link readBundleWithExpectedId}, without keeping its files in memory. */
+export async function verifyBundleWithExpectedId(id: string, folder: string): Promise<Omit<Bundle, 'files'>> {
   const { verifyBundle } = await import('@instar/bundler')
   return requireBundleId(id, folder, await verifyBundle(folder))
 }
@@ -74,7 +74,7 @@ async function uploadBundle(client: ControlClient, id: string, folder: string): 
   const loaded = requireBundleId(id, folder, await loadBundleManifest(folder))
   return uploadFiles(client, loaded, join(folder, 'files')).catch(async (thrown: unknown) => {
     // If a file is damaged, this check throws a better error, which names the file and its folder.
-    await verifyBundleWithId(id, folder)
+    await verifyBundleWithExpectedId(id, folder)
     throw thrown
   })
 }
@@ -138,7 +138,10 @@ async function* streamFileContents(files: readonly ManifestFile[], folder: strin
  * Maps each changed bundle of an upgrade to the old bundle that it replaces. The old bundle is the base against which deltas (binary
  * differences) are computed.
  */
-export function findDeltaBases({ classes, version, instar }: Descriptor, log: VersionLog): ReadonlyMap<string, string> {
+export function findDeltaBaseBundles(
+  { classes, version, instar }: Descriptor,
+  log: VersionLog
+): ReadonlyMap<string, string> {
   // Each new bundle has only one delta base. If the release can begin from several versions, take the base from the lowest one, because
   // peers may have skipped the later, superseded versions.
   const pairs = classes
@@ -148,7 +151,7 @@ export function findDeltaBases({ classes, version, instar }: Descriptor, log: Ve
       const old = start > log.length ? undefined : classesAtVersion(log, start).get(each.oldClass ?? '')
       const files = listProcessBundles(each.program).map(own => ({
         id: own.bundle,
-        base: old?.program && findReplacedBundle(old.program, own)
+        base: old?.program && findBundleInEarlierRelease(old.program, own)
       }))
       return [{ id: each.bundle, base: old?.bundle }, ...files]
     })

@@ -16,7 +16,7 @@ import {
 import type { ImageBuildContext } from '@instar/images'
 import { bundleFolderOf } from '@instar/node/control'
 import { withControlClient } from '../control/connect.js'
-import { CheckFailed } from '../exit-code.js'
+import { CheckFailedError } from '../exit-code.js'
 import type { Io } from '../io.js'
 import { type PeerCommandOptions, resolveDataDirectory } from '../options/global.js'
 import { fetchVerifiedTrust, readProposal } from '../trust/fetch-trust.js'
@@ -29,7 +29,7 @@ import {
   type SourceArgument
 } from './program-images.js'
 import { listSchedulingFunctionRefs } from './schedule-code.js'
-import { verifyBundleWithId } from './upload-bundles.js'
+import { verifyBundleWithExpectedId } from './upload-bundles.js'
 
 /** A proposed or published version, and a function that returns the folder of each of its bundles. */
 interface VersionToVerify {
@@ -77,7 +77,7 @@ export async function verifyVersionAgainstSources(
     ...formatVerifiedModules(classes, functions, io),
     ...formatVerifiedPrograms(programs, io)
   ])
-  if (!same) throw new CheckFailed(`The code of version ${version} does not match this source.`)
+  if (!same) throw new CheckFailedError(`The code of version ${version} does not match this source.`)
 }
 
 /**
@@ -237,7 +237,7 @@ async function compareFiles(
   if (match !== undefined) return { same: true, folder: match.source }
   if (sources.length === 0 || !existsSync(bundleFolder))
     return { same: false, ...omitUndefined({ folder: sources[0]?.source }) }
-  const { manifest } = await verifyBundleWithId(bundle, bundleFolder)
+  const { manifest } = await verifyBundleWithExpectedId(bundle, bundleFolder)
   const [nearest] = sources
     .map(each => ({
       folder: each.source,

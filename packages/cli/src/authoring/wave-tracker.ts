@@ -2,9 +2,9 @@ import {
   countsTowardsRollingLimit,
   findRollingLimits,
   formatShortPeerIds,
+  passedShareToStartNextWave,
   sortIntoWaves,
   type WaveOrder,
-  wavePassedShare,
   type WavePeer
 } from '@instar/core'
 
@@ -66,7 +66,7 @@ export class WaveTracker {
   /** Calls `onTurn` for each peer that the waves have allowed to upgrade since the last call. `reason` says why that peer had to wait. */
   advance(onTurn: (peer: string, waveIndex: number, reason: string | undefined) => void): void {
     const begun = this.#begun
-    while (begun.passedCount >= wavePassedShare * begun.peersCount) {
+    while (begun.passedCount >= passedShareToStartNextWave * begun.peersCount) {
       const wave = this.#waves[begun.wavesCount]
       if (wave === undefined) break
       begun.wavesCount++

@@ -2,7 +2,7 @@ import { classesAtVersion, InstarError, noServiceClassName, omitUndefined } from
 import { Option } from 'commander'
 import type { CliCommand } from '../command.js'
 import { withControlClient } from '../control/connect.js'
-import { SignaturesNeeded } from '../exit-code.js'
+import { SignaturesNeededError } from '../exit-code.js'
 import type { Io } from '../io.js'
 import { confirmSigning } from '../options/confirm.js'
 import { addDryRunOption, type DryRunOptions } from '../options/global.js'
@@ -10,17 +10,17 @@ import { addKeystoreOptions, type KeystoreCommandOptions } from '../options/keys
 import { collectOptionValues, parseDuration } from '../options/values.js'
 import { resolvePeerIdsForSigning } from '../control/resolve-peer.js'
 import {
-  describeAdmittee,
-  formatAdmitteesTable,
+  describeCertificateRecipient,
+  formatCertificateRecipientsTable,
   isDueForRenewal,
   issueCertificatesToFiles,
   issueCertificatesToPeers,
-  resolveAdmittees,
+  resolveCertificateRecipients,
   selectMembersByCertificate
 } from '../signing/certificates.js'
 import { publishAdmissionChange } from '../signing/sign-and-publish.js'
 import { assertClassIsKnown, loadAdmissionKeys } from '../trust/keystore.js'
-import { addOmittedExcludedPeers, fetchVerifiedTrust, predictTrustAfterProposals } from '../trust/fetch-trust.js'
+import { fetchVerifiedTrust, predictTrustAfterProposals, withCompleteExclusionList } from '../trust/fetch-trust.js'
 
 interface Options extends DryRunOptions, KeystoreCommandOptions {
   readonly all?: true
@@ -112,7 +112,7 @@ async function addSupportMembers(names: readonly string[], options: Options, io:
 async function admitPeers(names: readonly string[], options: Options, io: Io): Promise<void> {
   const { all = false, after = [], out, expires } = options
   const { status, trust, trusted } = await withControlClient(options, io, async client => ({
-    status: await addOmittedExcludedPeers(await client.wholeStatus(), client),
+    status: await withCompleteExclusionList(await client.wholeStatus(), client),
     trust: await fetchVerifiedTrust(client, io.now()),
     trusted: await predictTrustAfterProposals(client, after, io)
   }))
@@ -122,12 +122,12 @@ async function admitPeers(names: readonly string[], options: Options, io: Io): P
         status,
         each => after.length > 0 || each.invitation !== undefined || isDueForRenewal(each.expires, io.now())
       )
-    : resolveAdmittees(await resolvePeerIdsForSigning(names, status, io), options, status, classes)
+    : resolveCertificateRecipients(await resolvePeerIdsForSigning(names, status, io), options, status, classes)
   if (chosen.length === 0) {
     io.result({ admitted: 0 }, () => 'No certificate needs renewal: nothing was signed.')
     return
   }
-  if (all) io.line(formatAdmitteesTable(chosen, io))
+  if (all) io.line(formatCertificateRecipientsTable(chosen, io))
   const admittees = chosen.map(each => ({ ...each, ...omitUndefined({ lifeMs: expires }) }))
   for (const { peer, certificate } of [{ peer: status.peer, ...status.admission }, ...status.peers]) {
     const isLonger = expires !== undefined && Date.parse(certificate?.expires ?? '9999') > io.now() + expires
@@ -140,12 +140,12 @@ async function admitPeers(names: readonly string[], options: Options, io: Io): P
     if (name !== noServiceClassName) assertClassIsKnown(name, trust.log)
   const keys = await loadAdmissionKeys(options, trusted, io)
   if (keys.signers.length < keys.threshold && out === undefined)
-    throw new SignaturesNeeded(
+    throw new SignaturesNeededError(
       `A certificate needs signatures of ${keys.threshold} admission keys, and this keystore has ${keys.signers.length}: write the certificates to files with --out <path>. The next signer adds a signature with instar proposal sign.`
     )
   if (options.dryRun === true) {
     for (const each of admittees)
-      io.result({ dryRun: true, ...each }, () => `Dry run: would admit ${describeAdmittee(each)}.`)
+      io.result({ dryRun: true, ...each }, () => `Dry run: would admit ${describeCertificateRecipient(each)}.`)
     return
   }
   if (all) await confirmSigning(options, io)

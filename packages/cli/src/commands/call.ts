@@ -13,8 +13,8 @@ import {
 } from '@instar/core'
 import {
   toJsonText,
-  type ContractAtPeer,
   type ContractRequest,
+  type PeerContractResponse,
   type WatchedResult,
   type WatchQuery
 } from '@instar/node/control'
@@ -26,7 +26,7 @@ import type { ControlClient } from '../control/control-client.js'
 import type { CommandOutput, Io } from '../io.js'
 import type { PeerCommandOptions } from '../options/global.js'
 import { parseVersion } from '../options/values.js'
-import { markColoursTrusted, type OutputLines } from '../output/lines.js'
+import { markColourCodesAsTrusted, type OutputLines } from '../output/lines.js'
 import { resolvePeerId } from '../control/resolve-peer.js'
 import { watchQueryAcrossRestarts } from '../control/watch-query.js'
 
@@ -95,7 +95,7 @@ export function addCallCommand(program: CliCommand): void {
         // `inspect` escapes control characters in the result. So all colour codes in its output come from
         // `inspect` itself and are safe to print.
         const result = inspect(response.result, { depth: 10, breakLength: 100, compact: 10, colors: io.hasColours })
-        const lines = markColoursTrusted(result).split('\n')
+        const lines = markColourCodesAsTrusted(result).split('\n')
         return [...lines.slice(0, -1), `${lines.at(-1) ?? ''}  ${io.style('dim', `(${where})`)}`]
       })
     })
@@ -133,7 +133,7 @@ async function printResults(results: (signal: AbortSignal) => AsyncIterable<Watc
   try {
     for await (const event of results(signal)) {
       io.result(event, () => {
-        const result = markColoursTrusted(inspect(event.result, { ...wholeLine, colors: io.hasColours }))
+        const result = markColourCodesAsTrusted(inspect(event.result, { ...wholeLine, colors: io.hasColours }))
         return event.isReset ? `${result}  ${io.style('yellow', '(reset: the state has gone back)')}` : result
       })
       if (io.streams?.stdout.writableNeedDrain === true) await once(io.streams.stdout, 'drain', { signal })
@@ -237,7 +237,7 @@ const roleDescriptions = {
 } as const
 
 function formatContract(
-  { className, version, role, peer, methods }: ContractAtPeer,
+  { className, version, role, peer, methods }: PeerContractResponse,
   output: CommandOutput
 ): OutputLines {
   const rows = methods.map(({ name, kind, disallowed }) => [

@@ -2,7 +2,7 @@ import { InstarError } from '@instar/core'
 import { configNamePattern, type ConfigChange, type ConfigReport } from '@instar/node/control'
 import { Option } from 'commander'
 import type { CliCommand } from '../command.js'
-import { changePeerConfig, requestPeerConfig } from '../control/change-config.js'
+import { changePeerConfig, getOrChangePeerConfig } from '../control/change-config.js'
 import type { Io } from '../io.js'
 import type { ConfirmOptions } from '../options/confirm.js'
 import { loadEnvFileValues, readTextFileOrStdin } from '../options/env-file.js'
@@ -61,7 +61,7 @@ export function addServiceConfigCommand(service: CliCommand): void {
       const planned = await prepareEnvFileImport(io, options, await loadEnvFileValues(io, options.file), options.file)
       return applyConfigChange(io, options, planned.change, planned.skipped)
     }
-    const report = await requestPeerConfig(io, options)
+    const report = await getOrChangePeerConfig(io, options)
     io.result(report, () => (report.names.length === 0 ? 'No value is set.' : report.names))
   })
 }

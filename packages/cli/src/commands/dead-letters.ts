@@ -4,7 +4,7 @@ import type { CliCommand } from '../command.js'
 import { withControlClient } from '../control/connect.js'
 import type { ControlClient } from '../control/control-client.js'
 import { resolvePeerId } from '../control/resolve-peer.js'
-import { CheckFailed } from '../exit-code.js'
+import { CheckFailedError } from '../exit-code.js'
 import type { Io } from '../io.js'
 import type { PeerCommandOptions } from '../options/global.js'
 import { parseCount } from '../options/values.js'
@@ -104,14 +104,14 @@ function reportRetry(result: DeadLetterRetryResponse, ids: readonly string[], io
     skips.flatMap(({ isFailure, text }) => (isFailure ? [] : text))
   ])
   const failures = skips.flatMap(({ isFailure, text }) => (isFailure ? text : []))
-  if (failures.length > 0) throw new CheckFailed(failures.join(' '))
+  if (failures.length > 0) throw new CheckFailedError(failures.join(' '))
   assertAllIdsFound(ids, retried)
 }
 
 function assertAllIdsFound(ids: readonly string[], found: readonly DeadLetterSummary[]): void {
   const missing = ids.find(id => !found.some(each => each.id === id))
   if (missing !== undefined)
-    throw new CheckFailed(`No dead letter has the id ${missing}: instar service dead-letters lists them.`)
+    throw new CheckFailedError(`No dead letter has the id ${missing}: instar service dead-letters lists them.`)
 }
 
 function formatDeadLetterTable(letters: readonly DeadLetterSummary[], io: Io): OutputLines {

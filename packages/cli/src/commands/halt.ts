@@ -2,7 +2,7 @@ import { InstarError, isSwitchingOrOnTrial } from '@instar/core'
 import type { HoldTarget, PeerStatus } from '@instar/node/control'
 import type { CliCommand } from '../command.js'
 import { withControlClient } from '../control/connect.js'
-import { CheckFailed } from '../exit-code.js'
+import { CheckFailedError } from '../exit-code.js'
 import type { Io } from '../io.js'
 import { confirm } from '../options/confirm.js'
 import { keystoreFlags } from '../options/keystore.js'
@@ -97,7 +97,7 @@ async function haltLocally(target: HoldTarget, options: Options, io: Io): Promis
   )
   io.result({ hold: target, dryRun, warnings }, () => formatHoldResult(target, 'held', dryRun, warnings))
   if (target !== 'all' && !begun.every(isEnding))
-    throw new CheckFailed(
+    throw new CheckFailedError(
       `The hold comes too late to prevent this peer's upgrade to v${target}: see instar status ${target}.`
     )
 }
@@ -115,7 +115,9 @@ async function rollBackOrHold(version: number, options: Options, io: Io): Promis
       const { versions } = await client.status()
       if (!versions.some(each => each.version === version && each.phase === 'trial')) throw thrown
       await client.hold(version)
-      throw new CheckFailed(`${thrown.message} The peer now holds v${version}, until instar resume --local ${version}.`)
+      throw new CheckFailedError(
+        `${thrown.message} The peer now holds v${version}, until instar resume --local ${version}.`
+      )
     }
   })
 }
@@ -142,7 +144,7 @@ async function resumeLocally(target: HoldTarget, options: Options, io: Io): Prom
       error === undefined ? 0 : 1
     )
   )
-  if (error !== undefined) throw new CheckFailed(error)
+  if (error !== undefined) throw new CheckFailedError(error)
 }
 
 /**

@@ -14,7 +14,7 @@ interface Options extends ProposalOptions {
   readonly role?: MetadataRole
   readonly add?: readonly string[]
   readonly remove?: readonly string[]
-  readonly threshold?: readonly RoleThreshold[]
+  readonly threshold?: readonly KeyRoleThreshold[]
 }
 
 export function addKeysRotateCommand(keys: CliCommand): void {
@@ -59,10 +59,10 @@ async function proposeKeyRotation(init: ProposalInit, options: Options, io: Io):
     : createProposal('root', { roles: changes, decisions: [] }, init)
 }
 
-export type RoleChanges = Readonly<Partial<Record<MetadataRole, RoleKeyChange>>>
+export type KeyRoleChanges = Readonly<Partial<Record<MetadataRole, RoleKeyChange>>>
 
 /** Returns the keys to add and remove, and the new threshold, for each role that changes. @throws InstarError BadInput */
-async function collectRoleChanges(options: Options, trusted: TrustState, io: Io): Promise<RoleChanges> {
+async function collectRoleChanges(options: Options, trusted: TrustState, io: Io): Promise<KeyRoleChanges> {
   const { authorizedKeyIds, metadataRoles } = await import('@instar/signer')
   const added = (await Promise.all((options.add ?? []).map(file => readExportedKeys(resolve(io.cwd, file))))).flat()
   const roles = options.role === undefined ? metadataRoles : [options.role]
@@ -107,7 +107,7 @@ async function readExportedKeys(path: string): Promise<readonly ExportedKey[]> {
   return lines.map(parseExportedKey)
 }
 
-export interface RoleThreshold {
+export interface KeyRoleThreshold {
   readonly role: MetadataRole
   readonly threshold: number
 }
@@ -117,7 +117,7 @@ export interface RoleThreshold {
  *
  * @throws InvalidArgumentError
  */
-function collectThreshold(text: string, before: readonly RoleThreshold[] = []): readonly RoleThreshold[] {
+function collectThreshold(text: string, before: readonly KeyRoleThreshold[] = []): readonly KeyRoleThreshold[] {
   const [, role = '', count = ''] = /^([a-z]+)=(\d{1,2})$/.exec(text) ?? []
   if (count === '') throw new InvalidArgumentError('A threshold has the form targets=2.')
   return [...before, { role: parseKeyRole(role), threshold: Number(count) }]

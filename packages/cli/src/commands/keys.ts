@@ -14,7 +14,7 @@ import {
   resolveNewKeyProtection,
   unencryptedKeysWarning
 } from '../options/keystore.js'
-import { maybeGitignoreKeystore } from '../trust/keystore.js'
+import { addGitignoreToDefaultKeystore } from '../trust/keystore.js'
 import { toRepeatableParser } from '../options/values.js'
 
 export function addKeysCommands(keys: CliCommand): void {
@@ -63,7 +63,7 @@ function addKeysCreate(keys: CliCommand): void {
       const protection = await resolveNewKeyProtection(options, io)
       const made = options.role.map(role => ({ role, pair: createKeyPair(options.scheme) }))
       const files = await addKeysToKeystore(directory, made, protection)
-      await maybeGitignoreKeystore(options.keys, io)
+      await addGitignoreToDefaultKeystore(options.keys, io)
       made.forEach(({ role, pair }, i) => {
         const { keyId, scheme } = pair.key
         const record = { role, keyId, scheme, encrypted: protection !== 'unencrypted', file: files[i] }
@@ -173,7 +173,7 @@ function addKeysImport(keys: CliCommand): void {
       const { addKeysToKeystore } = await import('@instar/signer')
       const protection = 'pair' in added ? await resolveNewKeyProtection(options, io) : 'unencrypted'
       const [kept] = await addKeysToKeystore(resolve(io.cwd, options.keys), [{ role, ...added }], protection)
-      await maybeGitignoreKeystore(options.keys, io)
+      await addGitignoreToDefaultKeystore(options.keys, io)
       const isOpen = 'pair' in added && protection === 'unencrypted'
       io.result({ ...record, protection: isOpen ? 'none' : how, file: kept }, () => [
         `Key ${keyId.slice(0, 8)} for ${role} is in ${kept ?? ''}.`,

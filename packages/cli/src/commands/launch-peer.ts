@@ -4,7 +4,12 @@
 import { fileURLToPath } from 'node:url'
 import { errorCodeOf, hasService, InstarError, omitUndefined } from '@instar/core'
 import type { Peer, PeerOptions } from '@instar/node'
-import { assertNotRootInUserDirectory, instarVersion, readControlAccess, type ControlEvent } from '@instar/node/control'
+import {
+  assertNotRootInUserDirectory,
+  instarVersion,
+  readControlApiAccess,
+  type ControlEvent
+} from '@instar/node/control'
 import { withControlClient } from '../control/connect.js'
 import { createControlClient, type ControlClient } from '../control/control-client.js'
 import { interruptedExitCode } from '../exit-code.js'
@@ -12,7 +17,7 @@ import { copyLogLineToJournald, maybeNotifySystemdReady } from '../install/repor
 import { passphraseEnvVariable, type CommandOutput, type Io } from '../io.js'
 import { createEventFormatter, formatPeerCounts } from '../output/status-text.js'
 import { keepNextTickFast } from './fast-ticks.js'
-import { limitYoungGeneration } from './young-generation.js'
+import { limitV8YoungGeneration } from './young-generation.js'
 
 /** A peer exits with this code to make the launcher script (`launcher.sh`) start it again. */
 const restartExitCode = 75
@@ -125,11 +130,11 @@ function logsToSystemdJournal(io: Io): boolean {
 async function startAndFollowPeer(peer: Peer, dataDirectory: string, output: Io): Promise<void> {
   const { setHeapGrowth } = await import('@instar/node')
   // Set this timer before starting the peer, because the start can take a long time to load the roster (the list of known peers).
-  setTimeout(limitYoungGeneration, codeCachedAfterMs, peer, setHeapGrowth).unref()
+  setTimeout(limitV8YoungGeneration, codeCachedAfterMs, peer, setHeapGrowth).unref()
   await peer.start()
   // Do not await the notification to systemd, because the command would miss the peer's first events while it waits.
   void maybeNotifySystemdReady(output)
-  const client = createControlClient(await readControlAccess(dataDirectory))
+  const client = createControlClient(await readControlApiAccess(dataDirectory))
   await printStartBanner(peer, client, dataDirectory, output)
   // Under systemd, skip these warnings, because the peer's log already sends them to the systemd journal.
   for (const warning of logsToSystemdJournal(output) ? [] : peer.warnings())

@@ -8,9 +8,9 @@ import { collectOptionValues, parseCount, parseVersion } from '../options/values
 import { resolvePeerIdsForSigning } from '../control/resolve-peer.js'
 import { selectMembersByCertificate } from '../signing/certificates.js'
 import { addAdmissionOptions, publishAdmissionChange, type SignAndPublishOptions } from '../signing/sign-and-publish.js'
-import { renewMembers } from '../signing/renew.js'
+import { renewMemberCertificates } from '../signing/renew.js'
 import { maybeOpenKeystore } from '../trust/keystore.js'
-import { addOmittedExcludedPeers } from '../trust/fetch-trust.js'
+import { withCompleteExclusionList } from '../trust/fetch-trust.js'
 
 export function addMemberCommands(member: CliCommand): void {
   for (const add of [addRevoke, addGone, addGroup]) add(member)
@@ -66,7 +66,7 @@ function addRevoke(member: CliCommand): void {
       }
       const { effectiveAdmissionRules, latestAdmissionRules } = await import('@instar/signer')
       const { status, names } = await withControlClient(options, io, async client => {
-        const status = await addOmittedExcludedPeers(await client.wholeStatus(), client)
+        const status = await withCompleteExclusionList(await client.wholeStatus(), client)
         const names = [...given]
         if (failed !== undefined) names.push(...listFailedPeers(failed, status))
         if (blocking !== undefined)
@@ -119,7 +119,7 @@ async function readmitWitnessedMembers(
     'These members joined through a peer that you revoke, so they need new certificates. Revoke any that you do not know.'
   )
   const signing = { ...options, ...omitUndefined({ keystore: await maybeOpenKeystore(options, io) }) }
-  await renewMembers(members, signing, io)
+  await renewMemberCertificates(members, signing, io)
   return signing
 }
 
@@ -225,14 +225,15 @@ async function buildPageRemoval(
   trusted: TrustState,
   output: CommandOutput
 ): Promise<AdmissionChange> {
-  const { latestAdmissionRules, admissionWithListedPages, missingAdmissionPages } = await import('@instar/signer')
+  const { latestAdmissionRules, admissionRulesWithReceivedPages, missingAdmissionPages } =
+    await import('@instar/signer')
   const other = forgetPages.find(hash => !missingAdmissionPages(trusted).includes(hash))
   if (other !== undefined)
     throw new InstarError(
       'BadInput',
       `Nothing was changed, because ${other} is not a missing page: instar network show lists those.`
     )
-  const [known, listed] = [latestAdmissionRules(trusted), admissionWithListedPages(trusted)]
+  const [known, listed] = [latestAdmissionRules(trusted), admissionRulesWithReceivedPages(trusted)]
   const revoke = [...known.revoked].filter(each => !listed.revoked.has(each))
   const exclude = [...known.excluded.values()].filter(each => listed.excluded.get(each.peer) !== each)
   if (revoke.length + exclude.length === 0)
@@ -266,7 +267,7 @@ function addGone(member: CliCommand): void {
     .examples('instar member gone berlin --keys ./keys')
     .run(async (io, names: readonly string[], options: SignAndPublishOptions) => {
       const status = await withControlClient(options, io, async client =>
-        addOmittedExcludedPeers(await client.wholeStatus(), client)
+        withCompleteExclusionList(await client.wholeStatus(), client)
       )
       const peers = await resolvePeerIdsForSigning(names, status, io)
       const named = new Set(peers)

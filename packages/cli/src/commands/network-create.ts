@@ -14,7 +14,7 @@ import {
 } from '../authoring/program-folder.js'
 import { buildProgramFromImages, classifySourceArgument, withImageWorkspace } from '../authoring/program-images.js'
 import type { CliCommand } from '../command.js'
-import { assertInstallable, installPeer } from '../install/install-peer.js'
+import { assertPeerInstallable, installPeer } from '../install/install-peer.js'
 import type { Io } from '../io.js'
 import { addDryRunOption, addPeerNameOption, type JsonOptions, resolveNewDataDirectory } from '../options/global.js'
 import { addInstallOptions, installOnlyFlags, type InstallOptions } from '../options/install.js'
@@ -26,18 +26,18 @@ import {
 } from '../options/keystore.js'
 import { addAddressOptions } from '../options/listeners.js'
 import {
-  addAdoptOptions,
+  addFolderAdoptionOptions,
   addProgramOptions,
-  type AdoptOptions,
+  type FolderAdoptionOptions,
   maybeAdoptFolders,
-  type ProgramCommandOptions,
+  type ProgramCliOptions,
   toProgramSettings
 } from '../options/program.js'
 import { collectOptionValues } from '../options/values.js'
-import { maybeGitignoreKeystore } from '../trust/keystore.js'
+import { addGitignoreToDefaultKeystore } from '../trust/keystore.js'
 import { createToken } from '../trust/new-token.js'
 
-interface Options extends AdoptOptions, JsonOptions, InstallOptions, NewPassphraseOptions, ProgramCommandOptions {
+interface Options extends FolderAdoptionOptions, JsonOptions, InstallOptions, NewPassphraseOptions, ProgramCliOptions {
   readonly class?: readonly string[]
   readonly token?: string
   readonly private?: true
@@ -74,7 +74,7 @@ export function addNetworkCreateCommand(network: CliCommand): void {
       'instead of --class: the folder, .tar.gz, container image or compose file of an existing program, which runs unchanged'
     )
   addProgramOptions(addPeerNameOption(command), 'port').keysOption('folder for the new private keys')
-  addAddressOptions(addInstallOptions(addAdoptOptions(command)))
+  addAddressOptions(addInstallOptions(addFolderAdoptionOptions(command)))
     .option(
       '--token <name>',
       'also create a token with which a client can call all methods for two years, and print its secret'
@@ -149,8 +149,8 @@ async function assertAdoptedFoldersExist({ adopt }: Options, io: Io): Promise<vo
 }
 
 async function assertAdoptedOwnersShifted({ adopt, install }: Options, io: Io): Promise<void> {
-  const { assertOwnerIdsShifted } = await import('../install/users.js')
-  assertOwnerIdsShifted(
+  const { assertNoDockerOwnerIds } = await import('../install/users.js')
+  assertNoDockerOwnerIds(
     listAdoptedFolders(adopt).map(each => dataPaths(resolve(io.cwd, each)).root),
     install === true
   )
@@ -213,7 +213,7 @@ async function runNetworkCreate(run: readonly string[], options: BuildOptions, i
           await rm(dataPaths(directory)[name], { recursive: true, force: true })
       throw thrown
     })
-  await maybeGitignoreKeystore(options.keys, io)
+  await addGitignoreToDefaultKeystore(options.keys, io)
   // `--program` implies `allowPrograms` for the first peer, because its operator has typed the program's command.
   const config = omitUndefined({
     name: options.name,
@@ -238,7 +238,7 @@ async function runNetworkCreate(run: readonly string[], options: BuildOptions, i
 
 /** Checks that the machine allows an installation, before any key is created. The returned function installs the first peer. */
 function prepareInstall(dataDirectory: string, options: Options, io: Io): () => Promise<void> {
-  assertInstallable(dataDirectory, options)
+  assertPeerInstallable(dataDirectory, options)
   if (isSameOrInsideFolder(dataDirectory, resolve(io.cwd, options.keys)))
     throw new InstarError(
       'BadInput',

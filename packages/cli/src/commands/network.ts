@@ -12,7 +12,7 @@ import {
   type ProposalFactory,
   type SignAndPublishOptions
 } from '../signing/sign-and-publish.js'
-import { addOmittedExcludedPeers, fetchTrustWithOptionalVersions } from '../trust/fetch-trust.js'
+import { fetchTrustAllowingNoVersions, withCompleteExclusionList } from '../trust/fetch-trust.js'
 
 export function addNetworkCommands(network: CliCommand): void {
   for (const add of [addNetworkShow, addNetworkRenew, addNetworkResolve]) add(network)
@@ -28,8 +28,8 @@ function addNetworkShow(network: CliCommand): void {
     .examples('instar network show --data ./one')
     .run(async (io, options: PeerCommandOptions) => {
       const { read, status } = await withControlClient(options, io, async client => ({
-        read: await fetchTrustWithOptionalVersions(client, io.now()),
-        status: await addOmittedExcludedPeers(await client.status(), client)
+        read: await fetchTrustAllowingNoVersions(client, io.now()),
+        status: await withCompleteExclusionList(await client.status(), client)
       }))
       const { network, trusted, upgrades, lines } = read
       const { excluded, groups } = status.admission

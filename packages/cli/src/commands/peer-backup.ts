@@ -87,16 +87,20 @@ export interface RestoreCommandOptions extends JsonOptions, InstallOptions {
 }
 
 /** Runs `instar peer restore --as-is`, which accepts a data folder that the operator has restored by hand. */
-export async function runRestoreAsIs(io: Io, name: string | undefined, options: RestoreCommandOptions): Promise<void> {
+export async function acceptManuallyRestoredFolder(
+  io: Io,
+  name: string | undefined,
+  options: RestoreCommandOptions
+): Promise<void> {
   if (name !== undefined) throw new InstarError('BadInput', `--as-is takes no file or version: leave out ${name}.`)
-  const { acceptDataFolder } = await import('@instar/node/backup')
+  const { acceptMismatchedDataFolder } = await import('@instar/node/backup')
   const isDry = options.dryRun === true
   const directory = resolveDataDirectory(options, io)
   const confirmFolder = async (folder: string): Promise<boolean> => {
     const question = `The service will run on ${folder} as it is now, without a migration. Accept it?`
     return confirm(question, options, io)
   }
-  const result = await runAsPeerUser(directory, () => acceptDataFolder(directory, confirmFolder))
+  const result = await runAsPeerUser(directory, () => acceptMismatchedDataFolder(directory, confirmFolder))
   io.result(
     result,
     () => `${isDry ? 'Would accept' : 'Accepted'} ${result.folder}. A running peer then starts the service by itself.`

@@ -14,7 +14,7 @@ import {
   resolveNewDataDirectory
 } from '../options/global.js'
 import { addInstallOptions, installOnlyFlags, type InstallOptions } from '../options/install.js'
-import { isInstalledPeerDirectory, isRunningInSystemdUnit, loadUnitStartOptions } from '../options/installed-peer.js'
+import { isInstalledPeerDirectory, isRunningInSystemdUnit, loadSystemdStartOptions } from '../options/installed-peer.js'
 import { addPassphraseOption, createPassphraseSource, type PassphraseOptions } from '../options/keystore.js'
 import {
   addAddressOptions,
@@ -22,7 +22,7 @@ import {
   toListenerSettings,
   type ListenerOptions
 } from '../options/listeners.js'
-import { addAdoptOptions, maybeAdoptFolders, type AdoptOptions } from '../options/program.js'
+import { addFolderAdoptionOptions, maybeAdoptFolders, type FolderAdoptionOptions } from '../options/program.js'
 import { collectOptionValues, parseChannel, parseCount } from '../options/values.js'
 import { launchPeer } from './launch-peer.js'
 
@@ -64,7 +64,7 @@ export function addPeerStartCommand(peer: CliCommand): void {
       const installs = usesSystemd(command, dataDirectory, options)
       // If the launcher script has started this process, do not load the start options that `--install` wrote for the systemd unit. The
       // launcher already passes those options in `INSTAR_OPTIONS`.
-      const left = io.env['INSTAR_RUNS_AS'] === undefined ? loadUnitStartOptions(dataDirectory) : {}
+      const left = io.env['INSTAR_RUNS_AS'] === undefined ? loadSystemdStartOptions(dataDirectory) : {}
       if (left.ticket === undefined) await assertPeerExists(dataDirectory)
       await (installs ? installWithSystemd : startInForeground)(
         { ...left, dataDirectory, ...toPeerSettings(options, io) },
@@ -85,7 +85,7 @@ export function addJoinCommand(program: CliCommand): void {
     .description(
       "Starts a new peer that joins a network. With an invitation, the peer becomes a member. An invitation is secret, so you must pass it on standard input. With a ticket, the peer becomes a member only after instar member admit. The peer verifies the trust documents, fetches the code and runs until Ctrl-C. For later starts, use instar peer start. If all other peers have changed their addresses, run instar join with a new ticket on the existing data directory: the peer keeps its state and uses the new addresses.\n\nOn a server, add --install. The command then copies an unpacked archive of Instar to /opt/instar, and makes the peer's user the owner of the folders of --adopt. Running the command again restarts the peer. To undo the installation, run instar peer uninstall."
     )
-  addAdoptOptions(command).option(
+  addFolderAdoptionOptions(command).option(
     '--at-version <number>',
     'with --adopt: the version that wrote the imported data (default: 1)',
     parseCount
@@ -101,13 +101,13 @@ export function addJoinCommand(program: CliCommand): void {
       'instar invite --data ./one --keys ./keys | instar join - --data ./two',
       'instar join --install --allow-programs --file production.env < invitation.txt'
     )
-    .run(async (io, argument: string, options: Options & AdoptOptions) => {
+    .run(async (io, argument: string, options: Options & FolderAdoptionOptions) => {
       // Several error messages tell the user to run `instar join` again for an existing peer. So if root runs the command without
       // `--install`, look for an existing data directory, which may be that of the peer installed under systemd.
       const isForExisting = options.install !== true && process.geteuid?.() === 0
       const dataDirectory = (isForExisting ? resolveDataDirectory : resolveNewDataDirectory)(options, io)
       const installs = usesSystemd(command, dataDirectory, options)
-      if (installs) (await import('../install/install-peer.js')).assertInstallable(dataDirectory, options)
+      if (installs) (await import('../install/install-peer.js')).assertPeerInstallable(dataDirectory, options)
       const ticket = await readJoinTicket(argument, options, io)
       if (options.adopt !== undefined && options.class === noServiceClassName)
         throw new InstarError(
@@ -137,7 +137,7 @@ function usesSystemd(command: CliCommand, directory: string, { install: isAsked 
 
 async function installWithSystemd(
   { onlineKeys, ...peer }: NodeOptions,
-  options: Options & AdoptOptions,
+  options: Options & FolderAdoptionOptions,
   io: Io
 ): Promise<void> {
   const { installPeer } = await import('../install/install-peer.js')
@@ -146,10 +146,10 @@ async function installWithSystemd(
   return installPeer({ peer, keyWords, options }, io)
 }
 
-async function startInForeground(peer: NodeOptions, options: Options & AdoptOptions, io: Io): Promise<void> {
+async function startInForeground(peer: NodeOptions, options: Options & FolderAdoptionOptions, io: Io): Promise<void> {
   const { dryRun, adopt } = options
   const data = peer.dataDirectory
-  if (dryRun === true || adopt !== undefined) await (await import('@instar/node')).assertPeerOptions(peer)
+  if (dryRun === true || adopt !== undefined) await (await import('@instar/node')).assertValidPeerOptions(peer)
   if (dryRun === true) {
     io.result({ dryRun, data }, () => `The options are valid. Would run a peer in ${data}.`)
     return

@@ -1,7 +1,7 @@
 import { rm } from 'node:fs/promises'
 import { dataPaths } from '@instar/node/control'
 import type { CliCommand } from '../command.js'
-import { assertMayInstall, runSystemTool } from '../install/machine.js'
+import { assertRootAndSystemd, runSystemTool } from '../install/machine.js'
 import { addDryRunOption, type DryRunOptions, resolveNewDataDirectory } from '../options/global.js'
 import { findInstalledPeer, systemdUnitFile, systemdUnitName } from '../options/installed-peer.js'
 
@@ -28,7 +28,7 @@ export function addPeerUninstallCommand(peer: CliCommand): void {
         io.result({ dryRun, data }, () => `Would stop the peer, and remove ${systemdUnitFile}. ${data} would stay.`)
         return
       }
-      assertMayInstall()
+      assertRootAndSystemd()
       await runSystemTool('systemctl', 'disable', '--now', systemdUnitName)
       // Without `reset-failed`, systemd would keep listing a unit that has failed. Ignore the error that the command returns for a unit
       // that has not failed.

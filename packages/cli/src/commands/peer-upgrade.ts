@@ -5,7 +5,7 @@ import type { Io } from '../io.js'
 import type { CliCommand } from '../command.js'
 import { withControlClient } from '../control/connect.js'
 import type { ControlClient } from '../control/control-client.js'
-import { CheckFailed } from '../exit-code.js'
+import { CheckFailedError } from '../exit-code.js'
 import type { CommandOutput } from '../io.js'
 import { addDryRunOption, type DryRunOptions, type PeerCommandOptions } from '../options/global.js'
 import { parseVersion } from '../options/values.js'
@@ -33,7 +33,7 @@ function addPeerApprove(peer: CliCommand): void {
       const { floor, versions, joined, asks } = await withControlClient(options, io, client => client.status())
       const shown = versions.find(each => each.version === version)
       if (joined && version <= floor && (shown?.instar === undefined || shown.phase === 'committed'))
-        throw new CheckFailed(
+        throw new CheckFailedError(
           `This peer has committed v${floor}, so v${version} needs no approval: name a later version.`
         )
       if (isDry && shown?.stop !== undefined)
@@ -105,7 +105,7 @@ function addPeerRehearse(peer: CliCommand): void {
         'endless'
       )
       io.result(report, () => formatRehearsalReport(report))
-      if (report.skipped !== undefined) throw new CheckFailed(`The rehearsal of v${report.version} was skipped.`)
+      if (report.skipped !== undefined) throw new CheckFailedError(`The rehearsal of v${report.version} was skipped.`)
     })
 }
 

@@ -2,13 +2,13 @@ import { existsSync } from 'node:fs'
 import { mkdir, readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import {
+  defaultModuleBundleId,
   formatCount,
   formatDuration,
   formatSize,
   InstarError,
   listVersionBundles,
   omitUndefined,
-  routelessBundleId,
   toIsoTime,
   versionEntryOf
 } from '@instar/core'
@@ -42,9 +42,9 @@ import { runAsPeerUser } from '../options/installed-peer.js'
 import type { OutputLines } from '../output/lines.js'
 import { fetchVerifiedTrust } from '../trust/fetch-trust.js'
 import {
+  acceptManuallyRestoredFolder,
   addPeerBackupCommand,
   type RestoreCommandOptions,
-  runRestoreAsIs,
   runRestoreFromBackup
 } from './peer-backup.js'
 
@@ -164,7 +164,7 @@ function addPeerRestore(peer: CliCommand): void {
       '\nExample:\n  $ instar peer stop --data ./one\n  $ instar peer restore 1 --data ./one\n  $ instar peer restore /backup/peer.tar.gz'
     )
     .run(async (io, text: string | undefined, options: RestoreCommandOptions) => {
-      if (options.asIs === true) return runRestoreAsIs(io, text, options)
+      if (options.asIs === true) return acceptManuallyRestoredFolder(io, text, options)
       if (text !== undefined && !/^\d+$/.test(text)) return runRestoreFromBackup(io, text, options)
       command.refuseOptions(['--queued-calls', '--install'], 'without the file of a backup')
       if (text === undefined) command.refuseOptions(['--yes'], 'without a file or a version to restore')
@@ -283,7 +283,7 @@ async function addBundle(io: Io, path: string, options: PeerCommandOptions & Dry
       // The folder of a program lacks the generated module, which can be damaged too.
       if (
         bundles.some(({ version }) =>
-          listVersionBundles(versionEntryOf(log, version).descriptor).includes(routelessBundleId)
+          listVersionBundles(versionEntryOf(log, version).descriptor).includes(defaultModuleBundleId)
         )
       )
         await uploadRoutelessBundle(client, workplace.newPath())
@@ -300,8 +300,8 @@ async function addBundle(io: Io, path: string, options: PeerCommandOptions & Dry
 async function uploadRoutelessBundle(client: ControlClient, scratch: string): Promise<void> {
   const { writeBundle } = await import('@instar/bundler')
   await mkdir(scratch)
-  await writeBundle(join(scratch, routelessBundleId), await buildGeneratedModuleBundle())
-  await uploadBundles(client, [routelessBundleId], scratch, () => undefined)
+  await writeBundle(join(scratch, defaultModuleBundleId), await buildGeneratedModuleBundle())
+  await uploadBundles(client, [defaultModuleBundleId], scratch, () => undefined)
 }
 
 /**

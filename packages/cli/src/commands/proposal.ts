@@ -2,7 +2,7 @@ import { dirname, resolve } from 'node:path'
 import { InstarError } from '@instar/core'
 import type { UpgradeChange } from '@instar/signer'
 import { describeFailedChecks } from '../authoring/check-record.js'
-import { computeProposalFileChanges, formatProgramFileChanges } from '../authoring/file-changes.js'
+import { computeProgramFileChangesFromProposal, formatProgramFileChanges } from '../authoring/file-changes.js'
 import { formatUpgradePlan, planUpgrade, type UpgradePlan } from '../authoring/plan-upgrade.js'
 import { formatSchedulingFunctionCode, readSchedulingFunctions } from '../authoring/schedule-code.js'
 import { verifyVersionAgainstSources } from '../authoring/verify-bundles.js'
@@ -19,7 +19,7 @@ import {
 } from '../options/proposal.js'
 import {
   deliverCertificates,
-  isCertificatePath,
+  isCertificateFileOrFolder,
   readCertificateFiles,
   signCertificateFiles
 } from '../signing/certificates.js'
@@ -31,7 +31,7 @@ import {
   signProposalFile,
   type SignProposalOptions
 } from '../signing/sign-proposal.js'
-import { fetchTrustWithOptionalVersions, predictTrustAfterProposals, readProposal } from '../trust/fetch-trust.js'
+import { fetchTrustAllowingNoVersions, predictTrustAfterProposals, readProposal } from '../trust/fetch-trust.js'
 
 export function addProposalCommands(proposal: CliCommand): void {
   for (const add of [addProposalShow, addProposalSign, addProposalDiscard, addProposalPublish]) add(proposal)
@@ -79,7 +79,7 @@ function addProposalSign(proposal: CliCommand): void {
       'instar proposal sign targets.json --after rotation.json --keys ./keys'
     )
     .run(async (io, file: string, options: SignProposalOptions) => {
-      if (!(await isCertificatePath(file, io))) return signProposalFile(file, options, io)
+      if (!(await isCertificateFileOrFolder(file, io))) return signProposalFile(file, options, io)
       command.refuseOptions(['--rebase'], 'on certificates')
       return signCertificateFiles(file, options, io)
     })
@@ -129,7 +129,7 @@ function addProposalPublish(proposal: CliCommand): void {
       const certificates: string[] = []
       for (const file of files) {
         const path = resolve(io.cwd, file)
-        if (await isCertificatePath(file, io)) certificates.push(file)
+        if (await isCertificateFileOrFolder(file, io)) certificates.push(file)
         else ready.push({ path, proposal: await readProposal(path) })
       }
       const publish = async (options: PublishProposalOptions): Promise<void> => {
@@ -155,7 +155,7 @@ type ShowOptions = PeerCommandOptions & { readonly after?: readonly string[] }
 async function showProposal(file: string, options: ShowOptions, io: Io): Promise<void> {
   const { describeProposal, hasEnoughSignatures } = await import('@instar/signer')
   const path = resolve(io.cwd, file)
-  const read = (await isCertificatePath(file, io)) ? undefined : await readProposal(path)
+  const read = (await isCertificateFileOrFolder(file, io)) ? undefined : await readProposal(path)
   const trusted = await withControlClient(options, io, client =>
     predictTrustAfterProposals(client, options.after ?? [], io)
   )
@@ -166,7 +166,7 @@ async function showProposal(file: string, options: ShowOptions, io: Io): Promise
   }
   const words = [...describeProposal(read, trusted), ...(await formatSchedulingFunctionCode(read, path))]
   const plan = read.kind === 'upgrade' ? await maybePlanUpgrade(read.change, path, options, io) : undefined
-  const files = await computeProposalFileChanges(read, path, options, io)
+  const files = await computeProgramFileChangesFromProposal(read, path, options, io)
   const hints = read.kind === 'upgrade' ? await describeFailedChecks(read.change.descriptor, dirname(path), io.cwd) : []
   io.result({ kind: read.kind, words, files, complete: hasEnoughSignatures(read, trusted), plan, hints }, () => [
     words,
@@ -187,7 +187,7 @@ async function maybePlanUpgrade(
   io: Io
 ): Promise<UpgradePlan | undefined> {
   const [{ upgrades, trusted }, status] = await withControlClient(options, io, client =>
-    Promise.all([fetchTrustWithOptionalVersions(client, io.now()), client.wholeStatus()])
+    Promise.all([fetchTrustAllowingNoVersions(client, io.now()), client.wholeStatus()])
   )
   const known = upgrades.map(each => each.descriptor)
   const codeOf = await readSchedulingFunctions(change.descriptor, path)

@@ -6,7 +6,7 @@ import { classifySourceArgument, withImageWorkspace } from '../authoring/program
 import type { CliCommand } from '../command.js'
 import { archiveSuffixPattern } from '../files.js'
 import type { Io } from '../io.js'
-import { addProgramOptions, toProgramSettings, type ProgramCommandOptions } from '../options/program.js'
+import { addProgramOptions, toProgramSettings, type ProgramCliOptions } from '../options/program.js'
 import {
   addReleaseOptions,
   addRepairOptions,
@@ -18,7 +18,7 @@ import { releaseUpgrade } from '../signing/release-upgrade.js'
 import { addTicketOption, runWithLocalOrVisitorPeer, type TicketOptions } from '../signing/visitor-peer.js'
 import { parseChannels } from '../options/values.js'
 
-interface SourceOptions extends SourceVersionOptions, ProgramCommandOptions {
+interface SourceOptions extends SourceVersionOptions, ProgramCliOptions {
   readonly title?: string
   readonly instar?: true
 }

@@ -1,7 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import type { CliCommand } from '../command.js'
 import { withControlClient } from '../control/connect.js'
-import { CheckFailed } from '../exit-code.js'
+import { CheckFailedError } from '../exit-code.js'
 import type { PeerCommandOptions } from '../options/global.js'
 
 export function addRestartCommand(program: CliCommand): void {
@@ -18,7 +18,7 @@ export function addRestartCommand(program: CliCommand): void {
         let shown = ''
         for (let report = await client.restart(process); report.pending !== undefined; report = await client.config()) {
           if (report.hasFailed)
-            throw new CheckFailed(`The restart has failed, and the peer keeps trying. ${report.pending}`)
+            throw new CheckFailedError(`The restart has failed, and the peer keeps trying. ${report.pending}`)
           if (report.pending !== shown) io.line((shown = report.pending))
           await delay(100)
         }

@@ -25,7 +25,7 @@ import { buildSchedule } from '../authoring/build-schedule.js'
 import { createProposalFromDraft, readAuthoringContext, type AuthoringContext } from '../authoring/build-upgrade.js'
 import type { CliCommand } from '../command.js'
 import { withControlClient } from '../control/connect.js'
-import { CheckFailed, SignaturesNeeded } from '../exit-code.js'
+import { CheckFailedError, SignaturesNeededError } from '../exit-code.js'
 import type { Io } from '../io.js'
 import { addReleaseOptions, type ReleaseOptions } from '../options/upgrade.js'
 import { releaseUpgrade, type ReleaseWithKeystoreOptions } from '../signing/release-upgrade.js'
@@ -112,7 +112,7 @@ async function revertChannel(channel: string, before: AuthoringContext, options:
     { reverted: version, done: false, peer, error, next },
     () => `No other peer will upgrade to version ${version}.`
   )
-  throw new CheckFailed(`${error}. ${next}`)
+  throw new CheckFailedError(`${error}. ${next}`)
 }
 
 async function haltForRevert(log: VersionLog, version: number, options: Options, io: Io): Promise<void> {
@@ -125,7 +125,7 @@ async function haltForRevert(log: VersionLog, version: number, options: Options,
   if (options.dryRun !== true) await mkdir(resolve(io.cwd, options.out), { recursive: true })
   await signAndPublish(make, { ...options, out: join(options.out, 'halt.json'), wait: 0, reachMs: 10_000 }, io).catch(
     (thrown: unknown) => {
-      if (thrown instanceof SignaturesNeeded) io.line('When the halt is published, run instar revert again.')
+      if (thrown instanceof SignaturesNeededError) io.line('When the halt is published, run instar revert again.')
       throw thrown
     }
   )

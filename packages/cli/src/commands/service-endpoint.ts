@@ -1,7 +1,7 @@
 import { mainEndpointName } from '@instar/core'
 import type { CliCommand } from '../command.js'
 import { addDryRunOption, type PeerCommandOptions } from '../options/global.js'
-import { listEndpoints, planEndpointBinding, planEndpointReset, planPortPin } from '../settings/endpoints.js'
+import { listEndpoints, planEndpointBinding, planEndpointReset, planPinnedPortSetting } from '../settings/endpoints.js'
 import {
   addSettingOptions,
   applySettingChange,
@@ -106,7 +106,7 @@ function addEndpointPin(endpoint: CliCommand): void {
     await applySettingChange(
       io,
       options,
-      planPortPin(await maybeLoadProgramReleases(io, options), name, port),
+      planPinnedPortSetting(await maybeLoadProgramReleases(io, options), name, port),
       `pins the endpoint ${name} to port ${port}`
     )
   })

@@ -11,10 +11,10 @@ import {
 } from '../settings/peer-settings.js'
 import { normalizeAbsolutePath } from '../settings/setting-keys.js'
 import {
-  listVersionsKeepingVolume,
+  listVersionsDeclaringVolumeKept,
   listVolumes,
-  planMarkVolumeKept,
-  planUnmarkVolumeKept,
+  planMarkingVolumeAsKept,
+  planUnmarkingVolumeAsKept,
   planVolumeBinding,
   planVolumeUnbinding
 } from '../settings/volumes.js'
@@ -71,7 +71,7 @@ function addVolumeKeep(volume: CliCommand): void {
     await applySettingChange(
       io,
       options,
-      planMarkVolumeKept(await maybeLoadProgramReleases(io, options), name),
+      planMarkingVolumeAsKept(await maybeLoadProgramReleases(io, options), name),
       `keeps the volume ${name}`
     )
   })
@@ -89,12 +89,12 @@ function addVolumeUnkeep(volume: CliCommand): void {
   addDryRunOption(command).run(async (io, name: string, options: SettingCommandOptions) => {
     const { values } = await loadPeerProgramSettings(io, options)
     const releases = await loadProgramReleases(io, options)
-    const [version] = listVersionsKeepingVolume(releases, name)
+    const [version] = listVersionsDeclaringVolumeKept(releases, name)
     const effect =
       version === undefined
         ? `includes the volume ${name} in later snapshots and backups`
         : `no longer has your mark on ${name}, but version ${version} itself declares it as kept`
-    await applySettingChange(io, options, planUnmarkVolumeKept(releases, values, name), effect)
+    await applySettingChange(io, options, planUnmarkingVolumeAsKept(releases, values, name), effect)
   })
 }
 

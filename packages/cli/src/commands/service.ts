@@ -2,7 +2,7 @@ import { formatCount, formatDuration, InstarError } from '@instar/core'
 import type { QueuedCallSummary, QueuedCallTarget, TimerTarget } from '@instar/node/control'
 import type { CliCommand } from '../command.js'
 import { withControlClient } from '../control/connect.js'
-import { CheckFailed } from '../exit-code.js'
+import { CheckFailedError } from '../exit-code.js'
 import type { CommandOutput, Io } from '../io.js'
 import type { PeerCommandOptions } from '../options/global.js'
 import { parseCount, parseVersion } from '../options/values.js'
@@ -37,7 +37,7 @@ function addTimers(service: CliCommand): void {
         const target = toTimerTarget(named, options.atVersion)
         const cleared = await withControlClient(options, io, client => client.clearTimers(target))
         io.result({ cleared }, () => `Removed ${formatCount(cleared, 'timer')}.`)
-        if (cleared === 0) throw new CheckFailed('No such timer is set: instar service timers lists them.')
+        if (cleared === 0) throw new CheckFailedError('No such timer is set: instar service timers lists them.')
         return
       }
       if ((named ?? options.atVersion) !== undefined)
@@ -94,7 +94,7 @@ function addOutbox(service: CliCommand): void {
           : [`Removed ${formatCount(calls.length, 'call')}:`, formatQueuedCallTable(calls, io)]
       )
       if (calls.length < Math.max(1, new Set(ids).size))
-        throw new CheckFailed(
+        throw new CheckFailedError(
           'A call that you named is not queued, and may have been delivered: see instar service outbox.'
         )
     })

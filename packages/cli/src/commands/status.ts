@@ -12,7 +12,7 @@ import { Option } from 'commander'
 import type { CliCommand } from '../command.js'
 import { withControlClient } from '../control/connect.js'
 import type { ControlClient } from '../control/control-client.js'
-import { CheckFailed } from '../exit-code.js'
+import { CheckFailedError } from '../exit-code.js'
 import type { CommandOutput, Io } from '../io.js'
 import type { PeerCommandOptions } from '../options/global.js'
 import { parseVersion } from '../options/values.js'
@@ -25,7 +25,7 @@ import {
   formatPeerTable,
   peerRowsMax
 } from '../output/status-text.js'
-import { formatVersionFailureOutput, formatWhyReport } from '../output/why-text.js'
+import { formatVersionDiagnostics, formatWhyReport } from '../output/why-text.js'
 
 interface Options extends PeerCommandOptions {
   readonly watch?: true
@@ -88,7 +88,7 @@ export function addStatusCommand(program: CliCommand): void {
       ])
       const { problems } = status
       if (options.check === true && problems.length > 0)
-        throw new CheckFailed(
+        throw new CheckFailedError(
           `${problems.length === 1 ? '1 problem needs' : `${problems.length} problems need`} an operator.`
         )
     })
@@ -116,7 +116,7 @@ async function fetchMemberFailureLines(
   return [
     '',
     `v${first.version} at ${shortenPeerId(first.peer)}: ${stripFullStop(cause)}. ${why.noOutput ?? ''}`.trimEnd(),
-    ...formatVersionFailureOutput(why, first.version, io.now()),
+    ...formatVersionDiagnostics(why, first.version, io.now()),
     ...(unhealthy.length > 1 ? ['', 'For the other peers: instar why <peer>'] : [])
   ]
 }

@@ -2,7 +2,7 @@ import { classesAtVersion, encodeTicket, finiteOrUndefined, noServiceClassName, 
 import type { CliCommand } from '../command.js'
 import { withControlClient } from '../control/connect.js'
 import type { ControlClient } from '../control/control-client.js'
-import { SignaturesNeeded } from '../exit-code.js'
+import { SignaturesNeededError } from '../exit-code.js'
 import type { Io } from '../io.js'
 import { addKeystoreOptions, type KeystoreCommandOptions, keystoreFlags } from '../options/keystore.js'
 import { collectOptionValues, parseChannel, parseDuration } from '../options/values.js'
@@ -114,7 +114,7 @@ async function signInvitation(client: ControlClient, ticket: string, options: In
   if (className !== noServiceClassName) assertClassIsKnown(className, log)
   const { signers, threshold, ledger } = await loadAdmissionKeys(options, trusted.state, io)
   if (signers.length < threshold)
-    throw new SignaturesNeeded(
+    throw new SignaturesNeededError(
       `An invitation needs signatures of ${threshold} admission keys, and this keystore has ${signers.length}: admit peers by name instead (instar member admit --out, instar proposal sign).`
     )
   const terms = { network, class: className, groups: group, nowMs: io.now(), lifeMs: options.expires }

@@ -4,7 +4,7 @@ import { bundleStoreFolderOf } from '@instar/node/control'
 import type { MirrorImportResult, MirrorTransferPeer } from '@instar/node/mirror'
 import type { CliCommand } from '../command.js'
 import { withControlClient } from '../control/connect.js'
-import { CheckFailed } from '../exit-code.js'
+import { CheckFailedError } from '../exit-code.js'
 import type { Io } from '../io.js'
 import {
   addDryRunOption,
@@ -102,7 +102,9 @@ async function runImport(io: Io, source: string, options: ImportOptions): Promis
  */
 function assertSomethingImported({ documents, unused, bundles }: MirrorImportResult): void {
   if (unused > 0 && documents + bundles.length === 0)
-    throw new CheckFailed('Nothing was imported, because the peer cannot verify the new documents: export them again.')
+    throw new CheckFailedError(
+      'Nothing was imported, because the peer cannot verify the new documents: export them again.'
+    )
 }
 
 function formatImportResult(

@@ -9,7 +9,7 @@ import { InvalidArgumentError } from 'commander'
 import { inspectClassBundle } from '../authoring/build-class.js'
 import { writeCheckRecord } from '../authoring/check-record.js'
 import type { CliCommand } from '../command.js'
-import { Refused } from '../exit-code.js'
+import { CommandRefusedError } from '../exit-code.js'
 import type { Io } from '../io.js'
 import type { JsonOptions } from '../options/global.js'
 import { defaultProposalFolder } from '../options/upgrade.js'
@@ -57,7 +57,7 @@ export function addUpgradeCheckCommand(upgrade: CliCommand): void {
     .run(async (io, genesis: string, upgrades: readonly string[], options: Options) => {
       const stopped = new AbortController()
       const release = io.onInterrupt(() =>
-        stopped.abort(new Refused('Stopped before the end, so no record was written.'))
+        stopped.abort(new CommandRefusedError('Stopped before the end, so no record was written.'))
       )
       const page = io.isJson ? undefined : await io.openPage?.()
       try {
@@ -131,8 +131,8 @@ async function printReport({ report, bundles, specifications }: CheckedModules, 
     ...(files.length === 0 ? [] : [`Specified by ${files.join(', ')}.`]),
     ...describeReport(report).split('\n')
   ])
-  if (report.failure !== undefined) throw new Refused(`The upgrade is wrong: ${report.failure.text}`)
-  if (!report.passed) throw new Refused('No history ran: raise --histories or --budget.')
+  if (report.failure !== undefined) throw new CommandRefusedError(`The upgrade is wrong: ${report.failure.text}`)
+  if (!report.passed) throw new CommandRefusedError('No history ran: raise --histories or --budget.')
 }
 
 interface CheckedModules {

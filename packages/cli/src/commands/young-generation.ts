@@ -37,7 +37,7 @@ const gossipLoad = { youngBytes: 12 * 2 ** 20, heapGrowthPercent: 30 }
  * Call this function only after the compiled code is cached, because it changes V8's flags, and V8 refuses cached code that was compiled
  * with other flags.
  */
-export function limitYoungGeneration(
+export function limitV8YoungGeneration(
   peer: Pick<Peer, 'isInstalling' | 'isMostlyGossiping'>,
   setHeapGrowth: (to: { usual: number }) => void
 ): void {

@@ -1,6 +1,6 @@
 import { setTimeout as pause } from 'node:timers/promises'
 import { describeDownload, shortenPeerId } from '@instar/core'
-import type { BundleCopy } from '@instar/node/control'
+import type { PeerBundleAvailability } from '@instar/node/control'
 import type { Io } from '../io.js'
 import type { ControlClient } from './control-client.js'
 
@@ -38,11 +38,11 @@ export function replicateBundleToMember(
   idleTimeoutMs: number,
   io: Io,
   assertWanted: () => Promise<void>
-): Promise<readonly BundleCopy[]> {
+): Promise<readonly PeerBundleAvailability[]> {
   let keeper: string | undefined
   let attempts = 0
   let attemptBeganMs = performance.now()
-  const poll = async (): Promise<readonly BundleCopy[]> => {
+  const poll = async (): Promise<readonly PeerBundleAvailability[]> => {
     await assertWanted()
     const copies = await client.copies(bundle, keeper)
     if (copies.some(isDownloadProgressing)) attemptBeganMs = performance.now()
@@ -58,14 +58,14 @@ export function replicateBundleToMember(
 /** Polls the peers' downloads of a bundle until one is complete, and prints the progress of the most advanced download. */
 async function waitForCompleteCopy(
   bundle: string,
-  poll: () => Promise<readonly BundleCopy[]>,
+  poll: () => Promise<readonly PeerBundleAvailability[]>,
   idleTimeoutMs: number,
   io: Io
-): Promise<readonly BundleCopy[]> {
+): Promise<readonly PeerBundleAvailability[]> {
   const beganMs = performance.now()
   const page = io.isJson ? undefined : await io.openPage?.()
   let nextLineMs = firstProgressLineMs
-  let last: readonly BundleCopy[] = []
+  let last: readonly PeerBundleAvailability[] = []
   try {
     // Only the sleeps between polls count towards the timeout. The time of the polls themselves is excluded, because a single poll can take
     // long on a slow connection.
@@ -93,6 +93,6 @@ async function waitForCompleteCopy(
   return last
 }
 
-function isDownloadProgressing({ bytesPerSecond, reason }: BundleCopy): boolean {
+function isDownloadProgressing({ bytesPerSecond, reason }: PeerBundleAvailability): boolean {
   return bytesPerSecond !== undefined && reason === undefined
 }

@@ -9,7 +9,7 @@ import { runAsPeerUser } from '../options/installed-peer.js'
 import { withControlClient } from './connect.js'
 
 /** Reads or changes a peer's configuration. Uses the control API if the peer is running, and its data directory otherwise. */
-export async function requestPeerConfig(
+export async function getOrChangePeerConfig(
   io: Io,
   options: PeerCommandOptions,
   wanted?: ConfigChange
@@ -40,7 +40,7 @@ export async function changePeerConfig(
     io.line(io.style('yellow', `Rollbacks and backups OMIT a kept volume. You must back up ${volume} yourself.`))
     await confirm('Mark the volume as kept?', options, io)
   }
-  return requestPeerConfig(io, options, { ...wanted, dryRun: options.dryRun === true })
+  return getOrChangePeerConfig(io, options, { ...wanted, dryRun: options.dryRun === true })
 }
 
 /**

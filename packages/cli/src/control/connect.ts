@@ -1,6 +1,6 @@
 import { setTimeout } from 'node:timers/promises'
-import { errorCodeOf, formatDuration, InstarError, updateDowntimeMsMax } from '@instar/core'
-import { readControlAccess, toPathError } from '@instar/node/control'
+import { errorCodeOf, formatDuration, InstarError, instarUpdateDowntimeMsMax } from '@instar/core'
+import { readControlApiAccess, toPathError } from '@instar/node/control'
 import type { Io } from '../io.js'
 import { type PeerCommandOptions, resolveDataDirectory } from '../options/global.js'
 import { isInstalledPeerDirectory } from '../options/installed-peer.js'
@@ -21,7 +21,7 @@ export async function withControlClient<T>(
   const directory = resolveDataDirectory(options, io)
   const signal = limit === 'timed' ? AbortSignal.timeout(options.timeout) : undefined
   try {
-    const client = createControlClient(await readControlAccess(directory), signal)
+    const client = createControlClient(await readControlApiAccess(directory), signal)
     if (!io.isJson) await io.names.refresh(client)
     return await operation(client)
   } catch (thrown) {
@@ -76,7 +76,7 @@ export async function retryAcrossPeerRestarts<T>(operation: () => Promise<T>, io
     try {
       return await operation()
     } catch (thrown) {
-      if (!isPeerRestartError(thrown) || io.now() - (sinceMs ?? Infinity) > updateDowntimeMsMax) throw thrown
+      if (!isPeerRestartError(thrown) || io.now() - (sinceMs ?? Infinity) > instarUpdateDowntimeMsMax) throw thrown
       if (sinceMs === undefined) io.line('Waiting for the local peer to restart…')
       sinceMs ??= io.now()
       await setTimeout(500)

@@ -15,14 +15,12 @@ import {
   unlessAborted
 } from '@instar/core'
 import {
-  type BundleCopy,
   type BundleUploadStatus,
   type CertificateResponse,
   type ConfigChange,
   type ConfigReport,
-  type ContractAtPeer,
   type ContractRequest,
-  type ControlAccess,
+  type ControlApiAccess,
   type ControlEvent,
   type DeadLetterRetryResponse,
   type DeadLetterSummary,
@@ -34,11 +32,13 @@ import {
   type HoldTarget,
   instarReleaseHeader,
   type LogQuery,
-  type NeighbourHeads,
   type NeighbourStatus,
+  type NeighbourTrustHeads,
   type NetworkOverview,
   type OperatorCallRequest,
   type OperatorCallResponse,
+  type PeerBundleAvailability,
+  type PeerContractResponse,
   type PeerCopy,
   type PeerPage,
   type PeerStatus,
@@ -66,7 +66,7 @@ export type ControlClient = ReturnType<typeof createControlClient>
 const pageSize = 500
 
 /** Creates a client for one peer. @param signal cancels all operations of the client */
-export function createControlClient(access: ControlAccess, signal?: AbortSignal) {
+export function createControlClient(access: ControlApiAccess, signal?: AbortSignal) {
   const open = (method: string, path: string, body?: Body) => send({ ...access, method, path, signal }, body)
   const requestJson = async <T>(method: string, path: string, body?: Body): Promise<T> => {
     const result = (await json(await open(method, path, body))) as T
@@ -146,7 +146,7 @@ export function createControlClient(access: ControlAccess, signal?: AbortSignal)
     /** Tries an upgrade on a copy of the state, which can take long. If the client disconnects, the peer cancels the rehearsal. */
     rehearse: (version?: number): Promise<RehearsalReport> =>
       requestJson('POST', '/v1/rehearsals', version === undefined ? {} : { version }),
-    contract: (request: ContractRequest): Promise<ContractAtPeer> =>
+    contract: (request: ContractRequest): Promise<PeerContractResponse> =>
       requestJson('GET', `/v1/contract?${toQueryString(request)}`),
     call: (call: OperatorCallRequest): Promise<OperatorCallResponse> =>
       requestJson('POST', '/v1/calls', { ...call } as Json),
@@ -158,8 +158,8 @@ export function createControlClient(access: ControlAccess, signal?: AbortSignal)
       const response = send({ ...access, method: 'POST', path: '/v1/watch', signal: until }, { ...query } as Json)
       return throwOnErrorEvent(readEvents(await (signal === undefined ? response : unlessAborted(response, signal))))
     },
-    catchUp: async (): Promise<readonly NeighbourHeads[]> =>
-      (await requestJson<{ peers: NeighbourHeads[] }>('POST', '/v1/catch-up')).peers,
+    catchUp: async (): Promise<readonly NeighbourTrustHeads[]> =>
+      (await requestJson<{ peers: NeighbourTrustHeads[] }>('POST', '/v1/catch-up')).peers,
     async trustDocuments(): Promise<TrustDocuments> {
       const trusted = await requestJson<{ documents: string[]; descriptors: string[] }>('GET', '/v1/trust')
       return { documents: trusted.documents.map(fromBase64), descriptors: trusted.descriptors.map(fromBase64) }
@@ -192,9 +192,13 @@ export function createControlClient(access: ControlAccess, signal?: AbortSignal)
       requestJson('PUT', `/v1/bundles/${id}/files`, bytes),
     makeDeltas: async (id: string, base: string): Promise<number> =>
       (await requestJson<{ bytes: number }>('POST', `/v1/bundles/${id}/deltas?base=${base}`)).bytes,
-    copies: async (id: string, keeper?: string): Promise<readonly BundleCopy[]> =>
-      (await requestJson<{ copies: BundleCopy[] }>('POST', `/v1/bundles/${id}/copies?${toQueryString({ keeper })}`))
-        .copies,
+    copies: async (id: string, keeper?: string): Promise<readonly PeerBundleAvailability[]> =>
+      (
+        await requestJson<{ copies: PeerBundleAvailability[] }>(
+          'POST',
+          `/v1/bundles/${id}/copies?${toQueryString({ keeper })}`
+        )
+      ).copies,
     /** Stops the peer. Resolves when the process of the peer has ended. */
     stop: (): Promise<void> => requestJson('POST', '/v1/stop'),
     /** Yields the status of the peer, and then all later events. Ends when the peer stops. */
@@ -208,7 +212,7 @@ interface AnnouncementsBody {
   readonly announcements: ReadonlyArray<{ readonly envelope: string; readonly ageMs: number }>
 }
 
-interface RequestTarget extends ControlAccess {
+interface RequestTarget extends ControlApiAccess {
   readonly method: string
   readonly path: string
   readonly signal: AbortSignal | undefined

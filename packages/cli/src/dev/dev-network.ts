@@ -12,7 +12,7 @@ import { compareContracts } from '@instar/bundler'
 import { InstarError, invariant, listChannelUpgradePath, stableChannel, toPeerName } from '@instar/core'
 import { dataPaths } from '@instar/node/control'
 import { assertReleaseNotBlocked, computeReleasePosition, draftUpgrade, type BuiltClass } from '@instar/planner'
-import { finishProposals, loadKeystore } from '@instar/signer'
+import { buildPublishableDocuments, loadKeystore } from '@instar/signer'
 import { buildGenesis } from '../authoring/build-genesis.js'
 import { createProposalFromDraft, writeProposalFolder } from '../authoring/build-upgrade.js'
 import { listBundlesToUpload, uploadBundles } from '../authoring/upload-bundles.js'
@@ -375,7 +375,7 @@ class DevPublisher {
     const bundles = join(out, 'bundles')
     await uploadBundles(client, listBundlesToUpload(built.descriptor, log, bundles), bundles, () => undefined)
     const signed = await signProposalWithKeystore(built.proposal, trusted.state, keystore, io)
-    const finished = await finishProposals(
+    const finished = await buildPublishableDocuments(
       [signed],
       trusted.state,
       await requireOnlineKeys(keystore, trusted.state),

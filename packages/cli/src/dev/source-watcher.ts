@@ -1,6 +1,11 @@
 import { existsSync, mkdirSync, watch, writeFileSync, type FSWatcher } from 'node:fs'
 import { dirname, join, sep } from 'node:path'
-import { buildBundle, listMissingImports, prepareInspection, type PreparedInspection } from '@instar/bundler'
+import {
+  buildBundle,
+  listMissingImports,
+  prepareModuleInspection,
+  type PreparedModuleInspection
+} from '@instar/bundler'
 import { InstarError, isSameJson, messageOf } from '@instar/core'
 import type { BuiltClass } from '@instar/planner'
 import { toBuiltClass } from '../authoring/build-class.js'
@@ -17,7 +22,7 @@ interface WatchedModule {
   readonly entry: string
   /** The path to which the built module is written, so that a separate process can inspect it. */
   readonly copy: string
-  spare?: PreparedInspection | undefined
+  spare?: PreparedModuleInspection | undefined
   last?: BuiltClass
   /** The bundle id of the module's code in the last build, before the assets were added. */
   lastCode?: string
@@ -53,7 +58,7 @@ export class SourceWatcher {
 
   /** Starts the child processes that will inspect the modules of the next build, so that this build is faster. Call it when the session is idle. */
   prepare(): void {
-    for (const module of this.#modules) module.spare ??= prepareInspection(module.copy)
+    for (const module of this.#modules) module.spare ??= prepareModuleInspection(module.copy)
   }
 
   /**
@@ -144,7 +149,7 @@ export class SourceWatcher {
 
 function inspect(module: WatchedModule, code: BuiltClass['built'], signal: AbortSignal): Promise<BuiltClass['facts']> {
   writeFileSync(module.copy, code.files.get(code.entry) ?? '')
-  const { run, cancel } = module.spare ?? prepareInspection(module.copy)
+  const { run, cancel } = module.spare ?? prepareModuleInspection(module.copy)
   module.spare = undefined
   signal.addEventListener('abort', cancel)
   return run()

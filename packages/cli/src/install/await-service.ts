@@ -17,11 +17,11 @@ import {
 import type { PeerStatus } from '@instar/node/control'
 import { withControlClient } from '../control/connect.js'
 import type { ControlClient } from '../control/control-client.js'
-import { CheckFailed } from '../exit-code.js'
+import { CheckFailedError } from '../exit-code.js'
 import type { Io } from '../io.js'
 import { confirm } from '../options/confirm.js'
 import type { PeerCommandOptions } from '../options/global.js'
-import { fetchTrustWithOptionalVersions } from '../trust/fetch-trust.js'
+import { fetchTrustAllowingNoVersions } from '../trust/fetch-trust.js'
 
 const pollMs = 500
 /** A problem is printed only after it has lasted this long, because a starting peer reports some problems briefly. */
@@ -67,7 +67,7 @@ export async function waitForInstalledService(
     if (isProgram && seen.programLimits === undefined) await askToAllowPrograms(seen, io).then(allowPrograms)
     else if (names.length + refused.length > 0)
       await askForConfigValues(names, refused, io, set => request(client => client.changeConfig({ set })))
-    else if (seen.host.crashLoop !== undefined) throw new CheckFailed(describeUnreadyService('', seen))
+    else if (seen.host.crashLoop !== undefined) throw new CheckFailedError(describeUnreadyService('', seen))
     else {
       printProblems(seen.problems)
       continue
@@ -91,7 +91,7 @@ const noRequirements = { isProgram: false, names: [], refused: [] }
 
 /** Returns whether the running version is a program, and the names of the configuration values that are missing or invalid. */
 async function fetchServiceRequirements(client: ControlClient, status: PeerStatus, io: Io) {
-  const { log } = await fetchTrustWithOptionalVersions(client, io.now())
+  const { log } = await fetchTrustAllowingNoVersions(client, io.now())
   const { program, needs } = classesAtVersion(log, status.running.version).get(status.class) ?? {}
   const { names: stored, pending = '' } = await client.config()
   const required = new Set([...(needs?.config ?? []), ...listRequiredConfigNames(program)])

@@ -1,7 +1,7 @@
 // Installs a peer as a systemd unit. Each step is idempotent, so the command can be repeated after any failure.
 //
 // The installer does not store the peer's options or join the network itself. It passes the options and the ticket through
-// `startOptionsFile`, and the peer handles them as it does at any other start. So the service never runs outside its unit.
+// `systemdStartOptionsFile`, and the peer handles them as it does at any other start. So the service never runs outside its unit.
 
 import { existsSync, lstatSync, readdirSync, statSync } from 'node:fs'
 import { chown, copyFile, mkdir, rm, symlink, writeFile } from 'node:fs/promises'
@@ -12,7 +12,7 @@ import { dataPaths, type ConfigChange } from '@instar/node/control'
 import { hasShiftedOwnerIds, shiftOwnerIds, snapshotsFolderName } from '@instar/program'
 import { listMissingContainerPackages } from '@instar/sandbox'
 import { withControlClient } from '../control/connect.js'
-import { CheckFailed } from '../exit-code.js'
+import { CheckFailedError } from '../exit-code.js'
 import { writeAtomically } from '../files.js'
 import type { Io } from '../io.js'
 import { loadEnvFileValues } from '../options/env-file.js'
@@ -20,17 +20,17 @@ import type { InstallOptions } from '../options/install.js'
 import {
   findInstalledPeer,
   runAsDirectoryOwner,
-  startOptionsFile,
+  type SystemdStartOptions,
+  systemdStartOptionsFile,
   systemdUnitFile,
-  systemdUnitName,
-  type UnitStartOptions
+  systemdUnitName
 } from '../options/installed-peer.js'
-import { listFoldersAdoptedInPlace, maybeAdoptFolders, type AdoptOptions } from '../options/program.js'
+import { listFoldersAdoptedInPlace, maybeAdoptFolders, type FolderAdoptionOptions } from '../options/program.js'
 import { describeSkippedEnvValues } from '../settings/env-file-import.js'
 import { prepareEnvFileImport } from '../settings/peer-settings.js'
 import { waitForInstalledService } from './await-service.js'
 import {
-  assertMayInstall,
+  assertRootAndSystemd,
   findInstarInstallation,
   findSystemUser,
   instarInstallFolder,
@@ -40,7 +40,7 @@ import {
 import { renderSystemdUnit } from './systemd-unit.js'
 import {
   allocateSubordinateIds,
-  assertOwnerIdsShifted,
+  assertNoDockerOwnerIds,
   createSystemUser,
   defaultPeerUser,
   findUserIdMaps,
@@ -48,10 +48,10 @@ import {
 } from './users.js'
 
 interface InstallInit {
-  readonly peer: UnitStartOptions
+  readonly peer: SystemdStartOptions
   /** The command-line arguments for the online keys (the snapshot key and the timestamp key). Default: the arguments in the existing systemd unit. */
   readonly keyWords?: readonly string[] | undefined
-  readonly options: InstallOptions & AdoptOptions
+  readonly options: InstallOptions & FolderAdoptionOptions
   /**
    * Set if the command has just created the network, or is a dry run of that creation. The installer then does not adopt the folders of
    * `--adopt`, because creating the network already adopts them.
@@ -69,8 +69,8 @@ const commandSymlinkPath = '/usr/local/bin/instar'
 const stopTimeoutMs = 10 * 60_000
 
 /** Checks that a peer can be installed on this machine with this data directory. @throws InstarError BadInput, AccessDenied */
-export function assertInstallable(directory: string, { dryRun }: InstallOptions): void {
-  if (dryRun !== true) assertMayInstall()
+export function assertPeerInstallable(directory: string, { dryRun }: InstallOptions): void {
+  if (dryRun !== true) assertRootAndSystemd()
   const { root, config, genesis, identityKey, state, restoring } = dataPaths(directory)
   const installed = findInstalledPeer()
   if (existsSync(systemdUnitFile) && installed === undefined)
@@ -90,7 +90,7 @@ export function assertInstallable(directory: string, { dryRun }: InstallOptions)
 export async function installPeer(init: InstallInit, io: Io): Promise<void> {
   const { options } = init
   const data = dataPaths(init.peer.dataDirectory).root
-  assertInstallable(data, options)
+  assertPeerInstallable(data, options)
   const { file, timeout } = options
   const values = file === undefined ? undefined : await loadEnvFileValues(io, file)
   const selectValues = async () => values && prepareEnvFileImport(io, { data, timeout }, values, file ?? '-')
@@ -125,7 +125,7 @@ export async function installPeer(init: InstallInit, io: Io): Promise<void> {
 
 /** Creates the user and an empty directory for a peer, so that a backup can be restored with the rights of that user. */
 export async function prepareDirectoryForRestore(directory: string, options: InstallOptions): Promise<void> {
-  assertInstallable(directory, options)
+  assertPeerInstallable(directory, options)
   if (existsSync(directory) && statSync(directory).uid !== 0) return
   if ((await findSystemUser(defaultPeerUser)) === undefined) await createSystemUser(defaultPeerUser, directory)
   await createDirectory(directory)
@@ -144,7 +144,7 @@ async function planInstallation(
   await asOwner(async () => {
     // Skip the validation of the options if the peer runs a release of Instar that an update has delivered. That release may have written
     // settings that the release running this command does not know.
-    if (isFirstPeer !== true && !(await node.needsLauncher(peer))) await node.assertPeerOptions(peer)
+    if (isFirstPeer !== true && !(await node.needsLauncher(peer))) await node.assertValidPeerOptions(peer)
     if (change !== undefined) await node.configureBeforeStart(data, { ...change, dryRun: true })
   })
   const { command, copyFrom } = findInstarInstallation()
@@ -164,7 +164,7 @@ async function planInstallation(
       return renderSystemdUnit({ instar: command, user, data, words, writable, granted, ids })
     })
   }
-  const start = (given: UnitStartOptions) =>
+  const start = (given: SystemdStartOptions) =>
     startUnit(
       { ...given, dataDirectory: data },
       isFirstPeer === true ? '`sudo instar peer start`' : 'the command again'
@@ -223,7 +223,7 @@ async function assertMayChownAdopted(adopted: readonly string[], user: string): 
   // no user account, assume that a Docker container has written the folder.
   for (const folder of adopted.filter(existsSync))
     if ((await findSystemUser(statSync(folder).uid)) === undefined)
-      assertOwnerIdsShifted(adopted.filter(existsSync), true)
+      assertNoDockerOwnerIds(adopted.filter(existsSync), true)
 }
 
 /**
@@ -266,13 +266,13 @@ async function writeUnit(lines: readonly string[]): Promise<void> {
 }
 
 /** Starts the stopped unit with these options. @throws CheckFailedError with the peer's own message */
-async function startUnit(peer: UnitStartOptions, again: string): Promise<void> {
+async function startUnit(peer: SystemdStartOptions, again: string): Promise<void> {
   const { uid, gid } = statSync(peer.dataDirectory)
   const since = `--since=@${(Date.now() / 1000).toFixed(3)}`
-  await rm(startOptionsFile, { force: true })
+  await rm(systemdStartOptionsFile, { force: true })
   try {
-    await writeFile(startOptionsFile, JSON.stringify(peer), { mode: 0o600, flag: 'wx' })
-    await chown(startOptionsFile, uid, gid)
+    await writeFile(systemdStartOptionsFile, JSON.stringify(peer), { mode: 0o600, flag: 'wx' })
+    await chown(systemdStartOptionsFile, uid, gid)
     // Reset systemd's limit on repeated starts. `reset-failed` fails if systemd has not loaded the unit yet, which is harmless.
     await runSystemTool('systemctl', 'reset-failed', systemdUnitName).catch(() => undefined)
     await runSystemTool('systemctl', 'start', systemdUnitName)
@@ -286,13 +286,13 @@ async function startUnit(peer: UnitStartOptions, again: string): Promise<void> {
       '--output=cat',
       '--lines=5'
     )
-    throw new CheckFailed(
+    throw new CheckFailedError(
       `The peer does not start. Fix the cause, and run ${again}. The journal says: ${journalText}`,
       {
         cause
       }
     )
   } finally {
-    await rm(startOptionsFile, { force: true })
+    await rm(systemdStartOptionsFile, { force: true })
   }
 }

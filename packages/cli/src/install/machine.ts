@@ -8,7 +8,7 @@ import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
 import { InstarError, messageOf } from '@instar/core'
 import { createSudoRequiredError } from '../control/connect.js'
-import { CheckFailed } from '../exit-code.js'
+import { CheckFailedError } from '../exit-code.js'
 
 /** The folder into which `--install` copies an unpacked archive of Instar. */
 export const instarInstallFolder = '/opt/instar'
@@ -17,7 +17,7 @@ export const instarInstallFolder = '/opt/instar'
  * Checks that systemd runs, and that this process is root.
  * @throws InstarError BadInput without systemd, AccessDenied for another user than root
  */
-export function assertMayInstall(): void {
+export function assertRootAndSystemd(): void {
   if (!existsSync('/run/systemd/system'))
     throw new InstarError(
       'BadInput',
@@ -34,7 +34,7 @@ export async function runSystemTool(tool: string, ...args: readonly string[]): P
     return (await promisify(execFile)(tool, args, { env, cwd: '/' })).stdout.trim()
   } catch (cause) {
     const message = (cause as { stderr?: string }).stderr?.trim() || messageOf(cause)
-    throw new CheckFailed(`\`${[tool, ...args].join(' ')}\` has failed: ${message}`, { cause })
+    throw new CheckFailedError(`\`${[tool, ...args].join(' ')}\` has failed: ${message}`, { cause })
   }
 }
 

@@ -3,7 +3,7 @@
 import { readdirSync, statSync } from 'node:fs'
 import { InstarError } from '@instar/core'
 import { hasShiftedOwnerIds } from '@instar/program'
-import { buildAddSubordinateIdsCommand, currentUser, findIdMaps } from '@instar/sandbox'
+import { buildAddSubordinateIdsCommand, currentUser, findUidAndGidMaps } from '@instar/sandbox'
 import { quote } from 'shlex'
 import { findSystemUser, runSystemTool } from './machine.js'
 
@@ -20,10 +20,10 @@ export function createSystemUser(name: string, home: string): Promise<string> {
 }
 
 /** Returns the user id map and the group id map for a user's containers. Undefined if the user or the subordinate ids do not exist. */
-export async function findUserIdMaps(username: string): Promise<ReturnType<typeof findIdMaps>> {
+export async function findUserIdMaps(username: string): Promise<ReturnType<typeof findUidAndGidMaps>> {
   if ((await findSystemUser(username)) === undefined) return undefined
   const [name = '', , uid, gid] = (await runSystemTool('getent', 'passwd', username)).split(':')
-  return findIdMaps({ username: name, uid: Number(uid), gid: Number(gid) })
+  return findUidAndGidMaps({ username: name, uid: Number(uid), gid: Number(gid) })
 }
 
 /** Gives unused subordinate ids to a user. It needs root. */
@@ -38,7 +38,7 @@ export async function allocateSubordinateIds(username: string): Promise<void> {
  * ids.
  * @throws InstarError BadInput with the command that converts the ids
  */
-export function assertOwnerIdsShifted(folders: readonly string[], installs: boolean): void {
+export function assertNoDockerOwnerIds(folders: readonly string[], installs: boolean): void {
   const { username, uid } = currentUser()
   const isForeign = (path: string): boolean =>
     installs ? readdirSync(path).length > 0 : uid !== 0 && statSync(path).uid !== uid

@@ -6,7 +6,7 @@ import { createInterface } from 'node:readline'
 import { text } from 'node:stream/consumers'
 import { fileURLToPath } from 'node:url'
 import { unlessAborted, type Timing } from '@instar/core'
-import { readControlAccess, type PeerStatus } from '@instar/node/control'
+import { readControlApiAccess, type PeerStatus } from '@instar/node/control'
 import { createControlClient, type ControlClient } from '../control/control-client.js'
 
 export interface LocalPeerStartOptions {
@@ -145,7 +145,7 @@ export class LocalPeer {
     const late = () => new Error(`${this.name} was not ready in time: ${this.output.slice(-5).join(' | ')}`)
     await unlessAborted(ready.promise, AbortSignal.timeout(startTimeoutMs), late)
     this.#hasStarted = true
-    this.#control = createControlClient(await readControlAccess(this.dataDirectory))
+    this.#control = createControlClient(await readControlApiAccess(this.dataDirectory))
     this.#statusAtStart = await this.#control.status()
   }
 
@@ -177,7 +177,7 @@ export class LocalPeer {
     let last: PeerStatus | undefined
     const signal = AbortSignal.timeout(timeoutMs)
     try {
-      const client = createControlClient(await readControlAccess(this.dataDirectory), signal)
+      const client = createControlClient(await readControlApiAccess(this.dataDirectory), signal)
       for await (const event of client.events()) {
         if (event.type !== 'status') continue
         last = event.status
@@ -204,7 +204,7 @@ async function writeTiming(dataDirectory: string, timing: Partial<Timing>): Prom
 /** The `instar` command of this installation. */
 export const instarExecutablePath = fileURLToPath(new URL('../../bin/instar.js', import.meta.url))
 
-export interface CommandResult {
+export interface InstarCommandResult {
   readonly code: number | null
   readonly out: string
   readonly err: string
@@ -219,7 +219,7 @@ export async function runInstar(
   args: readonly string[],
   env: Readonly<Record<string, string>> = {},
   input = ''
-): Promise<CommandResult> {
+): Promise<InstarCommandResult> {
   const child = spawn(process.execPath, [instarExecutablePath, ...args], {
     env: { ...process.env, ...env },
     stdio: 'pipe'

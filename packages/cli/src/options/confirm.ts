@@ -1,5 +1,5 @@
 import { describeClassUpgrade, InstarError, type Descriptor } from '@instar/core'
-import { Refused } from '../exit-code.js'
+import { CommandRefusedError } from '../exit-code.js'
 import type { Io } from '../io.js'
 import type { DryRunOptions } from './global.js'
 
@@ -23,7 +23,7 @@ export async function confirm(
   if (yes === true) return true
   if (!io.canAsk) throw new InstarError('BadInput', `There is no terminal to ask "${question}": confirm with --yes.`)
   if (/^\s*y(es)?\s*$/i.test(await io.ask(`${question} [y/N] `))) return true
-  throw new Refused(declinedMessage)
+  throw new CommandRefusedError(declinedMessage)
 }
 
 /**
@@ -33,7 +33,7 @@ export async function confirm(
  */
 export async function confirmIfIrreversible(
   { version, classes }: Descriptor,
-  { irreversible }: IrreversibleOptions,
+  { irreversible }: IrreversibleUpgradeOptions,
   io: Pick<Io, 'ask' | 'canAsk'>,
   act: 'sign' | 'publish'
 ): Promise<boolean> {
@@ -56,12 +56,12 @@ export async function confirmIfIrreversible(
     declinedMessage
   )
   const again = await io.ask(`Only a later version can repair its faults. Type ${version} to ${act} it: `)
-  if (again.trim() !== String(version)) throw new Refused(declinedMessage)
+  if (again.trim() !== String(version)) throw new CommandRefusedError(declinedMessage)
   return true
 }
 
 /** The option `--irreversible`. It skips the confirmation prompts for signing and publishing an upgrade without a rollback (§8). */
-export interface IrreversibleOptions {
+export interface IrreversibleUpgradeOptions {
   readonly irreversible?: true
 }
 

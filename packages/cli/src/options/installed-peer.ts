@@ -15,10 +15,10 @@ export const systemdUnitHeader = '# Instar replaces this file. Make your changes
  * The file through which `--install` passes options to the next start of the systemd unit. The file is on an in-memory file system, because
  * the options can contain a secret invitation.
  */
-export const startOptionsFile = '/run/instar-start.json'
+export const systemdStartOptionsFile = '/run/instar-start.json'
 
 /** The peer's start options that can be serialized as JSON, so that `--install` can pass them to the systemd unit. */
-export type UnitStartOptions = Omit<PeerOptions, 'onlineKeys'>
+export type SystemdStartOptions = Omit<PeerOptions, 'onlineKeys'>
 
 /** The facts about the installed peer that its systemd unit file contains. */
 interface InstalledPeer {
@@ -31,14 +31,14 @@ interface InstalledPeer {
 
 /** Returns the peer that this machine's systemd unit runs, or undefined if no peer is installed. */
 export function findInstalledPeer(): InstalledPeer | undefined {
-  return extractPeerFromUnit(readFileOrEmpty(systemdUnitFile))
+  return extractPeerFromSystemdUnit(readFileOrEmpty(systemdUnitFile))
 }
 
 /**
  * Extracts a peer's data directory and arguments from the text of a systemd unit. Undefined if `ExecStart` does not have the form that
  * Instar writes.
  */
-export function extractPeerFromUnit(text: string): InstalledPeer | undefined {
+export function extractPeerFromSystemdUnit(text: string): InstalledPeer | undefined {
   const [, line = ''] = /^ExecStart=.*? peer start (.*)$/m.exec(text) ?? []
   const words = (line.match(/"(?:\\.|[^"\\])*"|\S+/g) ?? []).map(word =>
     (word.startsWith('"') ? String(maybeParseJson(word)) : word).replaceAll(/([%$])\1/g, '$1')
@@ -60,10 +60,10 @@ export function isRunningInSystemdUnit(): boolean {
   return readFileOrEmpty('/proc/self/cgroup').split(/[/\n]/).includes(systemdUnitName)
 }
 
-/** Returns the options that `--install` has written to `startOptionsFile` for this start of the systemd unit. */
-export function loadUnitStartOptions(dataDirectory: string): Partial<UnitStartOptions> {
-  const left = maybeParseJson(isRunningInSystemdUnit() ? readFileOrEmpty(startOptionsFile) : '') as
-    | UnitStartOptions
+/** Returns the options that `--install` has written to `systemdStartOptionsFile` for this start of the systemd unit. */
+export function loadSystemdStartOptions(dataDirectory: string): Partial<SystemdStartOptions> {
+  const left = maybeParseJson(isRunningInSystemdUnit() ? readFileOrEmpty(systemdStartOptionsFile) : '') as
+    | SystemdStartOptions
     | undefined
   return left?.dataDirectory === dataDirectory ? left : {}
 }

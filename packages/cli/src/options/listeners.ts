@@ -1,7 +1,7 @@
 import { InstarError, omitUndefined } from '@instar/core'
 import type { PeerOptions } from '@instar/node'
 import type { CliCommand } from '../command.js'
-import { collectOptionValues, noneToFalse } from './values.js'
+import { collectOptionValues, convertNoneToFalse } from './values.js'
 
 export interface ListenerOptions {
   readonly http?: string | false
@@ -31,7 +31,7 @@ export function addListenerOptions(command: CliCommand): CliCommand {
     .option(
       '--http <[host:]port>',
       'accept HTTP or gRPC calls to the service at this address, or "none"; the default host is 127.0.0.1; cancels an earlier --http-public (default: as before, or none)',
-      noneToFalse
+      convertNoneToFalse
     )
     .option(
       '--http-public',
@@ -40,7 +40,7 @@ export function addListenerOptions(command: CliCommand): CliCommand {
     .option(
       '--tcp <[host:]port>',
       'pass TCP connections at this address to a program that does not speak HTTP/1.1, or "none"; the default host is 127.0.0.1 (default: as before, or none)',
-      noneToFalse
+      convertNoneToFalse
     )
     .option(
       '--tcp-public',

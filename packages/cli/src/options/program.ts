@@ -12,7 +12,7 @@ type Endpoints = NonNullable<Program['endpoints']>
 /** The program settings whose command-line option has the same name as the setting. */
 type SameNameSetting = 'ready' | 'settled' | 'overlap' | 'config' | 'afterRestore' | 'migrations' | 'onUpgrade'
 
-export interface ProgramCommandOptions extends Pick<ProgramCommandSettings, SameNameSetting> {
+export interface ProgramCliOptions extends Pick<ProgramCliSettings, SameNameSetting> {
   readonly endpoint?: Endpoints
   readonly public?: readonly string[]
   readonly startTimeout?: number
@@ -97,7 +97,7 @@ function addMigrationOptions(command: CliCommand): CliCommand {
 }
 
 /** Converts command-line options into the settings of a program. @param run the arguments after `--` */
-export function toProgramSettings(options: ProgramCommandOptions, run: readonly string[]): ProgramCommandSettings {
+export function toProgramSettings(options: ProgramCliOptions, run: readonly string[]): ProgramCliSettings {
   const { ready, settled, overlap, endpoint, config, afterRestore, startTimeout, stopTimeout, volume } = options
   return omitUndefined({
     migrations: options.migrations,
@@ -168,14 +168,14 @@ interface AdoptedFolders {
   readonly volumes: Readonly<Record<string, string>>
 }
 
-export interface AdoptOptions {
+export interface FolderAdoptionOptions {
   readonly adopt?: AdoptedFolders
   readonly copy?: true
   readonly atVersion?: number
 }
 
 /** Adds `--adopt` and `--copy`. */
-export function addAdoptOptions(command: CliCommand): CliCommand {
+export function addFolderAdoptionOptions(command: CliCommand): CliCommand {
   return command
     .option(
       '--adopt <dir>',
@@ -193,14 +193,14 @@ function collectAdopted(text: string, earlier: AdoptedFolders = { volumes: {} })
 }
 
 /** Lists the folders of `--adopt` that the peer will use at their current location, without copying them. */
-export function listFoldersAdoptedInPlace({ adopt, copy }: AdoptOptions, io: Io): string[] {
+export function listFoldersAdoptedInPlace({ adopt, copy }: FolderAdoptionOptions, io: Io): string[] {
   const folders = [copy === true ? [] : (adopt?.data ?? []), Object.values(adopt?.volumes ?? {})].flat()
   return folders.map(each => dataPaths(resolve(io.cwd, each)).root)
 }
 
 /** Makes the peer take over the existing folders that `--adopt` names. Does nothing without that option. @throws InstarError BadInput */
 export async function maybeAdoptFolders(
-  { adopt, copy, atVersion }: AdoptOptions,
+  { adopt, copy, atVersion }: FolderAdoptionOptions,
   dataDirectory: string,
   io: Io
 ): Promise<void> {
@@ -216,6 +216,6 @@ export async function maybeAdoptFolders(
 }
 
 /** The settings of a program that the command line can give. */
-export type ProgramCommandSettings = Partial<
+export type ProgramCliSettings = Partial<
   Pick<Program, SameNameSetting | 'run' | 'readyMs' | 'stopMs' | 'volumes' | 'endpoints'>
 >

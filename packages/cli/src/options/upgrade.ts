@@ -4,18 +4,18 @@ import {
   type DeclaredHealthPolicy,
   omitUndefined,
   type SystemRequirements,
-  validateDrops,
+  validateDeclaredLosses,
   validateHealthPolicy
 } from '@instar/core'
 import {
   allOtherStepsKey,
+  type AuthorRollOutSettings,
   type NamedSourceVersion,
-  type SourceVersionOptions,
-  type UpgradeSettings
+  type SourceVersionOptions
 } from '@instar/planner'
 import { Option, InvalidArgumentError } from 'commander'
 import type { CliCommand } from '../command.js'
-import type { IrreversibleOptions } from './confirm.js'
+import type { IrreversibleUpgradeOptions } from './confirm.js'
 import { addDryRunOption, type DryRunOptions, type PeerCommandOptions } from './global.js'
 import { addSigningOptions, type SigningOptions } from './proposal.js'
 import { parseStrategy, type StrategyArgument } from './schedule.js'
@@ -24,7 +24,7 @@ import { createChoiceParser, parseCount, parseDuration, parseVersion, toRepeatab
 /** The default folder for a release's proposal and the records of its checks. `--out` overrides it. */
 export const defaultProposalFolder = 'upgrade'
 
-export interface UpgradeOptions extends PeerCommandOptions, DryRunOptions, UpgradeSettings {
+export interface UpgradeOptions extends PeerCommandOptions, DryRunOptions, AuthorRollOutSettings {
   readonly schedule: StrategyArgument
   readonly out: string
 }
@@ -123,7 +123,7 @@ const rareOptionsByHeading: Readonly<Record<string, readonly string[]>> = {
 }
 
 /** The options that `release` and `revert` share. */
-export interface ReleaseOptions extends UpgradeOptions, SigningOptions, IrreversibleOptions {
+export interface ReleaseOptions extends UpgradeOptions, SigningOptions, IrreversibleUpgradeOptions {
   /** False if the user gives `--no-wait`. */
   readonly wait: boolean
 }
@@ -182,7 +182,7 @@ function parseSourceVersion(text: string): NamedSourceVersion {
 
 function parseDrops(names: string, earlier: readonly string[] = []): string[] {
   const drops = [...earlier, ...names.split(',').map(each => each.trim())]
-  const problem = validateDrops(drops)
+  const problem = validateDeclaredLosses(drops)
   if (problem !== undefined) throw new InvalidArgumentError(`This name is not valid: ${problem}.`)
   return drops
 }

@@ -26,7 +26,7 @@ export function toRepeatableParser<T>(
  * Parses the value of an option that the peer persists across starts. Returns false for the value `none`, with which the user turns the
  * option off.
  */
-export function noneToFalse(text: string): string | false {
+export function convertNoneToFalse(text: string): string | false {
   return text !== 'none' && text
 }
 

@@ -14,7 +14,7 @@ import {
 import type { PeerProgress } from '@instar/planner'
 
 /** One line of the coverage summary: a result, such as "not tested", that one or more peers report. */
-export interface CoverageLine {
+export interface RehearsalCoverageLine {
   readonly kind: CoverageKind | 'unknown'
   readonly result: keyof typeof labels
   /** The number of peers that report this result. */
@@ -30,15 +30,15 @@ const queriedPeersMax = 5
  * @param peers the peers that have upgraded to the version, with the local peer first
  * @param fetchCoverage returns the coverage of a peer, if that peer shares it
  */
-export async function summariseCoverage(
+export async function summariseRehearsalCoverage(
   peers: ReadonlyArray<Pick<PeerProgress, 'peer' | 'running' | 'coverage'>>,
   version: number,
   fetchCoverage: (peer: string) => Promise<RehearsalCoverage | undefined>
-): Promise<CoverageLine[]> {
+): Promise<RehearsalCoverageLine[]> {
   const select = (isMatch: (letters: string | undefined) => boolean): string[] =>
     peers.flatMap(each => (isMatch(each.running === version ? each.coverage : undefined) ? each.peer : []))
   const coverageByPeer = new Map<string, Promise<RehearsalCoverage | undefined>>()
-  const lines = coverageStatements.map(async ({ kind, letter, result, words }): Promise<CoverageLine[]> => {
+  const lines = coverageStatements.map(async ({ kind, letter, result, words }): Promise<RehearsalCoverageLine[]> => {
     const ids = select(letters => letters?.includes(letter) === true)
     const [example] = ids
     if (example === undefined) return []

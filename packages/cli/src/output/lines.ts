@@ -20,13 +20,13 @@ const trustedColourPattern = new RegExp(`(\\u001b\\[${trustedColourMarker};[\\d;
 /** Colours a text. The colour codes are marked as trusted, so {@link toTerminalText} does not strip them. */
 export function colourText(style: TextStyle, text: string): string {
   const [begin = '', end = ''] = styleText(style, '|', { validateStream: false }).split('|')
-  return `${markColoursTrusted(begin)}${text}${markColoursTrusted(end)}`
+  return `${markColourCodesAsTrusted(begin)}${text}${markColourCodesAsTrusted(end)}`
 }
 
 /**
  * Marks the colour codes in a library's output as trusted, so that they are printed. The text must contain no untrusted escape sequences.
  */
-export function markColoursTrusted(text: string): string {
+export function markColourCodesAsTrusted(text: string): string {
   return text.replaceAll('\u001b[', `\u001b[${trustedColourMarker};`)
 }
 

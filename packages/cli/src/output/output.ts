@@ -8,7 +8,7 @@ import {
   type TextStyle,
   toTerminalText
 } from './lines.js'
-import { PeerNames } from './peer-names.js'
+import { PeerNameCache } from './peer-names.js'
 
 export function createCommandOutput(
   io: Pick<Io, 'out' | 'hasColours' | 'names'>,
@@ -54,7 +54,7 @@ function alignColumns(rows: readonly string[][]): string[] {
 /** Creates the terminal interface for commands. It removes control characters from all output and prompts. */
 export function createIo(process: ProcessIo): Io {
   const { openPage } = process
-  const names = new PeerNames()
+  const names = new PeerNameCache()
   const toText = (lines: OutputLines) => names.replaceShortIds(toTerminalText(lines))
   const out: Io['out'] = lines => process.out(`${toText(lines)}\n`)
   return {

@@ -10,7 +10,7 @@ const cacheTtlMsPerPeer = 10
  * A cache of the peers' display names. Messages of all packages refer to a peer by its short id, which the CLI replaces with the name when
  * it prints them.
  */
-export class PeerNames {
+export class PeerNameCache {
   #byId = new Map<string, string>()
   #namer = createPeerIdReplacer(this.#byId)
   #cachedUntilMs = 0

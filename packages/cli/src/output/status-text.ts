@@ -274,7 +274,8 @@ function formatVersionTable(
   const rows = status.versions.map(each => [
     `v${each.version}`,
     each.title,
-    formatPhaseAsState(each.phase, output) + (each.held && toVersionState(each.phase) !== 'committed' ? held : ''),
+    formatPhaseAsVersionState(each.phase, output) +
+      (each.held && toVersionState(each.phase) !== 'committed' ? held : ''),
     formatDuration(Math.max(0, nowMs - Date.parse(each.since))),
     each.lastPauseMs === undefined ? '' : formatDuration(each.lastPauseMs),
     formatVersionAdoption(each, status, output),
@@ -319,7 +320,7 @@ export function formatPeerTable(
     each.versions
       .map(
         ({ version, phase, hasFailed, doubt }) =>
-          `v${version} ${hasFailed ? output.style('red', failureLabels[phase] ?? 'failed to start') : formatPhaseAsState(phase, output)}${doubt === undefined ? '' : ' (inconclusive)'}`
+          `v${version} ${hasFailed ? output.style('red', failureLabels[phase] ?? 'failed to start') : formatPhaseAsVersionState(phase, output)}${doubt === undefined ? '' : ' (inconclusive)'}`
       )
       .join(', '),
     formatLastHeard(each, output),
@@ -358,7 +359,7 @@ export function formatVersionRange(range: Readonly<PeerStatus['served']>): strin
 const stateColours = { upgrading: 'cyan', trial: 'cyan', committed: 'green', failed: 'red', stopped: 'red' } as const
 
 /** Converts an internal upgrade phase into the coloured name of the state that users see, such as `trial`. */
-export function formatPhaseAsState(phase: Phase, output: CommandOutput): string {
+export function formatPhaseAsVersionState(phase: Phase, output: CommandOutput): string {
   return colourVersionState(toVersionState(phase), output)
 }
 
@@ -437,7 +438,7 @@ function formatEvent(event: ControlEvent, output: CommandOutput): string | undef
   switch (event.type) {
     case 'phase': {
       const detail = describeStateDetail(event)
-      return `v${event.version} ${formatPhaseAsState(event.phase, output)}${detail === undefined ? '' : `: ${detail}`}`
+      return `v${event.version} ${formatPhaseAsVersionState(event.phase, output)}${detail === undefined ? '' : `: ${detail}`}`
     }
     case 'stage':
       return event.done === undefined || (event.total ?? 0) === 0

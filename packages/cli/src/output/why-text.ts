@@ -2,7 +2,7 @@ import { formatDuration, shortenPeerId, stripFullStop, toVersionState } from '@i
 import type { FaultSummary, GateExplanation, WhyReport } from '@instar/node/control'
 import type { CommandOutput } from '../io.js'
 import type { OutputLines } from './lines.js'
-import { formatPhaseAsState, formatTrialProgress } from './status-text.js'
+import { formatPhaseAsVersionState, formatTrialProgress } from './status-text.js'
 
 /** Returns the output of `instar why`: it explains for each version why the peer does or does not upgrade to it (R18). */
 export function formatWhyReport(why: WhyReport, output: CommandOutput, nowMs: number): OutputLines {
@@ -18,7 +18,7 @@ export function formatWhyReport(why: WhyReport, output: CommandOutput, nowMs: nu
     if (skipped.includes(version)) continue
     lines.push(
       '',
-      `v${version.version} ${version.title}: ${formatPhaseAsState(version.phase, output)}`,
+      `v${version.version} ${version.title}: ${formatPhaseAsVersionState(version.phase, output)}`,
       `  ${version.summary}`
     )
     if (version.deadline !== undefined) lines.push(`  deadline ${version.deadline.at}: ${version.deadline.then}`)
@@ -36,7 +36,7 @@ export function formatWhyReport(why: WhyReport, output: CommandOutput, nowMs: nu
  * Formats the diagnostics of one version: the last exceptions that the version's code threw, and the last output lines of the version's
  * program if that has failed.
  */
-export function formatVersionFailureOutput(
+export function formatVersionDiagnostics(
   why: WhyReport,
   version: number | undefined,
   nowMs: number

@@ -7,7 +7,7 @@ import {
   assertNameDeclared,
   collectDeclaredNames,
   type ProgramRelease,
-  type ReleasesForValidation
+  type ReleasesToValidateAgainst
 } from './releases.js'
 import { listNamesWithKeyPrefix, toSettingKey, type SettingValues } from './setting-keys.js'
 
@@ -47,7 +47,7 @@ export function listEndpoints(releases: readonly ProgramRelease[], values: Setti
 
 /** Returns the configuration change that binds an endpoint to an address for callers. @throws InstarError BadInput */
 export function planEndpointBinding(
-  releases: ReleasesForValidation,
+  releases: ReleasesToValidateAgainst,
   name: string,
   address: string,
   isPublic: boolean
@@ -67,7 +67,7 @@ export function planEndpointBinding(
 }
 
 /** Returns the configuration change that pins the port on which the program listens. @throws InstarError BadInput */
-export function planPortPin(releases: ReleasesForValidation, name: string, port: string): ConfigChange {
+export function planPinnedPortSetting(releases: ReleasesToValidateAgainst, name: string, port: string): ConfigChange {
   assertNameDeclared(releases, listEndpointNames, name, `The program has no endpoint ${name}`)
   return { set: { [toSettingKey('port', name)]: port } }
 }

@@ -14,7 +14,7 @@ import {
   assertProcessDeclared,
   collectDeclaredNames,
   type ProgramRelease,
-  type ReleasesForValidation
+  type ReleasesToValidateAgainst
 } from './releases.js'
 import type { SettingValues } from './setting-keys.js'
 
@@ -39,7 +39,7 @@ export function listGrants(releases: readonly ProgramRelease[], values: SettingV
 
 /** Returns the configuration change that grants permissions to a process. @throws InstarError BadInput */
 export function planGrant(
-  releases: ReleasesForValidation,
+  releases: ReleasesToValidateAgainst,
   process: string,
   permissions: readonly string[]
 ): ConfigChange {

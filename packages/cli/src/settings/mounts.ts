@@ -5,7 +5,7 @@ import { basename, isAbsolute, resolve } from 'node:path'
 import { InstarError, listProgramProcesses, sandboxReleasePath } from '@instar/core'
 import type { StoredMount } from '@instar/node'
 import type { ConfigChange } from '@instar/node/control'
-import { assertHasProgram, assertProcessDeclared, type ReleasesForValidation } from './releases.js'
+import { assertHasProgram, assertProcessDeclared, type ReleasesToValidateAgainst } from './releases.js'
 
 /**
  * Returns the configuration change that adds a mount, or replaces the mount with the same target and process. The peer validates the source
@@ -13,7 +13,7 @@ import { assertHasProgram, assertProcessDeclared, type ReleasesForValidation } f
  * @throws InstarError BadInput
  */
 export function planMount(
-  releases: ReleasesForValidation,
+  releases: ReleasesToValidateAgainst,
   mounts: readonly StoredMount[],
   wanted: Omit<StoredMount, 'name'>
 ): ConfigChange {
@@ -64,7 +64,11 @@ export function describeMountScope(process: string | undefined): string {
  * below such a path, or over a read-only volume, is allowed because it can be intentional. A mount on a parent folder is allowed because it
  * hides neither the release nor a volume.
  */
-function assertMountHidesNoData(releases: ReleasesForValidation, target: string, process: string | undefined): void {
+function assertMountHidesNoData(
+  releases: ReleasesToValidateAgainst,
+  target: string,
+  process: string | undefined
+): void {
   if (target === sandboxReleasePath)
     throw new InstarError(
       'BadInput',

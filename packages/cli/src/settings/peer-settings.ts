@@ -16,7 +16,7 @@ import { addDryRunOption, type PeerCommandOptions, resolveDataDirectory } from '
 import { runAsDirectoryOwner, runAsPeerUser } from '../options/installed-peer.js'
 import { fetchTrustState, toVerifiedTrust } from '../trust/fetch-trust.js'
 import { type EnvFileImportPlan, planEnvFileImport } from './env-file-import.js'
-import { selectProgramReleases, type ProgramRelease, type ReleasesForValidation } from './releases.js'
+import { selectProgramReleases, type ProgramRelease, type ReleasesToValidateAgainst } from './releases.js'
 
 /** The options of a command that changes a setting. */
 export interface SettingCommandOptions extends PeerCommandOptions, ConfirmOptions {
@@ -64,7 +64,10 @@ export async function prepareEnvFileImport(
 }
 
 /** Like {@link loadProgramReleases}, but returns `unchecked` with `--in-advance`, so that names are not validated. */
-export async function maybeLoadProgramReleases(io: Io, options: SettingCommandOptions): Promise<ReleasesForValidation> {
+export async function maybeLoadProgramReleases(
+  io: Io,
+  options: SettingCommandOptions
+): Promise<ReleasesToValidateAgainst> {
   return options.inAdvance ? 'unchecked' : loadProgramReleases(io, options)
 }
 
@@ -100,8 +103,8 @@ async function loadServiceInfo(io: Io, options: PeerCommandOptions): Promise<Pee
 }
 
 async function loadStoppedReleases(directory: string) {
-  const { loadStoredReleases } = await import('@instar/node')
-  return runAsDirectoryOwner(directory, () => loadStoredReleases(directory))
+  const { loadTrustStateAndVersionPosition } = await import('@instar/node')
+  return runAsDirectoryOwner(directory, () => loadTrustStateAndVersionPosition(directory))
 }
 
 async function requestReleases(client: ControlClient) {

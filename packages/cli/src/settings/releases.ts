@@ -1,7 +1,7 @@
 import {
   classesAtVersion,
   classNameAtVersion,
-  findLineage,
+  findClassLineage,
   InstarError,
   listChannelUpgradePath,
   listProgramProcesses,
@@ -22,12 +22,12 @@ export interface ProgramRelease {
  * The releases that are used to validate the names in a setting, such as the name of a volume. The value is `unchecked` if the user has
  * skipped this validation with `--in-advance`.
  */
-export type ReleasesForValidation = readonly ProgramRelease[] | 'unchecked'
+export type ReleasesToValidateAgainst = readonly ProgramRelease[] | 'unchecked'
 
 /** Lists the programs that a peer's settings apply to, oldest first. A version that leaves the program unchanged is omitted. */
 export function selectProgramReleases(log: VersionLog, position: PeerVersionPosition): ProgramRelease[] {
   const { className, channel = stableChannel, running = 0, floor = running } = position
-  const lineage = className === undefined ? undefined : findLineage(log, className)
+  const lineage = className === undefined ? undefined : findClassLineage(log, className)
   const versions = [floor, running, ...listChannelUpgradePath(log, channel, running)].filter(each => each <= log.length)
   const releases = versions.flatMap(version =>
     [...classesAtVersion(log, version)]
@@ -46,7 +46,7 @@ export function collectDeclaredNames(
 }
 
 /** Checks that the peer's service is a program, because only programs have these settings. @throws InstarError BadInput if the peer has no program */
-export function assertHasProgram(releases: ReleasesForValidation): void {
+export function assertHasProgram(releases: ReleasesToValidateAgainst): void {
   if (releases === 'unchecked' || releases.length > 0) return
   throw new InstarError(
     'BadInput',
@@ -60,7 +60,7 @@ export function assertHasProgram(releases: ReleasesForValidation): void {
  * @throws InstarError BadInput if no release has this name
  */
 export function assertNameDeclared(
-  releases: ReleasesForValidation,
+  releases: ReleasesToValidateAgainst,
   namesIn: (program: Program) => string[],
   name: string,
   problem: string
@@ -74,7 +74,7 @@ export function assertNameDeclared(
 }
 
 /** Checks that at least one release declares a process with this name. @throws InstarError BadInput if none does */
-export function assertProcessDeclared(releases: ReleasesForValidation, process: string): void {
+export function assertProcessDeclared(releases: ReleasesToValidateAgainst, process: string): void {
   const namesIn = (program: Program): string[] => listProgramProcesses(program).map(each => each.name)
   assertNameDeclared(releases, namesIn, process, `The program has no process ${process}`)
   if (!processNamePattern.test(process))

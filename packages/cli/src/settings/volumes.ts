@@ -7,7 +7,7 @@ import {
   assertNameDeclared,
   collectDeclaredNames,
   type ProgramRelease,
-  type ReleasesForValidation
+  type ReleasesToValidateAgainst
 } from './releases.js'
 import { listNamesWithKeyPrefix, toSettingKey, type SettingValues } from './setting-keys.js'
 
@@ -41,14 +41,14 @@ export function listVolumes(
       kind,
       declaredBy: declaring.map(each => each.version),
       isKeptByOperator: `kept.${name}` in values,
-      keptByVersions: listVersionsKeepingVolume(releases, name),
+      keptByVersions: listVersionsDeclaringVolumeKept(releases, name),
       folder: kind === 'folder' ? (values[`folder.${name}`] ?? join(directory, name, 'data')) : undefined
     }
   })
 }
 
 /** Lists the versions that declare a volume as kept (never copied for rollbacks or backups). */
-export function listVersionsKeepingVolume(releases: readonly ProgramRelease[], name: string): number[] {
+export function listVersionsDeclaringVolumeKept(releases: readonly ProgramRelease[], name: string): number[] {
   return releases
     .filter(
       ({ program }) =>
@@ -58,20 +58,20 @@ export function listVersionsKeepingVolume(releases: readonly ProgramRelease[], n
 }
 
 /** Returns the configuration change that marks a volume as kept, so that rollbacks and backups omit it. @throws InstarError BadInput */
-export function planMarkVolumeKept(releases: ReleasesForValidation, name: string): ConfigChange {
+export function planMarkingVolumeAsKept(releases: ReleasesToValidateAgainst, name: string): ConfigChange {
   if (name === 'data') throw new InstarError('BadInput', 'The data folder cannot be kept: name another volume.')
   assertFolderVolume(releases, name)
   return { set: { [toSettingKey('kept', name)]: 'yes' } }
 }
 
 /** Returns the configuration change that removes the operator's `kept` mark from a volume. @throws InstarError BadInput */
-export function planUnmarkVolumeKept(
+export function planUnmarkingVolumeAsKept(
   releases: readonly ProgramRelease[],
   values: SettingValues,
   name: string
 ): ConfigChange {
   if (`kept.${name}` in values) return { unset: [`kept.${name}`] }
-  const [version] = listVersionsKeepingVolume(releases, name)
+  const [version] = listVersionsDeclaringVolumeKept(releases, name)
   throw new InstarError(
     'BadInput',
     version === undefined
@@ -81,7 +81,7 @@ export function planUnmarkVolumeKept(
 }
 
 /** Returns the configuration change that binds a volume to a folder. The peer validates the folder. @throws InstarError BadInput */
-export function planVolumeBinding(releases: ReleasesForValidation, name: string, folder: string): ConfigChange {
+export function planVolumeBinding(releases: ReleasesToValidateAgainst, name: string, folder: string): ConfigChange {
   if (name === 'data')
     throw new InstarError(
       'BadInput',
@@ -103,7 +103,7 @@ export function planVolumeUnbinding(values: SettingValues, name: string): Config
   )
 }
 
-function assertFolderVolume(releases: ReleasesForValidation, name: string): void {
+function assertFolderVolume(releases: ReleasesToValidateAgainst, name: string): void {
   if (releases === 'unchecked' || collectDeclaredNames(releases, listFolderVolumes).includes(name)) return
   if (releases.some(({ program }) => listDatabaseVolumes(program).some(([each]) => each === name)))
     throw new InstarError(

@@ -12,7 +12,7 @@ import {
 import type { CertificateResponse, CertificateStatus, PeerStatus } from '@instar/node/control'
 import type { Certificate, TrustState } from '@instar/signer'
 import { withControlClient } from '../control/connect.js'
-import { SignaturesNeeded } from '../exit-code.js'
+import { SignaturesNeededError } from '../exit-code.js'
 import { isFolder, readInputFile, writeAtomically } from '../files.js'
 import type { Io } from '../io.js'
 import { confirmSigning } from '../options/confirm.js'
@@ -27,17 +27,22 @@ import { fetchTrustState, predictTrustAfterProposals } from '../trust/fetch-trus
 import type { SignProposalOptions } from './sign-proposal.js'
 
 export interface CertificateBatch {
-  readonly admittees: readonly Admittee[]
+  readonly admittees: readonly CertificateRecipient[]
   readonly keys: AdmissionKeys
   readonly network: string
 }
 
-export function describeAdmittee({ peer, class: name, groups, lifeMs = Infinity }: Admittee): string {
+export function describeCertificateRecipient({
+  peer,
+  class: name,
+  groups,
+  lifeMs = Infinity
+}: CertificateRecipient): string {
   return `${peer} as ${name}${groups.length > 0 ? ` in ${groups.join(', ')}` : ''} ${lifeMs === Infinity ? 'until it is revoked' : `for ${formatDuration(lifeMs)}`}`
 }
 
 /** Formats the peers that are about to get a certificate. */
-export function formatAdmitteesTable(admittees: readonly Admittee[], io: Io) {
+export function formatCertificateRecipientsTable(admittees: readonly CertificateRecipient[], io: Io) {
   const rows = admittees.map(each => [
     io.names.formatNameAndId(each.peer),
     each.class,
@@ -68,7 +73,8 @@ export async function issueCertificatesToPeers(
     for (const { admittee, record, outcome } of await Promise.all(responses)) {
       io.result(
         { ...record, outcome },
-        () => `Admitted ${describeAdmittee(admittee)}, certificate ${record.serial}. ${deliveryMessages[outcome]}`
+        () =>
+          `Admitted ${describeCertificateRecipient(admittee)}, certificate ${record.serial}. ${deliveryMessages[outcome]}`
       )
     }
   }
@@ -88,7 +94,7 @@ export async function issueCertificatesToFiles(
     await writeAtomically(resolve(io.cwd, out), bytes)
     io.result({ ...record, out, complete }, () =>
       complete
-        ? `Signed a certificate for ${describeAdmittee(admittee)}. Deliver it: instar proposal publish ${out}`
+        ? `Signed a certificate for ${describeCertificateRecipient(admittee)}. Deliver it: instar proposal publish ${out}`
         : `Signed ${out} with ${signers.length} of ${threshold} keys. The next signer runs: instar proposal sign ${out} --keys <dir>`
     )
   }
@@ -97,7 +103,7 @@ export async function issueCertificatesToFiles(
 
 function assertEnoughSignatures(path: string, { signed, threshold }: { signed: number; threshold: number }): void {
   if (signed >= threshold) return
-  throw new SignaturesNeeded(
+  throw new SignaturesNeededError(
     `${path} admits no peer yet, because ${signed} of ${threshold} admission keys have signed: the next signer runs instar proposal sign ${path}.`
   )
 }
@@ -119,7 +125,7 @@ async function signCertificateBatch({ admittees, keys, network }: CertificateBat
 }
 
 /** Whether a path names a certificate or a folder of certificates, as `instar member admit --out` writes them. */
-export async function isCertificatePath(path: string, io: Io): Promise<boolean> {
+export async function isCertificateFileOrFolder(path: string, io: Io): Promise<boolean> {
   try {
     const [first = path] = await listCertificateFiles(path, io)
     return 'signed' in (JSON.parse(await readFile(resolve(io.cwd, first), 'utf8')) as object)
@@ -233,7 +239,7 @@ const deliveryMessages: Readonly<Record<CertificateResponse['outcome'], string>>
 }
 
 /** A peer for which a certificate will be issued. The certificate names the peer's class and groups. */
-export interface Admittee {
+export interface CertificateRecipient {
   readonly peer: string
   readonly class: string
   readonly groups: readonly string[]
@@ -255,12 +261,12 @@ interface CertificateOverrides {
  *
  * @throws InstarError BadInput if a peer is revoked
  */
-export function resolveAdmittees(
+export function resolveCertificateRecipients(
   peers: readonly string[],
   terms: CertificateOverrides,
   status: PeerStatus,
   classes: readonly string[]
-): readonly Admittee[] {
+): readonly CertificateRecipient[] {
   const revoked = peers.filter(peer =>
     status.admission.excluded.some(each => each.peer === peer && each.upToEpoch === undefined)
   )
@@ -288,7 +294,7 @@ export function resolveAdmittees(
 export function selectMembersByCertificate(
   status: PeerStatus,
   matches: (certificate: CertificateStatus) => boolean
-): readonly Admittee[] {
+): readonly CertificateRecipient[] {
   // The status shows the local peer's certificate even if it is revoked. So look for the local peer in `expiries`, which omits revoked certificates.
   const isMember = status.admission.admitted || status.expiries.some(({ name }) => name === status.peer)
   const known = [...(isMember ? [localPeerAsMember(status)] : []), ...status.peers]

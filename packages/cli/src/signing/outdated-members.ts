@@ -23,13 +23,13 @@ interface OutdatedMembers {
  * @throws InstarError OtherRelease if the local peer cannot store new pages, or if a member would lose a revocation; BadInput if the new
  *   pages would be stored only by the temporary peer of `--ticket`
  */
-export async function checkOutdatedMembers(
+export async function checkForOutdatedMembers(
   proposal: Proposal,
   trusted: TrustState,
   options: PeerCommandOptions & VisitorPeerOptions,
   io: Io
 ): Promise<OutdatedMembers | undefined> {
-  const { admissionPagesInstarRange, findAdmissionOverflow } = await import('@instar/signer')
+  const { releasesSupportingAdmissionPages, findAdmissionOverflow } = await import('@instar/signer')
   const overflow =
     proposal.kind === 'admission' ? findAdmissionOverflow(trusted, proposal.change, proposal.body) : undefined
   if (overflow === undefined) return undefined
@@ -39,14 +39,14 @@ export async function checkOutdatedMembers(
       'The admission document is full, and its further pages could be lost when this command ends: publish at a running member with --data.'
     )
   const status = await withControlClient(options, io, client => client.wholeStatus())
-  if (overflow.hasNewPages && !satisfiesRuntime(admissionPagesInstarRange, status.instar))
+  if (overflow.hasNewPages && !satisfiesRuntime(releasesSupportingAdmissionPages, status.instar))
     throw new InstarError(
       'OtherRelease',
       `The admission document is full, and this peer's Instar ${status.instar} cannot store its further pages: update this peer, or run the command at a peer with Instar 0.5.0 or later.`
     )
   const older = status.peers.filter(
     ({ peer, epoch, admitted, instar }) =>
-      admitted && !satisfiesRuntime(admissionPagesInstarRange, instar) && !overflow.excludes(peer, epoch)
+      admitted && !satisfiesRuntime(releasesSupportingAdmissionPages, instar) && !overflow.excludes(peer, epoch)
   )
   if (older.length === 0) return undefined
   const members = `${formatCount(older.length, 'member')} with an Instar before 0.5.0`
@@ -60,7 +60,7 @@ export async function checkOutdatedMembers(
   return { needUpdate: older.map(each => each.peer), warning }
 }
 
-/** Prints the warning that {@link checkOutdatedMembers} has returned, if there is one. */
+/** Prints the warning that {@link checkForOutdatedMembers} has returned, if there is one. */
 export function warnOfOutdatedMembers(older: OutdatedMembers | undefined, io: Io): void {
   if (older !== undefined) io.result({ needUpdate: older.needUpdate }, () => io.style('yellow', older.warning))
 }

@@ -16,26 +16,31 @@ import {
   stripFullStop,
   type Descriptor
 } from '@instar/core'
-import type { DocumentVerdict, NeighbourHeads, PeerStatus, TrustDocumentSubmission } from '@instar/node/control'
+import type { DocumentVerdict, NeighbourTrustHeads, PeerStatus, TrustDocumentSubmission } from '@instar/node/control'
 import { assertNotForked, assertPublishable } from '@instar/planner'
-import type { FinishedProposals, Proposal, TrustState } from '@instar/signer'
-import { findDeltaBases, listBundlesToUpload, uploadBundles } from '../authoring/upload-bundles.js'
+import type { Proposal, PublishableDocuments, TrustState } from '@instar/signer'
+import { findDeltaBaseBundles, listBundlesToUpload, uploadBundles } from '../authoring/upload-bundles.js'
 import { maybeFetchBundle, replicateBundleToMember } from '../control/bundle-copies.js'
 import { retryAcrossPeerRestarts, withControlClient } from '../control/connect.js'
 import type { ControlClient } from '../control/control-client.js'
-import { Refused, SignaturesNeeded } from '../exit-code.js'
+import { CommandRefusedError, SignaturesNeededError } from '../exit-code.js'
 import type { CommandOutput, Io } from '../io.js'
-import { confirmIfIrreversible, type IrreversibleOptions } from '../options/confirm.js'
+import { confirmIfIrreversible, type IrreversibleUpgradeOptions } from '../options/confirm.js'
 import { type DryRunOptions, type PeerCommandOptions, resolveDataDirectory } from '../options/global.js'
 import type { KeystoreCommandOptions } from '../options/keystore.js'
 import type { PropagationWaitOptions } from '../options/proposal.js'
 import { findOnlineKeys, maybeOpenKeystore } from '../trust/keystore.js'
-import { fetchTrustState, fetchTrustWithOptionalVersions, predictTrustAfterProposals } from '../trust/fetch-trust.js'
-import { checkOutdatedMembers, warnOfOutdatedMembers } from './outdated-members.js'
+import { fetchTrustAllowingNoVersions, fetchTrustState, predictTrustAfterProposals } from '../trust/fetch-trust.js'
+import { checkForOutdatedMembers, warnOfOutdatedMembers } from './outdated-members.js'
 import type { VisitorPeerOptions } from './visitor-peer.js'
 
 export interface PublishProposalOptions
-  extends DryRunOptions, KeystoreCommandOptions, PropagationWaitOptions, IrreversibleOptions, VisitorPeerOptions {
+  extends
+    DryRunOptions,
+    KeystoreCommandOptions,
+    PropagationWaitOptions,
+    IrreversibleUpgradeOptions,
+    VisitorPeerOptions {
   /** Publishes an upgrade even if the start time in its schedule has already passed. */
   readonly late?: true
 }
@@ -80,7 +85,7 @@ async function runPublication(
   const proposals = ready.map(each => each.proposal)
   const [missed] = proposals.flatMap(proposal => describeMissedStartTimes(proposal, io.now()))
   if (missed !== undefined && options.late !== true)
-    throw new Refused(
+    throw new CommandRefusedError(
       `Nothing was published: ${missed}. Build the release again with a later time, or run instar proposal publish with --late.`
     )
   for (const { proposal } of isDry ? [] : ready)
@@ -159,32 +164,34 @@ async function finalizeProposals(
   options: PublishProposalOptions,
   io: Io
 ): Promise<PublicationResult> {
-  const { finishProposals } = await import('@instar/signer')
+  const { buildPublishableDocuments } = await import('@instar/signer')
   const trusted = await fetchTrustState(client)
-  const signed = await finishProposals(proposals, trusted, undefined, io.now()).catch(rethrowAsSignaturesNeeded)
+  const signed = await buildPublishableDocuments(proposals, trusted, undefined, io.now()).catch(
+    rethrowAsSignaturesNeeded
+  )
   for (const [i, proposal] of proposals.entries()) {
     if (proposal.kind !== 'admission') continue
-    const { state } = await finishProposals(proposals.slice(0, i), trusted, undefined, io.now())
-    warnOfOutdatedMembers(await checkOutdatedMembers(proposal, state, options, io), io)
+    const { state } = await buildPublishableDocuments(proposals.slice(0, i), trusted, undefined, io.now())
+    warnOfOutdatedMembers(await checkForOutdatedMembers(proposal, state, options, io), io)
   }
   // Apply all proposals before searching the keystore for the snapshot and timestamp keys, because a proposal can replace those keys.
   const keystore = await maybeOpenKeystore(options, io)
   const onlineKeys = keystore && (await findOnlineKeys(keystore, signed.state))
   if (onlineKeys === undefined) return { ...signed, joined: false }
-  const joined = await finishProposals(proposals, trusted, onlineKeys, io.now())
+  const joined = await buildPublishableDocuments(proposals, trusted, onlineKeys, io.now())
   return { ...joined, joined: joined.state.targets !== undefined }
 }
 
 /**
- * Rethrows an error of `finishProposals`. An error about missing signatures, which is recognised by the `threshold` in its detail, is
+ * Rethrows an error of `buildPublishableDocuments`. An error about missing signatures, which is recognised by the `threshold` in its detail, is
  * converted to `SignaturesNeeded`.
  */
 function rethrowAsSignaturesNeeded(thrown: unknown): never {
   const isUnsigned = thrown instanceof InstarError && thrown.code === 'NotTrusted' && 'threshold' in thrown.detail
-  throw isUnsigned ? new SignaturesNeeded(thrown.message) : thrown
+  throw isUnsigned ? new SignaturesNeededError(thrown.message) : thrown
 }
 
-export interface PublicationResult extends FinishedProposals {
+export interface PublicationResult extends PublishableDocuments {
   /** Whether this command signed the new timestamp itself. If false, the command waits for a peer to sign the timestamp. */
   readonly joined: boolean
 }
@@ -197,15 +204,15 @@ async function uploadAllBundles(
 ): Promise<void> {
   const proposals = ready.map(each => each.proposal)
   if (proposals.every(each => each.kind !== 'upgrade')) return
-  const { finishProposals } = await import('@instar/signer')
+  const { buildPublishableDocuments } = await import('@instar/signer')
   // Check the proposals before the slow upload, so that the author learns at once if they cannot be published.
   await withControlClient(options, io, async client => {
     await client.catchUp()
-    await finishProposals(proposals, await fetchTrustState(client), undefined, io.now()).catch(
+    await buildPublishableDocuments(proposals, await fetchTrustState(client), undefined, io.now()).catch(
       rethrowAsSignaturesNeeded
     )
     const status = await client.wholeStatus()
-    let { log } = await fetchTrustWithOptionalVersions(client, io.now())
+    let { log } = await fetchTrustAllowingNoVersions(client, io.now())
     for (const { kind, change } of proposals)
       if (kind === 'upgrade' && change.descriptor.version === log.length + 1)
         assertPublishable((log = appendVersion(log, change.descriptor)), status, options)
@@ -227,11 +234,11 @@ async function uploadProposalBundles(
 ): Promise<void> {
   if (proposal.kind !== 'upgrade') return
   const folder = join(dirname(path), 'bundles')
-  const { log } = await fetchTrustWithOptionalVersions(client, io.now())
+  const { log } = await fetchTrustAllowingNoVersions(client, io.now())
   await uploadBundles(client, listBundlesToUpload(proposal.change.descriptor, log, folder), folder, (id, uploaded) =>
     io.result({ bundle: id, uploadedFiles: uploaded })
   )
-  for (const [bundle, base] of findDeltaBases(proposal.change.descriptor, log)) {
+  for (const [bundle, base] of findDeltaBaseBundles(proposal.change.descriptor, log)) {
     if (!(await client.bundle(bundle)).complete) continue
     await maybeFetchBundle(client, base, options.timeout, io)
     const slow = setTimeout(() => io.line('Comparing the code with the previous version…'), 2000)
@@ -402,7 +409,9 @@ export async function submitDocuments(
   const refused = verdicts.find(isRejection)
   if (refused === undefined) return
   const why = [refused.code, refused.detail].filter(part => part !== undefined).join(': ')
-  throw new Refused(`The peer refused ${refused.document}: ${refused.verdict}${why === '' ? '' : ` (${why})`}.`)
+  throw new CommandRefusedError(
+    `The peer refused ${refused.document}: ${refused.verdict}${why === '' ? '' : ` (${why})`}.`
+  )
 }
 
 /** Whether the peer refused a document. A document that the peer already has does not count as refused. */
@@ -491,8 +500,8 @@ async function pollNeighbours(
   state: TrustState,
   options: PeerCommandOptions,
   io: Io
-): Promise<readonly NeighbourHeads[]> {
-  let neighbours: readonly NeighbourHeads[] = []
+): Promise<readonly NeighbourTrustHeads[]> {
+  let neighbours: readonly NeighbourTrustHeads[] = []
   await withControlClient(options, io, async client => {
     // Initialise the list with the connected peers. If the first poll times out, these peers are then reported as not having confirmed the documents.
     const { peers } = await client.status()
@@ -507,7 +516,7 @@ async function pollNeighbours(
 }
 
 /** Whether a neighbour has the newest trust documents of the roles `root`, `targets`, `halt` and `admission`. */
-function isNeighbourUpToDate({ heads }: NeighbourHeads, state: TrustState): boolean {
+function isNeighbourUpToDate({ heads }: NeighbourTrustHeads, state: TrustState): boolean {
   const newest = { root: state.roots.at(-1), targets: state.targets, halt: state.halt, admission: state.admission }
   return Object.entries(newest).every(
     ([role, document]) => document === undefined || (heads?.[role]?.version ?? 0) >= document.version

@@ -18,8 +18,8 @@ import {
   assertPublishable,
   assertReleaseNotBlocked,
   isForkError,
-  listLivePeersForVersion,
-  planStepsPerMember,
+  listLiveRollOutParticipants,
+  predictMigrationStepsPerMember,
   type PeerProgress
 } from '@instar/planner'
 import {
@@ -28,13 +28,13 @@ import {
   type AuthoringContext,
   type ProposedUpgrade
 } from '../authoring/build-upgrade.js'
-import { copyCheckRecords, describeFailedChecks, describeUpgradeChecks } from '../authoring/check-record.js'
+import { copyCheckRecords, describeFailedChecks, describeUpgradeCheckResults } from '../authoring/check-record.js'
 import { computeProgramFileChanges, formatProgramFileChanges } from '../authoring/file-changes.js'
 import { formatPeerPlans, planUpgrade } from '../authoring/plan-upgrade.js'
 import { uploadProgramFiles } from '../authoring/upload-bundles.js'
 import type { ControlClient } from '../control/control-client.js'
 import { retryAcrossPeerRestarts, withControlClient } from '../control/connect.js'
-import { SignaturesNeeded } from '../exit-code.js'
+import { SignaturesNeededError } from '../exit-code.js'
 import type { Io } from '../io.js'
 import { confirmIfIrreversible, confirmSigning } from '../options/confirm.js'
 import type { ReleaseOptions } from '../options/upgrade.js'
@@ -145,7 +145,7 @@ async function signAndPublishUpgrade(
       'Then publish it:',
       `  ${publish}`
     ])
-    throw new SignaturesNeeded(`Version ${version} is not published yet, because it needs ${missing}.`)
+    throw new SignaturesNeededError(`Version ${version} is not published yet, because it needs ${missing}.`)
   }
 
   return publishProposals([{ proposal, path }], { ...options, irreversible: true, wait: 0 }, io)
@@ -175,11 +175,11 @@ async function printReleasePlan(
   const classes = descriptor.classes.filter(
     each => each.program === undefined && !(each.compatible && upgradeSharesState(each))
   )
-  const checks = await describeUpgradeChecks({ ...descriptor, classes }, out, io.cwd)
+  const checks = await describeUpgradeCheckResults({ ...descriptor, classes }, out, io.cwd)
   const files = await computeProgramFileChanges(
     {
       ...built,
-      liveVersions: listLivePeersForVersion(built.log, status, descriptor.version).map(each => each.running)
+      liveVersions: listLiveRollOutParticipants(built.log, status, descriptor.version).map(each => each.running)
     },
     options,
     io
@@ -204,9 +204,9 @@ async function printReleasePlan(
  */
 async function assertEarlierCodeAvailable(log: VersionLog, status: PeerStatus, client: ControlClient): Promise<void> {
   const next = versionEntryOf(log, log.length).descriptor
-  const included = planStepsPerMember(log, status).flatMap(({ plan }) => plan.run.map(each => each.version))
+  const included = predictMigrationStepsPerMember(log, status).flatMap(({ plan }) => plan.run.map(each => each.version))
   for (const { version, descriptor } of log.slice(1, -1)) {
-    const peers = listLivePeersForVersion(log, status, version).filter(each =>
+    const peers = listLiveRollOutParticipants(log, status, version).filter(each =>
       takesPartInRollOut(log, each, next.version)
     )
     const hasFetched = ({ floor, versions }: PeerProgress): boolean =>

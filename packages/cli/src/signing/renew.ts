@@ -1,7 +1,7 @@
 import { InstarError, omitUndefined, toIsoTime } from '@instar/core'
 import type { Keystore, Proposal, ProposalInit, TrustState } from '@instar/signer'
 import { withControlClient } from '../control/connect.js'
-import { SignaturesNeeded } from '../exit-code.js'
+import { SignaturesNeededError } from '../exit-code.js'
 import type { Io } from '../io.js'
 import { confirmSigning } from '../options/confirm.js'
 import {
@@ -14,11 +14,11 @@ import {
 import { withTokenLifetime } from '../trust/new-token.js'
 import { fetchTrustState } from '../trust/fetch-trust.js'
 import {
-  formatAdmitteesTable,
+  formatCertificateRecipientsTable,
   isDueForRenewal,
   issueCertificatesToPeers,
   selectMembersByCertificate,
-  type Admittee
+  type CertificateRecipient
 } from './certificates.js'
 import { fetchNewestTrustState, submitDocuments } from './publish-proposals.js'
 import { signAndPublish, type SignAndPublishOptions } from './sign-and-publish.js'
@@ -43,7 +43,7 @@ export async function renewAllExpiring(given: SignAndPublishOptions, io: Io): Pr
   // Renew the timestamp first, because that needs no confirmation. So even a script that runs without --yes renews the timestamp.
   if (roles.length + members.length === 0 || hasOnlineKeys) await renewTimestamp(trusted, options, io)
   const left: string[] = []
-  if (members.length > 0 && !(await renewMembers(members, options, io))) left.push('the memberships')
+  if (members.length > 0 && !(await renewMemberCertificates(members, options, io))) left.push('the memberships')
   for (const role of roles) {
     if ((await countAuthorizedKeys(role, trusted, keystore)) === 0) {
       io.line(`The ${role} document needs renewal too: a holder of its keys must run this command.`)
@@ -53,7 +53,7 @@ export async function renewAllExpiring(given: SignAndPublishOptions, io: Io): Pr
     const out = options.out.replace(/(\.json)?$/, `-${role}.json`)
     const wait = role === roles.at(-1) ? options.wait : 0
     await signAndPublish(init => proposeRenewal(init, role), { ...options, out, wait }, io).catch((thrown: unknown) => {
-      if (!(thrown instanceof SignaturesNeeded)) throw thrown
+      if (!(thrown instanceof SignaturesNeededError)) throw thrown
       left.push(`the ${role} document`)
     })
   }
@@ -63,7 +63,7 @@ export async function renewAllExpiring(given: SignAndPublishOptions, io: Io): Pr
   const isOnlineJob = keystore.keys.every(({ role }) => role === 'snapshot' || role === 'timestamp') && hasOnlineKeys
   if (isOnlineJob && !status.expiries.some(({ kind, isDue }) => isDue && kind !== 'timestamp')) return
   if (left.length > 0 && options.dryRun !== true)
-    throw new SignaturesNeeded(`The holders of other keys must still sign the renewal of ${left.join(', ')}.`)
+    throw new SignaturesNeededError(`The holders of other keys must still sign the renewal of ${left.join(', ')}.`)
 }
 
 function needsRenewal(role: RenewableRole, trusted: TrustState, nowMs: number): boolean {
@@ -110,15 +110,15 @@ export async function proposeRenewal(init: ProposalInit, role: RenewableRole, up
 }
 
 /** Prints the members, asks for confirmation, and sends them new certificates. Returns false if no keystore with enough admission keys is open. */
-export async function renewMembers(
-  admittees: readonly Admittee[],
+export async function renewMemberCertificates(
+  admittees: readonly CertificateRecipient[],
   options: SignAndPublishOptions,
   io: Io
 ): Promise<boolean> {
   const { signatureThresholdOf } = await import('@instar/signer')
   const { keystore } = options
   const trusted = await withControlClient(options, io, fetchTrustState)
-  io.line(formatAdmitteesTable(admittees, io))
+  io.line(formatCertificateRecipientsTable(admittees, io))
   if (
     keystore === undefined ||
     (await countAuthorizedKeys('admission', trusted, keystore)) < signatureThresholdOf(trusted, 'admission')

@@ -1,6 +1,6 @@
 import { resolve } from 'node:path'
-import { errorCodeOf, findPromotionSource, formatCount, formatStepList, omitUndefined } from '@instar/core'
-import { findVersionsRelatedToHalt } from '@instar/planner'
+import { errorCodeOf, findPromotedSourceRelease, formatCount, formatStepList, omitUndefined } from '@instar/core'
+import { findVersionsToHaltTogether } from '@instar/planner'
 import type { AdmissionChange, HaltOrderInit, Keystore, Proposal, ProposalInit, TrustState } from '@instar/signer'
 import type { CliCommand } from '../command.js'
 import { withControlClient } from '../control/connect.js'
@@ -16,8 +16,8 @@ import {
   type SigningOptions
 } from '../options/proposal.js'
 import { maybeOpenKeystore } from '../trust/keystore.js'
-import { fetchTrustWithOptionalVersions, predictTrustAfterProposals, writeProposal } from '../trust/fetch-trust.js'
-import { checkOutdatedMembers, warnOfOutdatedMembers } from './outdated-members.js'
+import { fetchTrustAllowingNoVersions, predictTrustAfterProposals, writeProposal } from '../trust/fetch-trust.js'
+import { checkForOutdatedMembers, warnOfOutdatedMembers } from './outdated-members.js'
 import { fetchNewestTrustState, publishProposals, reportDocumentPropagation } from './publish-proposals.js'
 import { assertFullySigned, findAvailableSigners, signProposalWithKeystore } from './sign-proposal.js'
 
@@ -48,7 +48,7 @@ export async function signAndPublish(make: ProposalFactory, options: SignAndPubl
   const proposal = await make({ trusted, nowMs: io.now(), ...omitUndefined({ number: options.number }) })
   const { describeProposal, hasEnoughSignatures } = await import('@instar/signer')
   io.line([...describeProposal(proposal, trusted), ''])
-  const older = await checkOutdatedMembers(proposal, trusted, options, io)
+  const older = await checkForOutdatedMembers(proposal, trusted, options, io)
   if (options.dryRun === true) {
     warnOfOutdatedMembers(older, io)
     io.result({ dryRun: true, kind: proposal.kind, out: options.out }, () => 'Dry run: nothing was signed.')
@@ -181,16 +181,16 @@ async function addOrdersForPromotions(
 ): Promise<HaltOrderRequest[]> {
   const { version, order, reason } = given
   const { log, status } = await withControlClient(options, io, async client => ({
-    log: (await fetchTrustWithOptionalVersions(client, io.now())).log,
+    log: (await fetchTrustAllowingNoVersions(client, io.now())).log,
     status: await client.wholeStatus()
   }))
   const { promotions = [], others = [] } =
-    order === 'halt' && version <= log.length ? findVersionsRelatedToHalt(version, { log, status }) : {}
+    order === 'halt' && version <= log.length ? findVersionsToHaltTogether(version, { log, status }) : {}
   const halted =
     order === 'resume'
       ? status.trust.halts
           .map(each => each.version)
-          .filter(each => each <= log.length && findPromotionSource(log, each) === version)
+          .filter(each => each <= log.length && findPromotedSourceRelease(log, each) === version)
       : []
   for (const note of [
     ...promotions.map(each => `Version ${each} promotes version ${version}, so this halts it too.`),

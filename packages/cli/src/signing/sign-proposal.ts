@@ -11,27 +11,27 @@ import type {
   SigningLedger,
   TrustState
 } from '@instar/signer'
-import { describeUpgradeChecks } from '../authoring/check-record.js'
-import { computeProposalFileChanges, formatProgramFileChanges } from '../authoring/file-changes.js'
+import { describeUpgradeCheckResults } from '../authoring/check-record.js'
+import { computeProgramFileChangesFromProposal, formatProgramFileChanges } from '../authoring/file-changes.js'
 import { formatSchedulingFunctionCode } from '../authoring/schedule-code.js'
-import { listBundlesToUpload, verifyBundleWithId } from '../authoring/upload-bundles.js'
+import { listBundlesToUpload, verifyBundleWithExpectedId } from '../authoring/upload-bundles.js'
 import { withControlClient } from '../control/connect.js'
-import { SignaturesNeeded } from '../exit-code.js'
+import { SignaturesNeededError } from '../exit-code.js'
 import type { Io } from '../io.js'
 import {
   confirm,
   confirmIfIrreversible,
   type ConfirmOptions,
   confirmSigning,
-  type IrreversibleOptions
+  type IrreversibleUpgradeOptions
 } from '../options/confirm.js'
 import type { DryRunOptions, PeerCommandOptions } from '../options/global.js'
 import type { SigningOptions } from '../options/proposal.js'
 import { findSignersByKeyId, openKeystore } from '../trust/keystore.js'
-import { fetchTrustWithOptionalVersions, readProposal, writeProposal } from '../trust/fetch-trust.js'
+import { fetchTrustAllowingNoVersions, readProposal, writeProposal } from '../trust/fetch-trust.js'
 import { describeMissedStartTimes, fetchNewestTrustState } from './publish-proposals.js'
 
-export interface SignProposalOptions extends DryRunOptions, SigningOptions, IrreversibleOptions {
+export interface SignProposalOptions extends DryRunOptions, SigningOptions, IrreversibleUpgradeOptions {
   readonly rebase?: true
   readonly after?: readonly string[]
   /** The revision number of the trust document in the rebased proposal. Valid only together with `rebase`. */
@@ -57,11 +57,13 @@ export async function signProposalFile(file: string, options: SignProposalOption
     )
   if (proposal.kind === 'upgrade') await assertUpgradeInstallable(proposal.change.descriptor, path, options, io)
   const words = [...describeProposal(proposal, trusted), ...(await formatSchedulingFunctionCode(proposal, path))]
-  const files = await computeProposalFileChanges(proposal, path, options, io)
+  const files = await computeProgramFileChangesFromProposal(proposal, path, options, io)
   io.line([words, formatProgramFileChanges(files, io)])
   io.line()
   const checks =
-    proposal.kind === 'upgrade' ? await describeUpgradeChecks(proposal.change.descriptor, dirname(path), io.cwd) : []
+    proposal.kind === 'upgrade'
+      ? await describeUpgradeCheckResults(proposal.change.descriptor, dirname(path), io.cwd)
+      : []
   for (const missed of describeMissedStartTimes(proposal, io.now())) io.line(io.style('yellow', `Warning: ${missed}.`))
   for (const { text, isWarning } of checks) io.line(isWarning ? io.style('yellow', `Warning: ${text}`) : text)
   if (proposal.kind === 'upgrade')
@@ -92,7 +94,7 @@ export async function signProposalFile(file: string, options: SignProposalOption
 /** Throws if a proposal does not have enough signatures to be published yet. @throws SignaturesNeededError */
 export async function assertFullySigned(proposal: Proposal, trusted: TrustState): Promise<void> {
   if ((await import('@instar/signer')).hasEnoughSignatures(proposal, trusted)) return
-  throw new SignaturesNeeded(
+  throw new SignaturesNeededError(
     `The change is not in force yet, because it needs ${await describeMissingSignatures(proposal, trusted)}.`
   )
 }
@@ -108,14 +110,14 @@ async function assertUpgradeInstallable(
   io: Io
 ): Promise<void> {
   const [{ log }, status] = await withControlClient(options, io, client =>
-    Promise.all([fetchTrustWithOptionalVersions(client, io.now()), client.wholeStatus()])
+    Promise.all([fetchTrustAllowingNoVersions(client, io.now()), client.wholeStatus()])
   )
   // Check for blockers only if the descriptor directly follows the newest version. The signing step refuses any other descriptor anyway.
   if (descriptor.version === log.length + 1 && descriptor.previous === log.at(-1)?.chainId)
     assertReleaseNotBlocked(appendVersion(log, descriptor), status)
   const folder = join(dirname(path), 'bundles')
   if (!existsSync(folder)) return
-  for (const id of listBundlesToUpload(descriptor, log, folder)) await verifyBundleWithId(id, join(folder, id))
+  for (const id of listBundlesToUpload(descriptor, log, folder)) await verifyBundleWithExpectedId(id, join(folder, id))
 }
 
 /** Describes how many signatures a proposal still needs, and which keys can give them. */
@@ -150,8 +152,8 @@ export async function signProposalWithKeystore(
   keystore: Keystore,
   io: Io
 ): Promise<Proposal> {
-  const { openLedger, signProposal } = await import('@instar/signer')
-  const ledger = openLedger(join(keystore.directory, 'ledger'))
+  const { openSigningLedger, signProposal } = await import('@instar/signer')
+  const ledger = openSigningLedger(join(keystore.directory, 'ledger'))
   let signed = proposal
   for (const signer of await findAvailableSigners(proposal, trusted, keystore))
     signed = await signProposal(signed, { trusted, signer, ledger, nowMs: io.now() })
@@ -183,7 +185,7 @@ type UpgradeProposal = Extract<Proposal, { kind: 'upgrade' }>
  * @throws InstarError BadInput if the version is published, or if the keys have not signed any upgrade for it
  */
 export async function discardProposal(file: string, options: DiscardOptions, io: Io): Promise<void> {
-  const { openLedger, signatureThresholdOf } = await import('@instar/signer')
+  const { openSigningLedger, signatureThresholdOf } = await import('@instar/signer')
   const read = await readProposal(resolve(io.cwd, file))
   if (read.kind !== 'upgrade')
     throw new InstarError(
@@ -193,7 +195,7 @@ export async function discardProposal(file: string, options: DiscardOptions, io:
   const { version } = read.change.descriptor
   const trusted = await fetchNewestTrustState(options, io)
   await assertUnpublished(read, trusted)
-  const ledger = openLedger(join(resolve(io.cwd, options.keys), 'ledger'))
+  const ledger = openSigningLedger(join(resolve(io.cwd, options.keys), 'ledger'))
   const { signed } = await ledger.listSignedUpgrades(read.network, version)
   if (signed.length === 0)
     throw new InstarError(
@@ -216,9 +218,9 @@ export async function discardProposal(file: string, options: DiscardOptions, io:
 }
 
 async function assertUnpublished({ change: { descriptor } }: UpgradeProposal, trusted: TrustState): Promise<void> {
-  const { nextVersionFields } = await import('@instar/signer')
+  const { buildNextDescriptorHeader } = await import('@instar/signer')
   const { version } = descriptor
-  if (version >= nextVersionFields(trusted).version) return
+  if (version >= buildNextDescriptorHeader(trusted).version) return
   throw new InstarError(
     'BadInput',
     `Version ${version} is published, so it cannot be discarded. To stop it: instar halt ${version}. To replace it, build an upgrade with --supersedes ${version}.`

@@ -38,17 +38,17 @@ interface VerifiedUpgrade {
  * lists them (`targets`).
  */
 export async function fetchTrustState(client: ControlClient): Promise<TrustState> {
-  const { restoreTrust } = await import('@instar/signer')
+  const { restoreTrustState } = await import('@instar/signer')
   const { network } = await client.status()
   const { documents, descriptors } = await client.trustDocuments()
-  return restoreTrust(network, [...documents, ...descriptors])
+  return restoreTrustState(network, [...documents, ...descriptors])
 }
 
 /**
  * Returns the status with the complete list of excluded peers, because a peer truncates a long list. The complete list comes from the trust
  * documents. So it may include members that were declared gone (ignored until they restart) and have since returned.
  */
-export async function addOmittedExcludedPeers(status: PeerStatus, client: ControlClient): Promise<PeerStatus> {
+export async function withCompleteExclusionList(status: PeerStatus, client: ControlClient): Promise<PeerStatus> {
   if (status.admission.excludedCounts === undefined) return status
   const { excluded } = (await import('@instar/signer')).effectiveAdmissionRules(await fetchTrustState(client))
   return { ...status, admission: { ...status.admission, excluded: [...excluded.values()] } }
@@ -56,7 +56,7 @@ export async function addOmittedExcludedPeers(status: PeerStatus, client: Contro
 
 /** Fetches and verifies the trust documents and all versions of a peer. @throws InstarError NotTrusted if the peer has no trusted version yet */
 export async function fetchVerifiedTrust(client: ControlClient, nowMs: number): Promise<VerifiedTrust> {
-  const trust = await fetchTrustWithOptionalVersions(client, nowMs)
+  const trust = await fetchTrustAllowingNoVersions(client, nowMs)
   if (trust.upgrades.length > 0) return trust
   throw new InstarError(
     'NotTrusted',
@@ -65,7 +65,7 @@ export async function fetchVerifiedTrust(client: ControlClient, nowMs: number): 
 }
 
 /** Like {@link fetchVerifiedTrust}, but succeeds even if the peer trusts no version. Used by commands that show or repair trust documents. */
-export async function fetchTrustWithOptionalVersions(client: ControlClient, nowMs: number): Promise<VerifiedTrust> {
+export async function fetchTrustAllowingNoVersions(client: ControlClient, nowMs: number): Promise<VerifiedTrust> {
   return toVerifiedTrust(await fetchTrustState(client), nowMs)
 }
 
@@ -107,10 +107,10 @@ export async function predictTrustAfterProposals(
   after: readonly string[],
   io: Io
 ): Promise<TrustState> {
-  const { finishProposals } = await import('@instar/signer')
+  const { buildPublishableDocuments } = await import('@instar/signer')
   const trusted = await fetchTrustState(client)
   const proposals = await Promise.all(after.map(file => readProposal(resolve(io.cwd, file))))
-  const { state } = await finishProposals(proposals, trusted, undefined, io.now())
+  const { state } = await buildPublishableDocuments(proposals, trusted, undefined, io.now())
   return state
 }
 

@@ -18,19 +18,19 @@ import {
   findRollOutBlocker,
   isAwaitingOperatorApproval,
   listAllMembers,
-  listLivePeersForVersion,
+  listLiveRollOutParticipants,
   listPendingPeers,
   listServiceMembers,
   type PeerProgress,
   type RollOutBlocker
 } from '@instar/planner'
 import { retryAcrossPeerRestarts, withControlClient } from '../control/connect.js'
-import { CheckFailed } from '../exit-code.js'
+import { CheckFailedError } from '../exit-code.js'
 import type { Io } from '../io.js'
 import type { PeerCommandOptions } from '../options/global.js'
-import { summariseCoverage } from '../output/coverage-text.js'
+import { summariseRehearsalCoverage } from '../output/coverage-text.js'
 import { RollOutProgressPrinter } from '../output/roll-out-progress.js'
-import { formatVersionFailureOutput } from '../output/why-text.js'
+import { formatVersionDiagnostics } from '../output/why-text.js'
 import { createRollOutPoller } from './roll-out-poller.js'
 
 /** Waits before the next poll of the peer's status. The delay grows with the number of peers. */
@@ -41,7 +41,7 @@ export function waitBeforeNextStatusPoll(status: PeerStatus): Promise<void> {
 /**
  * Prints the roll-out progress of the newest version in `log`. Returns once every live peer has either committed that version or is waiting
  * for its operator's consent.
- * @throws CheckFailed if the roll-out cannot finish. The error names the peer, its problem and the command to run next
+ * @throws CheckFailedError if the roll-out cannot finish. The error names the peer, its problem and the command to run next
  */
 export async function followRollOut(log: VersionLog, options: PeerCommandOptions, io: Io): Promise<void> {
   io.line('Following the roll-out. It continues if you press Ctrl-C.')
@@ -77,7 +77,7 @@ async function pollUntilRollOutEnds(
     )
     const tally = isUpdate ? tallyUpdateRollOut(rollOut, asking) : tallyServiceRollOut(log, rollOut, status, asking)
     const counts = { version, committed: tally.committed, peers: tally.peers }
-    progress.show(tally.shown, listLivePeersForVersion(log, status, version), io.now())
+    progress.show(tally.shown, listLiveRollOutParticipants(log, status, version), io.now())
     const blocker = findRollOutBlocker(log, status) ?? tally.stop
     isBlocked = blocker !== undefined
     if (blocker === undefined) unblockedAtMs = io.now()
@@ -88,16 +88,16 @@ async function pollUntilRollOutEnds(
       progress.close()
       io.result({ ...counts, done: false, peer, error, next }, () => [
         words,
-        ...(why === undefined ? [] : formatVersionFailureOutput(why, blocker.trouble?.version, io.now()))
+        ...(why === undefined ? [] : formatVersionDiagnostics(why, blocker.trouble?.version, io.now()))
       ])
-      throw new CheckFailed(`${error}. ${next}`)
+      throw new CheckFailedError(`${error}. ${next}`)
     }
     // A member always lists itself as reachable. So no member is reachable only if the command uses a temporary peer, which is not a member.
     if (!listAllMembers(status).some(each => each.reachable))
       throw new InstarError('Unreachable', `No member responds any more: see instar status ${version} at one of them.`)
     if (tally.end !== undefined && blocker === undefined) {
       const { words, notes = [], ...details } = tally.end
-      const peers = listLivePeersForVersion(log, status, version)
+      const peers = listLiveRollOutParticipants(log, status, version)
       const [differences, coverage] = await Promise.all([
         describeReplayDifferences(peers, version, options, io),
         fetchCoverageSummary(log, peers, options, io)
@@ -145,7 +145,7 @@ export function tallyServiceRollOut(
   asking: readonly string[]
 ): RollOutTally {
   const { version } = rollOut
-  const live = listLivePeersForVersion(log, status, version)
+  const live = listLiveRollOutParticipants(log, status, version)
   // These members count, but are in no wave. They must not block a fix for all others, so the command does not wait for them.
   const left = listServiceMembers(status).filter(each => missesVersion(log, each, version))
   const leftIds = new Set(left.map(each => each.peer))
@@ -215,7 +215,11 @@ function fetchCoverageSummary(log: VersionLog, peers: readonly PeerProgress[], o
     each.oldClass === undefined ? [] : each.newClass
   )
   const upgraded = peers.filter(each => each.floor >= version && changed.includes(each.class))
-  return summariseCoverage(upgraded, version, async peer => (await fetchPeerExplanation(peer, options, io))?.coverage)
+  return summariseRehearsalCoverage(
+    upgraded,
+    version,
+    async peer => (await fetchPeerExplanation(peer, options, io))?.coverage
+  )
 }
 
 const differingPeersMax = 5

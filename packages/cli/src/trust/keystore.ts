@@ -11,7 +11,7 @@ import type {
   Signer
 } from '@instar/signer'
 import { withControlClient } from '../control/connect.js'
-import { Refused } from '../exit-code.js'
+import { CommandRefusedError } from '../exit-code.js'
 import { isFolder } from '../files.js'
 import { defaultKeystoreFolder, type Io } from '../io.js'
 import { createPassphraseSource, type KeystoreCommandOptions } from '../options/keystore.js'
@@ -47,7 +47,7 @@ export async function maybeOpenKeystore(options: KeystoreCommandOptions, io: Io)
 }
 
 /** Writes a `.gitignore` into the keystore if it has the default location, which is often inside a project's repository. */
-export async function maybeGitignoreKeystore(keys: string, io: Io): Promise<void> {
+export async function addGitignoreToDefaultKeystore(keys: string, io: Io): Promise<void> {
   if (keys === defaultKeystoreFolder) await writeFile(resolve(io.cwd, keys, '.gitignore'), '*\n')
 }
 
@@ -83,7 +83,7 @@ async function assertClockIsCorrect(options: KeystoreCommandOptions, io: Io): Pr
   const aheadMs = io.now() - Date.parse(clock.now) + (clock.aheadMs ?? 0)
   if (Math.abs(aheadMs) <= clockSkewMsMax) return
   const others = clock.aheadMs === undefined ? 'that of the peer' : 'those of most neighbours of the peer'
-  throw new Refused(
+  throw new CommandRefusedError(
     `The clock of this machine is ${formatDuration(Math.abs(aheadMs))} ${aheadMs > 0 ? 'ahead of' : 'behind'} ${others}, so nothing was signed. Set the clock, or use --trust-clock if the other clocks are wrong.`
   )
 }

@@ -3,7 +3,11 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { Descriptor } from '@instar/core'
 import { expect, it, onTestFinished } from 'vitest'
-import { describeFailedChecks, describeUpgradeChecks, writeCheckRecord } from '../../src/authoring/check-record.js'
+import {
+  describeFailedChecks,
+  describeUpgradeCheckResults,
+  writeCheckRecord
+} from '../../src/authoring/check-record.js'
 
 it('warns signers about methods that a successful check never called', async () => {
   const folder = await mkdtemp(join(tmpdir(), 'instar-check-record-'))
@@ -12,7 +16,7 @@ it('warns signers about methods that a successful check never called', async () 
   const record = { format: 1, bundle: 'b', passed: true, specified: true, seed: 1, histories: 9 } as const
   await writeCheckRecord(folder, { ...record, gaps: [gap], instar: '0.0.0', checkedAt: 'today' })
   const descriptor = { classes: [{ oldClass: 'Rooms', newClass: 'Threads', bundle: 'b' }] } as unknown as Descriptor
-  const [check] = await describeUpgradeChecks(descriptor, folder, folder)
+  const [check] = await describeUpgradeCheckResults(descriptor, folder, folder)
   expect(check?.isWarning).toBe(true)
   expect(check?.text).toContain(gap)
 })

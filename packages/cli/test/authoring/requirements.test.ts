@@ -1,8 +1,8 @@
 import { expect, it } from 'vitest'
 import { createVersionLog } from '../../../core/test/descriptors.js'
-import { listNewRequirements } from '../../src/authoring/requirements.js'
+import { listNewPeerRequirements } from '../../src/authoring/requirements.js'
 
 it('lists a release of Instar as a new requirement only once', () => {
   const log = createVersionLog(4, version => (version % 2 === 0 ? { runtime: '>=0.3.0' } : {}))
-  expect(log.slice(1).map(each => listNewRequirements(log, each.descriptor))).toEqual([['Instar >=0.3.0'], [], []])
+  expect(log.slice(1).map(each => listNewPeerRequirements(log, each.descriptor))).toEqual([['Instar >=0.3.0'], [], []])
 })

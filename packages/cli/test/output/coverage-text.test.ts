@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { summariseCoverage } from '../../src/output/coverage-text.js'
+import { summariseRehearsalCoverage } from '../../src/output/coverage-text.js'
 
 const details = { reads: 'compared 3 of 4 recent reads' }
 const toPeers = (letters: ReadonlyArray<string | undefined>) =>
@@ -7,7 +7,7 @@ const toPeers = (letters: ReadonlyArray<string | undefined>) =>
 
 async function summarise(peers: ReturnType<typeof toPeers>, sharedVersion = 2) {
   const asked: string[] = []
-  const lines = await summariseCoverage(peers, 2, async peer => {
+  const lines = await summariseRehearsalCoverage(peers, 2, async peer => {
     asked.push(peer)
     return peer === 'p0' ? { version: sharedVersion, details } : undefined
   })

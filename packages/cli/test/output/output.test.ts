@@ -2,10 +2,10 @@ import { stripVTControlCharacters } from 'node:util'
 import { expect, test } from 'vitest'
 import { toTerminalText } from '../../src/output/lines.js'
 import { createCommandOutput } from '../../src/output/output.js'
-import { PeerNames } from '../../src/output/peer-names.js'
+import { PeerNameCache } from '../../src/output/peer-names.js'
 
 test('a table aligns coloured cells and wide characters', () => {
-  const output = createCommandOutput({ out() {}, hasColours: true, names: new PeerNames() }, {})
+  const output = createCommandOutput({ out() {}, hasColours: true, names: new PeerNameCache() }, {})
   const table = output.table(
     ['A', 'B'],
     [

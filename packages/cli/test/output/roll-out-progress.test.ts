@@ -3,7 +3,7 @@ import { expect, test } from 'vitest'
 import { sampleRollOut } from '../../../node/test/operator/control/fake-peer-control.js'
 import type { OutputLines } from '../../src/output/lines.js'
 import { createCommandOutput } from '../../src/output/output.js'
-import { PeerNames } from '../../src/output/peer-names.js'
+import { PeerNameCache } from '../../src/output/peer-names.js'
 import { RollOutProgressPrinter } from '../../src/output/roll-out-progress.js'
 
 type Moment = readonly [seconds: number, first: Phase, others: Phase, reason?: string]
@@ -11,7 +11,10 @@ type Moment = readonly [seconds: number, first: Phase, others: Phase, reason?: s
 /** Shows moments of a roll-out at three peers, with a probation and a trial of one minute. */
 function follow(moments: readonly Moment[], isTerminal = false) {
   const [printed, drawn]: [OutputLines[], OutputLines[]] = [[], []]
-  const output = createCommandOutput({ out: line => printed.push(line), hasColours: false, names: new PeerNames() }, {})
+  const output = createCommandOutput(
+    { out: line => printed.push(line), hasColours: false, names: new PeerNameCache() },
+    {}
+  )
   const page = isTerminal ? { draw: (line: OutputLines) => drawn.push(line), clear() {}, close() {} } : undefined
   const progress = new RollOutProgressPrinter([{ probationMs: 60_000, stableMs: 60_000 }], output, page)
   for (const [seconds, first, others, detail = 'some internal step'] of moments) {

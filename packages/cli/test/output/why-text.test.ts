@@ -1,10 +1,10 @@
 import type { WhyReport } from '@instar/node/control'
 import { expect, it } from 'vitest'
 import type { CommandOutput } from '../../src/io.js'
-import { PeerNames } from '../../src/output/peer-names.js'
+import { PeerNameCache } from '../../src/output/peer-names.js'
 import { formatWhyReport } from '../../src/output/why-text.js'
 
-const output = { style: (_: string, text: string) => text, names: new PeerNames() } as unknown as CommandOutput
+const output = { style: (_: string, text: string) => text, names: new PeerNameCache() } as unknown as CommandOutput
 
 it('follows a wait from peer to peer', () => {
   const gate = { gate: 'schedule', open: false, reason: 'rolling: 1 at a time', kind: 'peers' } as const

@@ -1,5 +1,10 @@
 import { expect, test } from 'vitest'
-import { listEndpoints, planEndpointBinding, planEndpointReset, planPortPin } from '../../src/settings/endpoints.js'
+import {
+  listEndpoints,
+  planEndpointBinding,
+  planEndpointReset,
+  planPinnedPortSetting
+} from '../../src/settings/endpoints.js'
 import { createProgramReleases } from './programs.js'
 
 const releases = createProgramReleases({}, { endpoints: { port: { kind: 'http' }, s3: { kind: 'tcp' } } })
@@ -17,7 +22,7 @@ test.each([
   ['bind a mistyped endpoint', () => planEndpointBinding(releases, 's4', '80', false), 'choose from port, s3'],
   ['bind the main endpoint', () => planEndpointBinding(releases, 'port', '80', false), 'peer start --http'],
   ['open an endpoint without --public', () => planEndpointBinding(releases, 's3', 'public:80', false), '80 --public'],
-  ['pin a mistyped endpoint', () => planPortPin(releases, 's4', '80'), 'no endpoint s4'],
+  ['pin a mistyped endpoint', () => planPinnedPortSetting(releases, 's4', '80'), 'no endpoint s4'],
   ['unpin an endpoint that is only bound', () => planEndpointReset(values, 's3', 'port'), 'stores no port']
 ])('refuses to %s', (_title, plan, message) => {
   expect(plan).toThrow(message)

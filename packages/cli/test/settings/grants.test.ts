@@ -1,7 +1,7 @@
 import { buildProblemAdvice } from '@instar/core'
 import { expect, test } from 'vitest'
 import { classUpgrade, createVersionLog } from '../../../core/test/descriptors.js'
-import { listNewRequirements } from '../../src/authoring/requirements.js'
+import { listNewPeerRequirements } from '../../src/authoring/requirements.js'
 import { describeMissingConfig } from '../../src/install/await-service.js'
 import { listGrants, planGrant, planGrantWithdrawal } from '../../src/settings/grants.js'
 import { container, createProgramReleases } from './programs.js'
@@ -50,7 +50,7 @@ test('the plan and the advice for authors name the commands for grants', () => {
   const log = createVersionLog(2, version => ({
     classes: [classUpgrade(version, { program: releases[version - 1]!.program })]
   }))
-  expect(listNewRequirements(log, log[1]!.descriptor)).toContain(
+  expect(listNewPeerRequirements(log, log[1]!.descriptor)).toContain(
     'a grant that lets web read and write /dev/dri (instar service grant add web /dev/dri)'
   )
   const problem = { code: 'config', version: 2 } as const

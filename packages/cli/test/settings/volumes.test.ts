@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
 import {
   listVolumes,
-  planMarkVolumeKept,
-  planUnmarkVolumeKept,
+  planMarkingVolumeAsKept,
+  planUnmarkingVolumeAsKept,
   planVolumeBinding,
   planVolumeUnbinding
 } from '../../src/settings/volumes.js'
@@ -25,26 +25,30 @@ test('the list says which volumes exist, who keeps them, and where they lie', ()
 })
 
 test('the mark of a volume that no release has can be removed', () => {
-  expect(planUnmarkVolumeKept(releases, values, 'gone')).toEqual({ unset: ['kept.gone'] })
+  expect(planUnmarkingVolumeAsKept(releases, values, 'gone')).toEqual({ unset: ['kept.gone'] })
 })
 
 test.each([
   [
     'keep a mistyped volume',
-    () => planMarkVolumeKept(releases, 'medai'),
+    () => planMarkingVolumeAsKept(releases, 'medai'),
     'no volume medai: choose from media, films, or'
   ],
-  ['keep a database', () => planMarkVolumeKept(releases, 'db'), 'db is a database'],
-  ['keep the data folder', () => planMarkVolumeKept('unchecked', 'data'), 'cannot be kept'],
-  ['store an unreadable name', () => planMarkVolumeKept('unchecked', 'my-media'), 'No release can declare my-media'],
+  ['keep a database', () => planMarkingVolumeAsKept(releases, 'db'), 'db is a database'],
+  ['keep the data folder', () => planMarkingVolumeAsKept('unchecked', 'data'), 'cannot be kept'],
+  [
+    'store an unreadable name',
+    () => planMarkingVolumeAsKept('unchecked', 'my-media'),
+    'No release can declare my-media'
+  ],
   ['bind a mistyped volume', () => planVolumeBinding(releases, 'flims', '/a'), 'no volume flims'],
   ['bind the data folder', () => planVolumeBinding(releases, 'data', '/a'), '--adopt'],
   [
     "remove the authors' mark",
-    () => planUnmarkVolumeKept(releases, values, 'films'),
+    () => planUnmarkingVolumeAsKept(releases, values, 'films'),
     'Version 2 itself declares films as kept'
   ],
-  ['remove a missing mark', () => planUnmarkVolumeKept(releases, {}, 'media'), 'keeps no volume media'],
+  ['remove a missing mark', () => planUnmarkingVolumeAsKept(releases, {}, 'media'), 'keeps no volume media'],
   ['remove a missing binding', () => planVolumeUnbinding(values, 'media'), 'has bound no volume media']
 ])('refuses to %s', (_title, plan, message) => {
   expect(plan).toThrow(message)

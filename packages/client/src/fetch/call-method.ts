@@ -1,7 +1,12 @@
 import { CallError, isRetryable } from '@instar/core'
 import type { Method } from '@instar/simulator-runtime'
 import { parseTaggedJson, routeArgumentToHttpRequest, toTaggedJson } from '@instar/simulator-runtime/web'
-import { computeFetchBackoffMs, encodeArgumentsOrThrow, type FetchTransport, type PeerRequest } from './transport.js'
+import {
+  computeFetchBackoffMs,
+  encodeArgumentsOrThrow,
+  type FetchTransport,
+  type PeerHttpRequest
+} from './transport.js'
 
 interface Call {
   readonly name: string
@@ -38,12 +43,12 @@ export async function callMethodOverHttp(transport: FetchTransport, call: Call, 
 }
 
 /** Builds the HTTP request for a call, at the URL path of its method. @throws CallError InvalidInput */
-export function toPeerRequest(call: Call): Omit<PeerRequest, 'signal'> {
+export function toPeerRequest(call: Call): Omit<PeerHttpRequest, 'signal'> {
   const route = encodeArgumentsOrThrow(call.name, () => toRoute(call))
   return { ...route, headers: { 'instar-method': encodeURIComponent(call.name) } }
 }
 
-function toRoute({ name, method: { http }, args }: Call): Pick<PeerRequest, 'verb' | 'path' | 'body'> {
+function toRoute({ name, method: { http }, args }: Call): Pick<PeerHttpRequest, 'verb' | 'path' | 'body'> {
   if (http === undefined) return { verb: 'POST', path: `/${encodeURIComponent(name)}`, body: toTaggedJson(args) }
   const { body, ...parameters } = (args[0] ?? {}) as Record<string, unknown>
   const { verb, url } = routeArgumentToHttpRequest(http, parameters)

@@ -6,7 +6,7 @@ import { CallError, isRetryable } from '@instar/core'
 import { toTaggedJson, watchesPerStreamMax, type WatchedQuery } from '@instar/simulator-runtime/web'
 import { createParser, type EventSourceMessage } from 'eventsource-parser'
 import type { FetchClientOptions } from './options.js'
-import { computeFetchBackoffMs, type FetchTransport, parseProblemJson, type PeerRequest } from './transport.js'
+import { computeFetchBackoffMs, type FetchTransport, parseProblemJson, type PeerHttpRequest } from './transport.js'
 
 /** The state of one watched query. The event stream updates this object, and then calls `wake`. */
 export interface QueryWatchState extends WatchedQuery {
@@ -32,7 +32,7 @@ const browser = globalThis as Partial<EventTarget> & { document?: EventTarget & 
 export class SharedEventStream {
   readonly #transport: FetchTransport
   readonly #options: FetchClientOptions
-  readonly #ownRequest: Omit<PeerRequest, 'signal'> | undefined
+  readonly #ownRequest: Omit<PeerHttpRequest, 'signal'> | undefined
   readonly #watches = new Set<QueryWatchState>()
   readonly #calls = new Set<Promise<unknown>>()
   #connection: AbortController | undefined
@@ -43,7 +43,7 @@ export class SharedEventStream {
    * @param ownRequest an HTTP request to the URL path of a single query. If it is given, the stream sends this request, and serves only the
    *   watch of that query.
    */
-  constructor(transport: FetchTransport, options: FetchClientOptions, ownRequest?: Omit<PeerRequest, 'signal'>) {
+  constructor(transport: FetchTransport, options: FetchClientOptions, ownRequest?: Omit<PeerHttpRequest, 'signal'>) {
     this.#ownRequest = ownRequest
     this.#transport = transport
     this.#options = options

@@ -4,7 +4,7 @@ import { findMethodWithOpaqueSchema, fingerprintContract } from '@instar/simulat
 import type { FetchClientOptions } from './options.js'
 
 /** One HTTP request. `path` is relative to the client's URL, and `body` is tagged JSON (JSON with tags for values such as dates and bigints). */
-export interface PeerRequest {
+export interface PeerHttpRequest {
   readonly verb: string
   readonly path: string
   readonly body: string | null
@@ -46,7 +46,7 @@ export class FetchTransport {
   }
 
   /** Sends a request once, and returns a successful response. @throws CallError, and the errors of `fetch` */
-  async send({ verb, path, body, headers, signal }: PeerRequest): Promise<Response> {
+  async send({ verb, path, body, headers, signal }: PeerHttpRequest): Promise<Response> {
     const { version, token, fetch = globalThis.fetch } = this.#options
     const known = version === undefined ? this.#contractId && `; id=${this.#contractId}` : `; version=${version}`
     const response = await fetch(this.#url + path, {

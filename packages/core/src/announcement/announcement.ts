@@ -14,7 +14,7 @@ import { accept, ignore, reject, type Verdict } from '../verdict.js'
 import { labelsSchema, peerNamePattern } from '../descriptor/labels.js'
 import { isNewerInstar } from '../descriptor/runtime.js'
 import { omitUndefined } from '../primitives/defined.js'
-import { announcedRunSchema } from './duplicate-run.js'
+import { announcedPeerRunSchema } from './duplicate-run.js'
 import { reasonCodeOf, type ReasonOrText } from '../reason.js'
 
 /**
@@ -44,14 +44,14 @@ export const announcedLoadMax = 1_000_000
 const versionRef = z.object({ version: versionNumberSchema, chainId: chainIdPrefixSchema })
 
 /** When an upgrade is waiting for other peers, the announcement lists at most this many of those peers. */
-export const awaitedPeersMax = 3
+export const announcedAwaitedPeersMax = 3
 
 const waitSchema = z.object({
   kind: z.enum(waitKinds),
   /** When the wait ends, in milliseconds since 1970. Present only if the wait depends on time alone. */
   untilMs: z.int().min(0).optional(),
   /** The ids of the peers that are holding up the upgrade. A long list is truncated. */
-  for: z.array(peerIdSchema).min(1).max(awaitedPeersMax).optional()
+  for: z.array(peerIdSchema).min(1).max(announcedAwaitedPeersMax).optional()
 })
 
 const progressSchema = z.object({
@@ -171,7 +171,7 @@ const announcementSchema = z.object({
   /** Set in the last announcement before a clean stop. */
   hasStopped: z.literal(true).optional(),
   /** Identifies the process that made the announcement, so that peers can detect two running copies of one peer, which use the same key. */
-  run: announcedRunSchema.optional(),
+  run: announcedPeerRunSchema.optional(),
   running: versionRef,
   /**
    * Which optional migration steps have run on this peer's data. The text has one digit for each step in the running version's `accepted`
@@ -283,7 +283,7 @@ export function isFailedOrInconclusive(
  * Returns the entries of an announcement that report a failure or an inconclusive result. It searches the pending versions, the superseded
  * versions and the updates of Instar.
  */
-export function listFailedOrInconclusive({
+export function listFailedOrInconclusiveVersions({
   pastFailures = [],
   versions,
   updates
@@ -298,7 +298,7 @@ export const reasonCharactersMax = 300
 export type ReasonFormatter = (words: ReasonOrText) => string
 
 /** Builds the fields `reason`, `code` and `doubt` of an announced version, and truncates the texts to their length limit. */
-export function buildExplanationFields(
+export function buildAnnouncedReasonFields(
   format: ReasonFormatter,
   reason: ReasonOrText | undefined,
   doubt?: ReasonOrText
@@ -309,12 +309,12 @@ export function buildExplanationFields(
 }
 
 /** If failures have paused the upgrade at the announcing peer, returns the first of the peers at which the version has failed. */
-export function findPeerCausingPause({ wait }: Announcement['versions'][number]): string | undefined {
+export function findFailedPeerPausingRollOut({ wait }: Announcement['versions'][number]): string | undefined {
   return wait?.kind === 'failures' ? wait.for?.[0] : undefined
 }
 
 /** Returns the fields of an announced version that affect the decisions of other peers and of authors. The other fields are only for display. */
-export function selectDecisionFields(progress: Announcement['versions'][number]): readonly unknown[] {
+export function selectDecisionRelevantFields(progress: Announcement['versions'][number]): readonly unknown[] {
   const { version, chainId, phase, hasFailed, afterResume, isExcused, isBlocked } = progress
   return [
     version,
@@ -324,7 +324,7 @@ export function selectDecisionFields(progress: Announcement['versions'][number])
     afterResume,
     isExcused,
     isBlocked,
-    findPeerCausingPause(progress),
+    findFailedPeerPausingRollOut(progress),
     progress.needs,
     progress.isCaught,
     progress.losesData,

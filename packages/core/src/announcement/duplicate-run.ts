@@ -10,7 +10,7 @@ import * as z from 'zod'
 
 const runId = z.string().regex(/^[0-9a-f]{16}$/)
 
-export const announcedRunSchema = z.object({
+export const announcedPeerRunSchema = z.object({
   /** A random id that is new at each start. */
   id: runId,
   /**
@@ -27,7 +27,7 @@ export const announcedRunSchema = z.object({
 })
 
 /** The part of an announcement that describes the process that made it. */
-export type AnnouncedRun = Readonly<z.infer<typeof announcedRunSchema>>
+export type AnnouncedPeerRun = Readonly<z.infer<typeof announcedPeerRunSchema>>
 
 /**
  * Whether this process accepts commands. That depends on whether other copies of the same peer are running.
@@ -37,38 +37,46 @@ export type AnnouncedRun = Readonly<z.infer<typeof announcedRunSchema>>
  * - `second`: refuses commands until an operator chooses one of the copies.
  * - `dismissed`: refuses commands, because the operator has chosen another copy.
  */
-export type DuplicateStatus = 'alone' | 'first' | 'second' | 'dismissed'
+export type DuplicatePeerStatus = 'alone' | 'first' | 'second' | 'dismissed'
 
 /** The state that a peer process keeps to detect duplicates of itself and to decide which process accepts commands. */
-export interface LocalRunState {
+export interface DuplicateDetectionState {
   readonly id: string
   readonly chosen: number
-  readonly standing: DuplicateStatus
+  readonly standing: DuplicatePeerStatus
   readonly other?: string
   /** The highest `chosen` counter that any copy of this peer has announced. */
   readonly chosenHeard: number
 }
 
 /** Whether this process refuses commands because a duplicate of the same peer exists. */
-export function refusesCommands({ standing }: Pick<LocalRunState, 'standing'>): boolean {
+export function refusesCommandsAsDuplicate({ standing }: Pick<DuplicateDetectionState, 'standing'>): boolean {
   return standing === 'second' || standing === 'dismissed'
 }
 
 /** Handles an announcement from another process with this peer's key, and decides whether this process still accepts commands. */
-export function handleDuplicateRun(own: LocalRunState, their: AnnouncedRun, startedMs: number): LocalRunState {
+export function handleDuplicatePeerAnnouncement(
+  own: DuplicateDetectionState,
+  their: AnnouncedPeerRun,
+  startedMs: number
+): DuplicateDetectionState {
   const met = { ...own, other: their.id, chosenHeard: Math.max(own.chosenHeard, their.chosen) }
   return their.other === own.id ? { ...met, standing: resolveDuplicateStatus(own, their, startedMs) } : met
 }
 
-function resolveDuplicateStatus(own: LocalRunState, their: AnnouncedRun, startedMs: number): DuplicateStatus {
+function resolveDuplicateStatus(
+  own: DuplicateDetectionState,
+  their: AnnouncedPeerRun,
+  startedMs: number
+): DuplicatePeerStatus {
   if (their.chosen !== own.chosen) return their.chosen > own.chosen ? 'dismissed' : own.standing
-  if (refusesCommands(own)) return own.standing
+  if (refusesCommandsAsDuplicate(own)) return own.standing
   if (their.refusesCommands) return 'first'
   const isLater = startedMs === their.startedMs ? own.id > their.id : startedMs > their.startedMs
   return isLater ? 'second' : 'first'
 }
 
 /** Records that the operator has chosen this copy of the peer to accept commands. Overrides earlier choices. */
-export function markRunAsChosen(own: LocalRunState): LocalRunState {
+export function markAsChosenDuplicate(own: DuplicateDetectionState): DuplicateDetectionState {
   return { ...own, standing: 'alone', chosen: Math.max(own.chosen, own.chosenHeard) + 1 }
 }

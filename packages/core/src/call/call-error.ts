@@ -145,7 +145,7 @@ export function isImplementationError(code: CallErrorCode): boolean {
  *   replace
  * @param isChanging whether the peer's object may itself be replaced, as during a trial
  */
-export function isProvisionalRevision(revision: number, running: number, isChanging: boolean): boolean {
+export function isRevisionServedByTemporaryCode(revision: number, running: number, isChanging: boolean): boolean {
   return isChanging || revision > running
 }
 
@@ -153,7 +153,7 @@ export function isProvisionalRevision(revision: number, running: number, isChang
  * Adds `retryAfterMs` to an error that an upgrade or a rollback of this peer may fix. The sender of a queued call then retries the call
  * instead of giving up (§9).
  */
-export function toProvisionalError(error: CallError): CallError {
+export function addRetryHintIfImplementationError(error: CallError): CallError {
   const { code, detail } = error
   return isImplementationError(code) ? new CallError(code, { ...detail, retryAfterMs: 1000 }) : error
 }

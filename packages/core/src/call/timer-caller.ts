@@ -4,16 +4,16 @@
 const prefix = 'timer of '
 
 /** Returns the caller name under which this caller's timers run. A timer that is set by another timer keeps the same name. */
-export function toTimerCaller(caller: string): string {
-  return prefix + originalCaller(caller)
+export function toTimerCallerName(caller: string): string {
+  return prefix + stripTimerCallerPrefix(caller)
 }
 
-/** Whether this name is a result of {@link toTimerCaller}. */
+/** Whether this name is a result of {@link toTimerCallerName}. */
 export function isTimerCaller(caller: string): boolean {
   return caller.startsWith(prefix)
 }
 
 /** Returns the caller that set a timer. Any other caller name is returned unchanged. */
-export function originalCaller(caller: string): string {
+export function stripTimerCallerPrefix(caller: string): string {
   return isTimerCaller(caller) ? caller.slice(prefix.length) : caller
 }

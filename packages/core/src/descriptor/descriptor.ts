@@ -16,7 +16,7 @@ import {
   versionNumberSchema
 } from './fields.js'
 import { accept, reject, type Verdict } from '../verdict.js'
-import { dropsSchema } from '../health/data-count.js'
+import { declaredLossesSchema } from '../health/data-count.js'
 import { healthPolicySchema } from '../health/policy.js'
 import { listProcessBundles, programSchema, validateReplicatedUpgrade } from './program.js'
 import { hostCapabilities, isReleaseAtLeast, runtimeRequirementPattern } from './runtime.js'
@@ -31,7 +31,7 @@ export const descriptorBytesMax = 64 * 1024
 export const lossDescriptionLengthMax = 300
 
 /** The maximum length of the `adds` field, which lists what an extension adds to the contract. */
-export const additionsTextLengthMax = 400
+export const extensionDescriptionLengthMax = 400
 
 /**
  * The contracts that a class or a simulation object declares in `calls`, in the order of that declaration. Each contract is identified by a
@@ -128,7 +128,7 @@ const classUpgradeSchema = z.strictObject({
    * Present if the upgrade is an extension, whose contract only adds to the old contract. The text lists the additions. The module then
    * exports an ordinary class without upgrade code. The state stays unchanged, and the host derives both simulation objects (§7).
    */
-  adds: z.string().min(1).max(additionsTextLengthMax).optional(),
+  adds: z.string().min(1).max(extensionDescriptionLengthMax).optional(),
   /**
    * `future` is the kind of simulation object that serves the new version before the upgrade. `past` is the kind that serves the old
    * version afterwards (R11). If both are omitted, a peer serves only the version that it runs.
@@ -170,7 +170,7 @@ const classUpgradeSchema = z.strictObject({
    * The data that the upgrade removes on purpose, by name. If a peer's test run loses any other data, the peer does not switch to the
    * release (R28).
    */
-  drops: dropsSchema.optional(),
+  drops: declaredLossesSchema.optional(),
   schedule: scheduleSchema,
   /** How long the new version's code must stay loaded without a failure before the peer accepts calls to that version (§2). */
   probationMs: durationUpToDaysSchema(1),

@@ -12,19 +12,19 @@ import type { Program } from './program.js'
  * The name of the environment variable that lists the `env_file` paths of a compose service, separated by colons. The variable is always
  * set for the main service, even if the list is empty.
  */
-export const envFilesVariable = 'INSTAR_ENV_FILES'
+export const envFileListVariableName = 'INSTAR_ENV_FILES'
 
 /**
  * The name of the environment variable that lists which variables the compose file sets in a service's `environment` section. The names are
  * separated by colons. The list is present only for a service with an `env_file`. The service's other variables come from its image.
  */
-export const envLiteralsVariable = 'INSTAR_ENV_LITERALS'
+export const inlineEnvListVariableName = 'INSTAR_ENV_LITERALS'
 
 /**
  * The configuration value `<prefix>NAME` holds the path of the file from which `NAME` was imported. The prefix cannot collide, because
  * `_file` is not a valid process name.
  */
-export const envImportSourcePrefix = 'env._file.'
+export const envSourceFileKeyPrefix = 'env._file.'
 
 type WithEnv = Pick<Program, 'env'>
 
@@ -40,7 +40,7 @@ export function isComposeProgram({ name, image }: ProgramEnvFields): boolean {
 
 /** Whether a program lists the `env_file` entries of its services. It does if Instar 0.5.0 or later has built it from a compose file. */
 export function declaresEnvFiles(program: ProgramEnvFields): boolean {
-  return isComposeProgram(program) && program.env?.[envFilesVariable] !== undefined
+  return isComposeProgram(program) && program.env?.[envFileListVariableName] !== undefined
 }
 
 /**
@@ -57,7 +57,7 @@ export function receivesImportedEnvValue(
 ): boolean {
   const { env = {} } = process
   if (!declaresEnvFiles(program)) return !Object.hasOwn(env, name)
-  if (env[envLiteralsVariable]?.split(':').includes(name) === true) return false
+  if (env[inlineEnvListVariableName]?.split(':').includes(name) === true) return false
   const [file] = [program, ...Object.values(program.processes ?? {})]
     .flatMap(envFilesOf)
     .filter(each => path.endsWith(`/${each}`))
@@ -66,5 +66,5 @@ export function receivesImportedEnvValue(
 }
 
 function envFilesOf({ env }: WithEnv): string[] {
-  return env?.[envFilesVariable]?.split(':') ?? []
+  return env?.[envFileListVariableName]?.split(':') ?? []
 }

@@ -42,7 +42,7 @@ export const descriptorFeatures: readonly FormatFeature[] = [
  * Returns the descriptor with `runtime` raised to the first release of Instar that can read all its fields. Call this function after all
  * other fields are set.
  */
-export function withRequiredRuntime(
+export function withMinimumInstarVersion(
   descriptor: Descriptor,
   known: readonly FormatFeature[] = descriptorFeatures
 ): Descriptor {

@@ -35,7 +35,7 @@ export function legacyStepName(version: number): string {
 }
 
 /** Whether a migration step's name is a file name, as opposed to a name from {@link legacyStepName}. */
-export function isStepFile(name: string): boolean {
+export function isMigrationStepFileName(name: string): boolean {
   return stepFilePattern.test(name)
 }
 
@@ -45,7 +45,7 @@ export function recordedStepName({ had }: Pick<MigrationSteps, 'had'>, name: str
 }
 
 /** Returns the steps that a release needs, in their order. */
-export function listRequiredSteps({ files, gone }: MigrationSteps): string[] {
+export function listRequiredMigrationSteps({ files, gone }: MigrationSteps): string[] {
   return sortSteps([...Object.keys(files), ...gone])
 }
 
@@ -53,21 +53,21 @@ export function listRequiredSteps({ files, gone }: MigrationSteps): string[] {
  * Returns the migration steps that are recorded as applied when a release starts with new, empty data. Each peer that runs the release has
  * applied at least these steps.
  */
-export function minimumAppliedSteps(steps: MigrationSteps): string[] {
-  return sortSteps(listRequiredSteps(steps).map(each => recordedStepName(steps, each))).filter(
+export function listBaselineMigrationSteps(steps: MigrationSteps): string[] {
+  return sortSteps(listRequiredMigrationSteps(steps).map(each => recordedStepName(steps, each))).filter(
     each => each !== legacyStepName(1)
   )
 }
 
 /** Returns the migration steps that this release tolerates in existing data: the required steps and the optional ones (`accepted`). */
-export function listCompatibleSteps(steps: MigrationSteps): string[] {
-  return [...minimumAppliedSteps(steps), ...steps.accepted]
+export function listCompatibleMigrationSteps(steps: MigrationSteps): string[] {
+  return [...listBaselineMigrationSteps(steps), ...steps.accepted]
 }
 
 /** Returns the required steps that have not been applied yet, in their order. `record` lists the applied steps. */
-export function listMissingSteps(steps: MigrationSteps, record: readonly string[]): string[] {
+export function listUnappliedMigrationSteps(steps: MigrationSteps, record: readonly string[]): string[] {
   const had = new Set([legacyStepName(1), ...record])
-  return listRequiredSteps(steps).filter(each => !had.has(each) && !had.has(recordedStepName(steps, each)))
+  return listRequiredMigrationSteps(steps).filter(each => !had.has(each) && !had.has(recordedStepName(steps, each)))
 }
 
 /** Sorts names and drops duplicates. Numbers are compared by value, so `9-a` comes before `10-b` in every locale. */
@@ -80,7 +80,7 @@ export function sortSteps(names: readonly string[]): string[] {
 
 /** Formats step names for use in a sentence, as in `the steps 1-a, 2-b`. It leaves out the middle of a long list. */
 export function formatStepList(names: readonly string[]): string {
-  const all = names.map(each => (isStepFile(each) ? each : `"${each}"`))
+  const all = names.map(each => (isMigrationStepFileName(each) ? each : `"${each}"`))
   const shown = all.length > 8 ? [...all.slice(0, 4), `${all.length - 6} more`, ...all.slice(-2)] : all
   return `the ${all.length === 1 ? 'step' : 'steps'} ${shown.join(', ')}`
 }

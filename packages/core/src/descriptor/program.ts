@@ -247,7 +247,7 @@ export function listProgramProcesses(program: Program | ProgramPlan): Process[] 
     const whole = 'files' in own || 'bundle' in own ? own : { ...shared, ...own, env: { ...env, ...own.env } }
     all.push({ ...whole, after: own.after ?? [], name: key, isMain: false })
   }
-  return listInStartOrder(all, all)
+  return listProcessesInStartOrder(all, all)
 }
 
 /** Returns the main process of a program. */
@@ -256,7 +256,7 @@ export function mainProcessOf(program: ProgramPlan): ProcessPlan {
 }
 
 /** Returns `wanted` and all processes that must start before them, in the order of their start. */
-export function listInStartOrder<P extends Process>(wanted: readonly P[], all: readonly P[]): P[] {
+export function listProcessesInStartOrder<P extends Process>(wanted: readonly P[], all: readonly P[]): P[] {
   const [seen, ordered] = [new Set<P>(), new Array<P>()]
   const visit = (process: P): void => {
     if (seen.has(process)) return
@@ -306,7 +306,7 @@ export function listProcessBundles(
  * Returns the bundle that an earlier release of the program had for the same process and platform. For a new process name, it returns the
  * bundle of the main process.
  */
-export function findReplacedBundle(earlier: Program, { process, platform }: ProcessBundle): string | undefined {
+export function findBundleInEarlierRelease(earlier: Program, { process, platform }: ProcessBundle): string | undefined {
   return bundleForPlatform(listProgramProcesses(earlier).find(each => each.name === process) ?? earlier, platform)
 }
 
@@ -429,7 +429,7 @@ export function bundleForPlatform({ files }: Pick<Program, 'files'>, platform: s
 }
 
 /** Returns how long the service's health checks must keep passing before a member counts as available in its group. */
-export function requiredCaughtUpMs(
+export function requiredHealthyDurationMs(
   upgrade: { readonly program?: Omit<Program, 'files'> | undefined } | undefined
 ): number {
   return upgrade?.program?.caughtUpMs ?? (upgrade?.program?.replicated === true ? 10_000 : 0)
@@ -483,7 +483,7 @@ export const defaultStopTimeoutMs = 10_000
  * The id of the bundle with the default module. A program uses this module if its author has written none. The default module declares no
  * HTTP routes.
  */
-export const routelessBundleId = '3325395479c84b28b8730d02cb103e0acadb9722e23f1d24175824b5cb359375'
+export const defaultModuleBundleId = '3325395479c84b28b8730d02cb103e0acadb9722e23f1d24175824b5cb359375'
 
 /** The path at which every sandbox mounts the release. It is fixed, so that software which hard-codes its installation path can be built for it. */
 export const sandboxReleasePath = '/instar/release'

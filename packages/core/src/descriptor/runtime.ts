@@ -45,7 +45,7 @@ export function isLaterRelease(release: string, other: string): boolean {
  * Whether `release` is more than one series (minor version) ahead of `other`. Such a release need not be compatible with the data or the
  * protocol of `other`.
  */
-export function skipsReleaseSeries(release: string, other: string): boolean {
+export function isMoreThanOneMinorVersionAhead(release: string, other: string): boolean {
   const [major = 0, minor = 0] = other.split('.').map(Number)
   return (
     isLaterRelease(toReleaseSeries(release), `${major}.${minor + 1}.0`) &&

@@ -1,14 +1,14 @@
 import { describePhase, isFailurePhase, type Phase } from '../phase.js'
-import { hasFailedWidely } from '../health/evaluate-health.js'
+import { hasReachedAbortThreshold } from '../health/evaluate-health.js'
 import type { Now } from '../now.js'
 import { isCheckWaivedByOperator, newestKnownVersion, type PeerState, type VersionProgress } from '../state/state.js'
 import { type AdmittedPeerSnapshot, peerIdListFormat, type RosterQuery } from '../roster/roster-queries.js'
 import { findAnnouncedPhase } from '../roster/entry.js'
 import {
   failedPeersQuery,
-  findBlockingClasses,
+  findClassesBlockingUpgrade,
   findInconclusivePeers,
-  listInconclusiveInOwnClass,
+  listInconclusivePeersInOwnClass,
   queryRollOutPeers
 } from './peer-queries.js'
 import { resolveTrialHealthPolicy } from '../state/policy.js'
@@ -18,10 +18,10 @@ import {
   findSupersedingVersion,
   type VersionLog
 } from '../version-log/version-log.js'
-import { createClosedGate, formatShortPeerIds, gateOpenState, type GateState } from '../state/gate.js'
+import { createClosedGate, formatShortPeerIds, type GateState, openGateState } from '../state/gate.js'
 import { embedReasonInSentence } from '../reason.js'
 import { channelOf } from '../version-log/channels.js'
-import { findPeerCausingPause } from '../announcement/announcement.js'
+import { findFailedPeerPausingRollOut } from '../announcement/announcement.js'
 import { concatSequences, type Sequence, type SortedList } from '../roster/sorted-list.js'
 
 const untriedPhases: ReadonlySet<Phase> = new Set<Phase>([
@@ -40,7 +40,7 @@ const untriedPhases: ReadonlySet<Phase> = new Set<Phase>([
  *
  * - At least two peers have failed.
  * - At least `abortPercent` of the peers that tried the version have failed.
- * - The failed peers are a large enough share of their class (see `findBlockingClasses`).
+ * - The failed peers are a large enough share of their class (see `findClassesBlockingUpgrade`).
  *
  * Before the upgrade, the gate also counts peers that have moved on to a later version that this peer does not know. They may have done so
  * because this version was halted.
@@ -55,7 +55,7 @@ export function evaluateHealthGate(
 ): GateState {
   // Updates of Instar and versions of the service share one sequence of numbers. A failed update must not keep the service from moving past
   // the update's number.
-  if (findInstarUpdate(state.log, version) !== undefined && !own?.isUpdate) return gateOpenState
+  if (findInstarUpdate(state.log, version) !== undefined && !own?.isUpdate) return openGateState
   if (own !== undefined && isFailurePhase(own.phase)) {
     const cause = own.cause ?? 'no cause is known'
     const failed = `version ${version} failed here (${describePhase(own.phase)})`
@@ -65,7 +65,7 @@ export function evaluateHealthGate(
     )
     return createClosedGate('health', '§1', why, [state.config.peer], { kind: 'failures' })
   }
-  if (isCheckWaivedByOperator(own, 'pause')) return gateOpenState
+  if (isCheckWaivedByOperator(own, 'pause')) return openGateState
   const failed = findWidespreadFailure(state, now, failedPeersQuery(state, version))
   if (failed !== undefined) {
     const { peers, tried } = failed
@@ -78,9 +78,9 @@ export function evaluateHealthGate(
     isCheckWaivedByOperator(own, 'wait') ||
     state.resumedHere.has(version)
   )
-    return gateOpenState
+    return openGateState
   const left = findWidespreadFailure(state, now, abandoningPeersQuery(state, version))
-  if (left === undefined) return gateOpenState
+  if (left === undefined) return openGateState
   const reason = `${left.peers.length} peers have given up version ${version}, or have moved to a version that this peer does not know (${formatShortPeerIds(left.peers)}): waiting for newer trust documents`
   return createClosedGate('health', '§1', reason, left.peers, { kind: 'condition' })
 }
@@ -88,9 +88,9 @@ export function evaluateHealthGate(
 /** Finds a class in which enough peers match the query to close the health gate. Returns those peers, and how many peers tried the version. */
 function findWidespreadFailure(state: PeerState, now: Now, objections: RosterQuery<string>) {
   const policy = resolveTrialHealthPolicy(state, objections.version)
-  for (const [key, peers] of findBlockingClasses(state, now, objections)) {
+  for (const [key, peers] of findClassesBlockingUpgrade(state, now, objections)) {
     const tried = queryRollOutPeers(state, now, triedPeersQuery(state.log, objections)).get(key)?.length ?? 0
-    if (hasFailedWidely(peers.length, tried, policy)) return { peers, tried }
+    if (hasReachedAbortThreshold(peers.length, tried, policy)) return { peers, tried }
   }
   return undefined
 }
@@ -158,7 +158,7 @@ export function isPausedBySchedule({ schedule, loading }: VersionProgress): bool
 export function mayBePausedBySchedule(state: PeerState, progress: VersionProgress, now: Now): boolean {
   const { version } = progress
   const failed = queryRollOutPeers(state, now, failedPeersQuery(state, version))
-  if (failed.size === 0 && listInconclusiveInOwnClass(state, version, now).length === 0) return false
+  if (failed.size === 0 && listInconclusivePeersInOwnClass(state, version, now).length === 0) return false
   return progress.schedule?.rosterRevision !== state.rosterRevision || isPausedBySchedule(progress)
 }
 
@@ -170,7 +170,7 @@ export function listPeersWithAlarmingFailures(state: Readonly<PeerState>, versio
   const query = failedPeersQuery(state, version)
   const failed = [...queryRollOutPeers(state, now, query).values()]
   if (failed.length === 0) return []
-  return isPausedByPeers(state, version, now, failed) || findBlockingClasses(state, now, query).length > 0
+  return isPausedByPeers(state, version, now, failed) || findClassesBlockingUpgrade(state, now, query).length > 0
     ? concatSequences(failed)
     : []
 }
@@ -179,7 +179,11 @@ export function listPeersWithAlarmingFailures(state: Readonly<PeerState>, versio
  * Returns the other peers whose trial of a version is inconclusive. The list is empty unless one of these trials has paused the roll-out,
  * here or at another peer.
  */
-export function listPausingInconclusivePeers(state: Readonly<PeerState>, version: number, now: Now): Sequence<string> {
+export function listInconclusivePeersCausingPause(
+  state: Readonly<PeerState>,
+  version: number,
+  now: Now
+): Sequence<string> {
   const inconclusive = [...findInconclusivePeers(state, version, now).values()]
   return inconclusive.length > 0 && isPausedByPeers(state, version, now, inconclusive)
     ? concatSequences(inconclusive)
@@ -197,7 +201,7 @@ function isPausedByPeers(
     name: 'paused by',
     version,
     keyOf({ announcement: { peer, versions } }) {
-      const [by] = versions.filter(each => each.version === version).map(findPeerCausingPause)
+      const [by] = versions.filter(each => each.version === version).map(findFailedPeerPausingRollOut)
       return by === peer ? undefined : by
     },
     listing: peerIdListFormat

@@ -2,15 +2,15 @@ import { buildSlotView, isChangingVersion, isOutOfService, isUpdatingInstar } fr
 import type { Now } from '../now.js'
 import {
   computeGroupHash,
+  type DownLimitGroup,
   findGroupAtDownLimit,
   findGroupWithoutSlot,
   findSlotBlocker,
   type GroupWithoutSlot,
-  type LimitedGroup,
   type SlotBlocker,
   type SlotView
 } from '../roster/slots.js'
-import { createClosedGate, formatShortPeerIds, gateOpenState, type GateState } from '../state/gate.js'
+import { createClosedGate, formatShortPeerIds, type GateState, openGateState } from '../state/gate.js'
 import { effectivePolicy } from '../state/policy.js'
 import { isCheckWaivedByOperator, type PeerState } from '../state/state.js'
 import type { StepContext } from '../state/step-context.js'
@@ -33,12 +33,12 @@ type SlotPurpose = NonNullable<PeerState['slots']['purpose']>
 export function evaluateLimitGate(state: Readonly<PeerState>, purpose: SlotPurpose, now: Now): GateState {
   if (waitsForUpdate(state, purpose)) return updateTrialGate
   const view = slotViewIfLimited(state, purpose, now)
-  if (view === undefined) return gateOpenState
+  if (view === undefined) return openGateState
   const last = evaluateLastMemberGate(state, view, purpose, now)
   if (!last.open || needsNoSlot(state, purpose, now)) return last
   const full = findFullGroup(view)
   if (full !== undefined) return closeGateForFullGroup(full)
-  if (view.self.slot.standing !== 'recovering') return gateOpenState
+  if (view.self.slot.standing !== 'recovering') return openGateState
   const cause = state.slots.check.last?.cause
   const text = 'this member must catch up with its group first'
   return createClosedGate(
@@ -64,7 +64,7 @@ export function evaluateUpdateLimitGate(state: Readonly<PeerState>, now: Now): G
 export function requestSlot({ state, now }: StepContext, purpose: SlotPurpose): GateState {
   if (waitsForUpdate(state, purpose)) return updateTrialGate
   const view = slotViewIfLimited(state, purpose, now)
-  if (view === undefined) return gateOpenState
+  if (view === undefined) return openGateState
   const last = evaluateLastMemberGate(state, view, purpose, now)
   if (!last.open || needsNoSlot(state, purpose, now)) return last
   state.slots.isWanted = true
@@ -73,7 +73,7 @@ export function requestSlot({ state, now }: StepContext, purpose: SlotPurpose): 
   if (!gate.open) return gate
   const isGranted =
     findGroupWithoutSlot(view) === undefined && now.monoMs - state.slots.askedMonoMs <= slotRequestAgeMsMax
-  if (isGranted && hasGrantFromRemainingMember(state, view, purpose)) return gateOpenState
+  if (isGranted && hasGrantFromRemainingMember(state, view, purpose)) return openGateState
   return createClosedGate('limit', 'R17', 'it asks the other members of its group whether it may go down')
 }
 
@@ -84,7 +84,7 @@ export function findGroupWithoutFreeSlot(state: Readonly<PeerState>, now: Now): 
 }
 
 /** Formats a group's name for use in a sentence. */
-export function formatGroupName({ group }: LimitedGroup): string {
+export function formatGroupName({ group }: DownLimitGroup): string {
   return group === undefined ? 'the cluster' : `group ${group}`
 }
 
@@ -134,7 +134,7 @@ const slotBlockerTexts: Readonly<Record<SlotBlocker, string>> = {
 }
 
 /** Explains why replicas that belong to no signed group may not go down (their limit is 0), and how to fix that. */
-export function describeUngroupedReplicas({ members }: LimitedGroup): string {
+export function describeUngroupedReplicas({ members }: DownLimitGroup): string {
   return `no signed group contains ${formatShortPeerIds(members)}, unlike the other replicas: add each replica to the group of its cluster with \`instar member group\``
 }
 
@@ -152,7 +152,7 @@ function closeGateForFullGroup({ group, obstacles }: GroupWithoutSlot): GateStat
 /** Returns the other members of a group that are not known to run this version. */
 export function listMembersNotUpgraded(
   { self, others }: SlotView,
-  { members }: LimitedGroup,
+  { members }: DownLimitGroup,
   version: number
 ): readonly string[] {
   return members.filter(peer => peer !== self.peer && (others.get(peer)?.running ?? 0) < version)
@@ -162,7 +162,10 @@ export function listMembersNotUpgraded(
  * Returns what the last member of a group must wait for before it upgrades: an approval, or a time in milliseconds. The operator's approval
  * ends both kinds of wait.
  */
-export function lastMemberRequirement(state: Readonly<PeerState>, version: number): number | 'approval' | undefined {
+export function findLastMemberWaitCondition(
+  state: Readonly<PeerState>,
+  version: number
+): number | 'approval' | undefined {
   const requirement = isCheckWaivedByOperator(state.versions.get(version), 'risk')
     ? undefined
     : scheduleOf(state, version)?.beforeLast
@@ -170,17 +173,17 @@ export function lastMemberRequirement(state: Readonly<PeerState>, version: numbe
 }
 
 function evaluateLastMemberGate(state: Readonly<PeerState>, view: SlotView, version: SlotPurpose, now: Now): GateState {
-  if (version === 'restart') return gateOpenState
-  const requirement = lastMemberRequirement(state, version)
+  if (version === 'restart') return openGateState
+  const requirement = findLastMemberWaitCondition(state, version)
   const stays = (peer: string): boolean => !isOutOfService(state, now) || upgradesAfterSelf(view, peer)
   const group = view.groups.find(each => !listMembersNotUpgraded(view, each, version).some(stays))
-  if (requirement === undefined || group === undefined) return gateOpenState
+  if (requirement === undefined || group === undefined) return openGateState
   const waits = `this peer is the last member of ${formatGroupName(group)} to upgrade, so it waits`
   const approval = `for \`instar peer approve ${version}\``
   if (requirement === 'approval')
     return createClosedGate('limit', '§3', `${waits} ${approval}`, [], { kind: 'approval' })
   const { soak } = state.slots
-  if (soak?.version === version && now.monoMs >= soak.sinceMonoMs + requirement) return gateOpenState
+  if (soak?.version === version && now.monoMs >= soak.sinceMonoMs + requirement) return openGateState
   return createClosedGate(
     'limit',
     '§3',
@@ -204,7 +207,7 @@ function upgradesAfterSelf({ self, others }: SlotView, peer: string): boolean {
  * bypass that wait.
  */
 function hasGrantFromRemainingMember(state: Readonly<PeerState>, view: SlotView, version: SlotPurpose): boolean {
-  if (version === 'restart' || lastMemberRequirement(state, version) === undefined) return true
+  if (version === 'restart' || findLastMemberWaitCondition(state, version) === undefined) return true
   return view.groups.every(group => {
     const staying = listMembersNotUpgraded(view, group, version)
     return (

@@ -6,7 +6,7 @@ import { isRollOutPaused } from './health-gate.js'
 import {
   effectiveDeadlineMs,
   evaluateDowntimeGate,
-  evaluatePolicyGate,
+  evaluateOperatorPolicyGate,
   lacksScheduleApproval,
   scheduleOf
 } from './schedule-gate.js'
@@ -60,7 +60,7 @@ export function describeUpgradeDeadline(
     return undefined
   const atMs = effectiveDeadlineMs(state, schedule, version)
   // Pass no schedule, so that the gate ignores maintenance windows. A closed window only postpones the upgrade, and does not prevent it.
-  const policy = evaluatePolicyGate(state, progress, undefined, now)
+  const policy = evaluateOperatorPolicyGate(state, progress, undefined, now)
   const deadline = (then: string, needsApproval = false): UpgradeDeadline => ({ version, atMs, then, needsApproval })
   if (!policy.open) return deadline(`nothing changes: ${policy.reason}`)
   if (isRollOutPaused(state, progress, now))

@@ -10,7 +10,7 @@ import {
   type RosterQuery,
   type RosterQueryCache
 } from '../roster/roster-queries.js'
-import { announcesSkip, findAnnouncedProgress, isAdmitted } from '../roster/entry.js'
+import { announcesVersionSkip, findAnnouncedProgress, isAdmitted } from '../roster/entry.js'
 import { SortedList, type Sequence } from '../roster/sorted-list.js'
 import { extractUpdateProgress } from '../hosting/instar-releases.js'
 import { isStoppedPhase, type PastFailure } from '../phase.js'
@@ -129,7 +129,7 @@ export function refreshPeerQueryCache(state: Readonly<PeerState>, now: Now): Ros
  *
  * @param objections a query for the objecting peers, keyed by `objectsIn`
  */
-export function findBlockingClasses(
+export function findClassesBlockingUpgrade(
   state: Readonly<PeerState>,
   now: Now,
   objections: RosterQuery<string>
@@ -150,7 +150,7 @@ export function findBlockingClasses(
  * Counts the other admitted peers that run the same class and follow the same channel as this peer, and that share its version history up
  * to `version`.
  */
-export function countAdmittedInOwnClass(state: Readonly<PeerState>, version: number, now: Now): number {
+export function countAdmittedPeersInOwnClass(state: Readonly<PeerState>, version: number, now: Now): number {
   const isCounted = (peer: AdmittedPeerSnapshot) => peer.isOwnClass && isInRollOut(state, peer, version)
   return listMatchingPeers(state, now, 'admitted of own class', version, isCounted).length
 }
@@ -254,7 +254,7 @@ export function findInconclusivePeers(
     peer =>
       Math.min(peer.announcement.tested ?? 0, peer.committed) >= version &&
       !hasFailed(peer) &&
-      !announcesSkip(peer.announcement, version)
+      !announcesVersionSkip(peer.announcement, version)
   )
   for (const key of passed.keys()) inconclusive.delete(key)
   if (state.lineage !== undefined && (state.tested ?? 0) >= version) inconclusive.delete(classKey(state.lineage))
@@ -262,7 +262,11 @@ export function findInconclusivePeers(
 }
 
 /** Returns the peers of this peer's class whose inconclusive trial pauses the later waves. */
-export function listInconclusiveInOwnClass(state: Readonly<PeerState>, version: number, now: Now): Sequence<string> {
+export function listInconclusivePeersInOwnClass(
+  state: Readonly<PeerState>,
+  version: number,
+  now: Now
+): Sequence<string> {
   return findInconclusivePeers(state, version, now).get(ownClassKey(state, version) ?? '') ?? []
 }
 
@@ -270,7 +274,7 @@ export function listInconclusiveInOwnClass(state: Readonly<PeerState>, version: 
  * Returns the announcement fields `afterResume` and `isExcused`. Other peers use these fields to decide whether a signed resume has cleared
  * this peer's failure or inconclusive trial. The parameter `doubt` is the inconclusive result, if there is one.
  */
-export function buildResumeFields(
+export function buildResumeAnnouncementFields(
   { resumedHere }: PeerState,
   version: number,
   doubt?: InconclusiveTrial

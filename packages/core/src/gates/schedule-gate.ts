@@ -2,10 +2,10 @@ import { omitUndefined } from '../primitives/defined.js'
 import { formatDuration, stripFullStop } from '../format.js'
 import { type Schedule, strategyNeedsApproval } from '../descriptor/schedule.js'
 import { isServableBeforeUpgrade } from '../hosting/goal.js'
-import { hasWaitingMemberYielded, isUngroupedReplica } from '../hosting/availability.js'
+import { hasMemberYieldedUpgradeTurn, isUngroupedReplica } from '../hosting/availability.js'
 import type { Now } from '../now.js'
 import { isFailurePhase, isStoppedPhase } from '../phase.js'
-import { findOperatorStop, findOperatorStopForService } from '../state/stop.js'
+import { findOperatorStop, findOperatorStopForServiceVersion } from '../state/stop.js'
 import { effectivePolicy } from '../state/policy.js'
 import { isCheckWaivedByOperator, type PeerState, type VersionProgress } from '../state/state.js'
 import {
@@ -16,19 +16,19 @@ import {
   isServingVersion,
   type RosterEntry
 } from '../roster/entry.js'
-import { findBlockingClasses } from './peer-queries.js'
+import { findClassesBlockingUpgrade } from './peer-queries.js'
 import { concatSequences } from '../roster/sorted-list.js'
 import { peerIdListFormat } from '../roster/roster-queries.js'
 import { classAtVersion, findClassUpgrade, findInstarUpdate, versionEntryOf } from '../version-log/version-log.js'
-import { createClosedGate, formatShortPeerIds, gateOpenState, type GateState } from '../state/gate.js'
+import { createClosedGate, formatShortPeerIds, type GateState, openGateState } from '../state/gate.js'
 import { isInMaintenanceWindow, nextWindowOpeningMs } from '../descriptor/maintenance-window.js'
 import { isPausedBySchedule, mayBePausedBySchedule } from './health-gate.js'
 import { computeRollOutPosition } from '../roster/roll-out-position.js'
 import { detectRestartLoop } from '../health/crashes.js'
-import { hasCheckResultLasted } from '../state/program-check.js'
+import { isCheckResultStableFor } from '../state/program-check.js'
 import { embedReasonInSentence, fullTextOf, type Reason, type ReasonOrText } from '../reason.js'
 import { findInstallationProgress, findRollOutSettings } from '../state/roll-out-settings.js'
-import { isVersionOfOtherChannel, listRepairedVersions } from '../state/upgrade-path.js'
+import { isVersionOfOtherChannel, listVersionsSupersededBy } from '../state/upgrade-path.js'
 import { serviceTraitsOf } from '../service-traits.js'
 
 /**
@@ -38,7 +38,7 @@ import { serviceTraitsOf } from '../service-traits.js'
  */
 export function evaluateScheduleGate(state: PeerState, progress: VersionProgress, now: Now): GateState {
   const schedule = findRollOutSettings(state, progress)?.schedule
-  const own = evaluatePolicyGate(state, progress, schedule, now)
+  const own = evaluateOperatorPolicyGate(state, progress, schedule, now)
   const downtime = own.open ? evaluateDowntimeGate(state, progress) : own
   const settled = downtime.open ? evaluateSettledGate(state, progress, now) : downtime
   const policy = settled.open ? evaluateExecGate(state, progress, now) : settled
@@ -50,14 +50,14 @@ export function evaluateScheduleGate(state: PeerState, progress: VersionProgress
   if (!policy.open) return policy
   // After the deadline, this peer no longer waits for other peers. It still waits for an approval if the schedule is `manual`.
   const others = isPastDeadline(state, schedule, progress.version, now)
-    ? gateOpenState
-    : evaluateOthersServingGate(state, progress, now)
+    ? openGateState
+    : evaluatePeerReadinessGate(state, progress, now)
   // If this peer is cut off from the network, report the lost connection instead. The other peers only appear silent because of it.
   if (!others.open) return contact.open ? others : contact
   const strategy = evaluateStrategyGate(state, progress, now)
   if (strategy.open) return contact
   const isInQueue = strategy.cause.kind === 'peers' && !lacksScheduleApproval(state, progress, schedule)
-  return isInQueue && hasWaitingMemberYielded(state, progress.version, now) ? contact : strategy
+  return isInQueue && hasMemberYieldedUpgradeTurn(state, progress.version, now) ? contact : strategy
 }
 
 /** Whether the upgrade may bypass the schedule's strategy, because the operator has forced it or the deadline has passed (R16). */
@@ -78,7 +78,8 @@ export function isSwitchBlockedLocally(state: PeerState, progress: VersionProgre
   const schedule = findRollOutSettings(state, progress)?.schedule
   return (
     schedule !== undefined &&
-    (!evaluatePolicyGate(state, progress, schedule, now).open || lacksScheduleApproval(state, progress, schedule))
+    (!evaluateOperatorPolicyGate(state, progress, schedule, now).open ||
+      lacksScheduleApproval(state, progress, schedule))
   )
 }
 
@@ -96,14 +97,14 @@ function isPastDeadline(state: PeerState, schedule: Schedule, version: number, n
  * Checks the operator's policy, which can block an upgrade by a local stop or a closed maintenance window. Forcing the upgrade
  * (`goNow`) bypasses only the maintenance window.
  */
-export function evaluatePolicyGate(
+export function evaluateOperatorPolicyGate(
   state: PeerState,
   progress: VersionProgress,
   schedule: Schedule | undefined,
   now: Now
 ): GateState {
   const { version, isUpdate } = progress
-  const stop = isUpdate ? findOperatorStop(state, version) : findOperatorStopForService(state, version)
+  const stop = isUpdate ? findOperatorStop(state, version) : findOperatorStopForServiceVersion(state, version)
   if (stop !== undefined) {
     const why: ReasonOrText = stop.scope === 'unapproved' ? { code: 'approval', words: stop.reason } : stop.reason
     return createClosedGate('schedule', '§1', why, [], { kind: 'approval' })
@@ -116,7 +117,7 @@ export function evaluatePolicyGate(
     isCheckWaivedByOperator(progress, 'wait') ||
     isInMaintenanceWindow(windows, now.wallMs)
   )
-    return gateOpenState
+    return openGateState
   const opensMs = nextWindowOpeningMs(windows, now.wallMs)
   const opens =
     opensMs === undefined
@@ -142,7 +143,7 @@ export function evaluateDowntimeGate(state: PeerState, progress: VersionProgress
     isCheckWaivedByOperator(progress, 'risk') ||
     effectivePolicy(state).windows !== undefined
   )
-    return gateOpenState
+    return openGateState
   const reason = `the upgrade would take longer than the ${formatDuration(holdMs)} that callers can wait; \`instar peer approve ${version}\` or a maintenance window allows it`
   return createClosedGate('schedule', '§8', reason, [], { kind: 'approval' })
 }
@@ -153,7 +154,7 @@ export function evaluateDowntimeGate(state: PeerState, progress: VersionProgress
  */
 export function evaluateSettledGate(state: Readonly<PeerState>, progress: VersionProgress, now: Now): GateState {
   const cause = state.settled.last?.cause
-  if (cause === undefined || !needsSettledCheck(state, progress, now)) return gateOpenState
+  if (cause === undefined || !needsSettledCheck(state, progress, now)) return openGateState
   const busy = 'the running program does not pass its `settled` check'
   const ends = `the deadline or \`instar peer approve ${progress.version} --now\` also ends this wait`
   const withOutput = `${busy}: ${stripFullStop(fullTextOf(cause))}; ${ends}`
@@ -162,7 +163,7 @@ export function evaluateSettledGate(state: Readonly<PeerState>, progress: Versio
 
 /** Blocks a switch while the operator runs a command with `instar exec`. A rehearsal is not blocked, because it only suspends that command. */
 function evaluateExecGate(state: Readonly<PeerState>, progress: VersionProgress, now: Now): GateState {
-  if (state.hasExec !== true || !mayWaitForRunningWork(state, progress, now)) return gateOpenState
+  if (state.hasExec !== true || !mayWaitForRunningWork(state, progress, now)) return openGateState
   const words = `a command of \`instar exec\` runs; the deadline or \`instar peer approve ${progress.version} --now\` ends that command`
   return createClosedGate('schedule', '§1', { code: 'unsettled', words, withOutput: words })
 }
@@ -176,13 +177,13 @@ export function needsSettledCheck(state: Readonly<PeerState>, progress: VersionP
   if (!serviceTraitsOf(host.plan?.object).hasSettledCheck) return false
   if (host.status === 'down' || detectRestartLoop(state, now.monoMs) !== undefined) return false
   return (
-    !hasCheckResultLasted(settled.last, 'unready', config.timing.programSilenceMs) &&
+    !isCheckResultStableFor(settled.last, 'unready', config.timing.programSilenceMs) &&
     mayWaitForRunningWork(state, progress, now)
   )
 }
 
 function mayWaitForRunningWork(state: Readonly<PeerState>, progress: VersionProgress, now: Now): boolean {
-  if (isCheckWaivedByOperator(progress, 'wait') || repairsLocalVersion(state, progress)) return false
+  if (isCheckWaivedByOperator(progress, 'wait') || isRepairOfLocalVersion(state, progress)) return false
   const schedule = findRollOutSettings(state, progress)?.schedule
   return schedule !== undefined && !isPastDeadline(state, schedule, progress.version, now)
 }
@@ -191,9 +192,9 @@ function mayWaitForRunningWork(state: Readonly<PeerState>, progress: VersionProg
  * Whether a version repairs or reverts a version that this peer has installed, or that has failed here. Only such a repair is urgent enough
  * to interrupt the service's work.
  */
-export function repairsLocalVersion(state: Readonly<PeerState>, { version }: VersionProgress): boolean {
+export function isRepairOfLocalVersion(state: Readonly<PeerState>, { version }: VersionProgress): boolean {
   const { running, versions } = state
-  return listRepairedVersions(state, version).some(
+  return listVersionsSupersededBy(state, version).some(
     each => (each <= running && !isVersionOfOtherChannel(state, each)) || versions.get(each)?.pastFailure !== undefined
   )
 }
@@ -212,14 +213,14 @@ export function evaluateConnectivityGate(state: PeerState, progress: VersionProg
     return createClosedGate('schedule', 'R21', reason, [], { kind: 'approval' })
   }
   const isMember = (entry: RosterEntry | undefined) => entry !== undefined && isAdmitted(state, entry, now)
-  if (neighbours === undefined || neighbours.some(peer => isMember(roster.get(peer)))) return gateOpenState
+  if (neighbours === undefined || neighbours.some(peer => isMember(roster.get(peer)))) return openGateState
   if (
     isCheckWaivedByOperator(progress, 'risk') ||
     policy.approve ||
     policy.goNow ||
     ![...roster.values()].some(isMember)
   )
-    return gateOpenState
+    return openGateState
   const reason = `this peer reaches no other member, so it could miss a halt; it waits for a connection, or for \`instar peer approve ${version}\``
   return createClosedGate('schedule', '§1', reason, [], { kind: 'approval' })
 }
@@ -244,7 +245,7 @@ export function effectiveDeadlineMs(state: PeerState, schedule: Schedule, versio
   // Each peer's delay normally counts from the deadline. If a signed resume has ended a pause after the deadline, the delay counts from the
   // resume instead.
   const resumed = state.resumedHere.get(version)
-  const deadlineMs = extendTimeLimitMs(state, version, schedule.deadline)
+  const deadlineMs = toLocalTimeLimitMs(state, version, schedule.deadline)
   const fromMs = Math.max(deadlineMs, resumed?.isByOperator === false ? resumed.wallMs : 0)
   return fromMs + Math.floor(place * schedule.deadlineSpreadMs)
 }
@@ -253,7 +254,7 @@ export function effectiveDeadlineMs(state: PeerState, schedule: Schedule, versio
  * Converts a time limit of a descriptor to this peer's wall clock time. The limit is extended by the time between the build of the release
  * and the moment when this peer was ready. So slow signers or a late publication do not shorten the roll-out.
  */
-export function extendTimeLimitMs(state: PeerState, version: number, time: string): number {
+export function toLocalTimeLimitMs(state: PeerState, version: number, time: string): number {
   const progress = findInstallationProgress(state, version)
   const fromMs = progress?.readyMs ?? (progress?.phase === 'committed' ? 0 : (progress?.sinceWallMs ?? 0))
   return Date.parse(time) + Math.max(0, fromMs - Date.parse(versionEntryOf(state.log, version).descriptor.createdAt))
@@ -270,16 +271,16 @@ export function extendTimeLimitMs(state: PeerState, version: number, time: strin
  * - late peers, if they are too small a share of their class to block an upgrade;
  * - peers that started more than `introduceGraceMs` after this peer became ready, because a large network always has a newcomer.
  */
-export function evaluateOthersServingGate(
+export function evaluatePeerReadinessGate(
   state: PeerState,
   { version, readyMs }: VersionProgress,
   now: Now
 ): GateState {
-  if (state.lineage === undefined || !isServableBeforeUpgrade(state, state.lineage, version)) return gateOpenState
-  if (findInstarUpdate(state.log, version) !== undefined || keepsContracts(state, version)) return gateOpenState
+  if (state.lineage === undefined || !isServableBeforeUpgrade(state, state.lineage, version)) return openGateState
+  if (findInstarUpdate(state.log, version) !== undefined || keepsContracts(state, version)) return openGateState
   const { introduceGraceMs } = state.config.timing
   const newMs = (readyMs ?? now.wallMs) + introduceGraceMs
-  const late = findBlockingClasses(state, now, {
+  const late = findClassesBlockingUpgrade(state, now, {
     name: 'late',
     version,
     parameter: newMs,
@@ -288,7 +289,7 @@ export function evaluateOthersServingGate(
     listing: peerIdListFormat
   })
   const missing = concatSequences(late.map(([, peers]) => peers))
-  if (missing.length === 0) return gateOpenState
+  if (missing.length === 0) return openGateState
   const peers = missing.length === 1 ? '1 peer does' : `${missing.length} peers do`
   const reason = `${peers} not serve version ${version} yet (${formatShortPeerIds(missing)}): it waits until they do, or are silent for ${formatDuration(introduceGraceMs)}`
   return createClosedGate('schedule', '§1', reason, missing)
@@ -337,5 +338,5 @@ export function evaluateStrategyGate(state: PeerState, { schedule }: VersionProg
       embedReasonInSentence(evaluatingReason, clause => `${clause}: its inputs have changed`)
     )
   }
-  return gateOpenState
+  return openGateState
 }

@@ -12,7 +12,7 @@ import type { ProgramCheckOutcome } from '../state/input.js'
 import { nextProgramCheckMonoMs, updateLastProgramCheck } from '../state/program-check.js'
 import type { PeerState, VersionProgress } from '../state/state.js'
 import { allocateEffectId, wakeAtMonotonicTime, type StepContext } from '../state/step-context.js'
-import { needsSettledCheck, repairsLocalVersion } from './schedule-gate.js'
+import { isRepairOfLocalVersion, needsSettledCheck } from './schedule-gate.js'
 
 /** The reason that is shown while the peer waits for the result of the `settled` check. */
 export const settledCheckPendingText = 'it asks the running program whether it is settled'
@@ -63,7 +63,7 @@ export function planSwitchPreconditions(state: PeerState, progress: VersionProgr
   if (
     host.status !== 'up' ||
     !serviceTraitsOf(host.plan?.object).restartsService ||
-    repairsLocalVersion(state, progress)
+    isRepairOfLocalVersion(state, progress)
   )
     return undefined
   return {

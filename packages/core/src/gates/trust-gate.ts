@@ -1,7 +1,7 @@
 import type { Now } from '../now.js'
 import type { PeerState } from '../state/state.js'
 import { findHaltOrFork } from '../state/stop.js'
-import { createClosedGate, gateOpenState, type GateState } from '../state/gate.js'
+import { createClosedGate, type GateState, openGateState } from '../state/gate.js'
 
 /**
  * Allows a version if the trust metadata have not expired and the version is neither halted nor forked (§1). A closed gate keeps new work
@@ -21,5 +21,5 @@ export function evaluateTrustGate(state: PeerState, version: number, now: Now): 
       `the trust metadata are stale: ${since}; instar status says who has to sign`
     )
   }
-  return gateOpenState
+  return openGateState
 }

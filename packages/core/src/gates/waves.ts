@@ -2,7 +2,7 @@ import type { ClassUpgrade } from '../descriptor/descriptor.js'
 import type { Labels } from '../descriptor/labels.js'
 import type { RollOutStage, SimpleStrategy, Strategy } from '../descriptor/schedule.js'
 import { formatShortPeerIds } from '../state/gate.js'
-import type { WaveWait } from '../state/schedule-inputs.js'
+import type { WaveWaitReason } from '../state/schedule-inputs.js'
 
 // Defines the order in which peers take a version (§2b). `sortIntoWaves` puts the peers of a class into waves, and `computeWaveWait` decides
 // when a peer may start. The same order is used twice: first for the probations, and then for the trials.
@@ -59,7 +59,7 @@ export const unreadyPeerGraceMs = 30_000
 export const waveOverheadMs = 3000
 
 /** A wave starts when this share of the peers in the earlier waves has passed its probation or trial. */
-export const wavePassedShare = 0.8
+export const passedShareToStartNextWave = 0.8
 /**
  * Stuck peers (which have been trying a version for too long) normally do not count as busy, so that other peers can go ahead. They do
  * count as busy once they make up this share of all peers.
@@ -170,7 +170,7 @@ export function computeWaveWait(
   order: WaveOrder,
   self: Omit<WavePeer, 'status'> & { readonly isPunctual?: true },
   others: readonly WavePeer[]
-): WaveWait | undefined {
+): WaveWaitReason | undefined {
   const own = toWavePeer(self, 'waiting')
   const waves = sortIntoWaves(order, [own].concat(others))
   const line: WavePeer[] = []
@@ -281,18 +281,18 @@ function splitByStage<Peer extends WavePeer>(line: Peer[], stages: readonly Roll
 }
 
 /** Returns why a peer that comes after the peers `ahead` must wait, or undefined if it need not. Only the sizes of `waves` are used. */
-function computeWaitBehind(ahead: readonly WavePeer[], waves: readonly WavePeer[][]): WaveWait | undefined {
+function computeWaitBehind(ahead: readonly WavePeer[], waves: readonly WavePeer[][]): WaveWaitReason | undefined {
   let [end, passed] = [0, 0]
   let current: { readonly index: number; readonly end: number } | undefined
   for (const [index, { length }] of waves.entries()) {
     if (end + length > ahead.length) break
     for (const last = end + length; end < last; end++) if (ahead[end]?.status === 'passed') passed++
-    current = passed >= wavePassedShare * end ? undefined : (current ?? { index, end })
+    current = passed >= passedShareToStartNextWave * end ? undefined : (current ?? { index, end })
   }
   if (current === undefined) return undefined
   const begun = ahead.slice(0, current.end)
   const failed = begun.filter(hasFailedOrIsInconclusive)
-  if (begun.length - failed.length < wavePassedShare * begun.length) return createPauseWait(failed)
+  if (begun.length - failed.length < passedShareToStartNextWave * begun.length) return createPauseWait(failed)
   const left = begun.filter(each => !hasPassed(each) && !hasFailedOrIsInconclusive(each))
   return createWaveWait('peers', `wave ${current.index + 1} waits for`, left)
 }
@@ -301,7 +301,7 @@ function computeWaitBehind(ahead: readonly WavePeer[], waves: readonly WavePeer[
  * Returns the roll-out pause that these peers cause, or undefined if the list is empty. If some of them have failed, the reason names only
  * those, and not the inconclusive ones.
  */
-function createPauseWait(peers: readonly WavePeer[]): WaveWait | undefined {
+function createPauseWait(peers: readonly WavePeer[]): WaveWaitReason | undefined {
   const failed = peers.filter(hasFailed)
   if (failed.length > 0)
     return createWaveWait('failures', 'the roll-out is paused, because the version failed at', failed)
@@ -334,7 +334,7 @@ function computeRollingWait(
   limit: RollingStrategy,
   line: readonly WavePeer[],
   ahead: readonly WavePeer[]
-): WaveWait | undefined {
+): WaveWaitReason | undefined {
   const busy = selectBusyPeers(line.filter(each => countsTowardsRollingLimit(limit, each)))
   const inconclusive = busy.filter(isInconclusive)
   if (inconclusive.length >= limit.maxUnavailable) return createPauseWait(inconclusive)
@@ -362,14 +362,14 @@ function selectBusyPeers(peers: readonly WavePeer[]): readonly WavePeer[] {
  * The remaining peers are themselves blocked by `other`. If this peer kept waiting for them, the wait would time out, and this peer would
  * overtake them.
  */
-function narrowAwaitedPeers(wait: WaveWait, other: WaveWait, busy: readonly WavePeer[]): WaveWait {
+function narrowAwaitedPeers(wait: WaveWaitReason, other: WaveWaitReason, busy: readonly WavePeer[]): WaveWaitReason {
   if (wait.waitsFor.every((peer, index) => peer === other.waitsFor[index])) return wait
   const free = new Set([...other.waitsFor, ...busy.map(each => each.peer)])
   const waitsFor = wait.waitsFor.filter(peer => free.has(peer))
   return waitsFor.length === 0 ? wait : { ...wait, waitsFor }
 }
 
-function createWaveWait(kind: WaveWait['kind'], prefix: string, peers: readonly WavePeer[]): WaveWait {
+function createWaveWait(kind: WaveWaitReason['kind'], prefix: string, peers: readonly WavePeer[]): WaveWaitReason {
   const waitsFor = [...new Set(peers.map(each => each.peer))]
   return { kind, reason: `${prefix} ${formatShortPeerIds(waitsFor)}`, waitsFor }
 }

@@ -49,14 +49,14 @@ export interface DataCountRequest {
 }
 
 /** The names of the data that a release drops on purpose. A lone `*` is refused, because it would accept losses that no person has seen. */
-export const dropsSchema = z
+export const declaredLossesSchema = z
   .array(z.string().regex(/^[^*\p{Cc}]{1,200}\*?$/u))
   .min(1)
   .max(200)
 
 /** Returns a clause that says what is wrong with an author's `drops`, or undefined if they are valid. */
-export function validateDrops(drops: unknown): string | undefined {
-  if (dropsSchema.safeParse(drops).success) return undefined
+export function validateDeclaredLosses(drops: unknown): string | undefined {
+  if (declaredLossesSchema.safeParse(drops).success) return undefined
   return 'give 1 to 200 names such as comments, users.email or data/uploads, with a * only after the beginning of a name'
 }
 

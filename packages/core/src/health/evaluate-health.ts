@@ -132,7 +132,7 @@ export function evaluateErrorRates(signals: HealthSignals, policy: HealthPolicy)
 }
 
 /** Whether the previous version was in a crash loop too. Crashes then do not count against the new version. */
-export function hadCrashLoopBefore({ crashesBefore }: HealthSignals): boolean {
+export function wasPreviousVersionInCrashLoop({ crashesBefore }: HealthSignals): boolean {
   return crashesBefore >= crashLoopThreshold.times
 }
 
@@ -141,7 +141,7 @@ function findCrashFailure(signals: HealthSignals): Reason | undefined {
   // A single crash during the first start (while the service may be migrating its data) fails the version, even if the previous version has
   // crashed too. A second start could skip the rest of a failed migration.
   const excused = lastCrash?.isFirstStart ? 0 : Math.max(trialCrashesMax - 1, crashesBefore)
-  if (crashes <= excused || hadCrashLoopBefore(signals)) return undefined
+  if (crashes <= excused || wasPreviousVersionInCrashLoop(signals)) return undefined
   const words = lastCrash?.isFirstStart ? 'it ended during its first start' : `it crashed ${crashes} times`
   const cause = fullTextOf(lastCrash?.cause ?? 'no cause is known')
   return {
@@ -200,7 +200,7 @@ export function hasPassedWithRealCalls(watch: TrialMonitor, policy: HealthPolicy
 }
 
 /** Begins a new round, in which the calls are counted from zero. The baseline stays. */
-export function restartCallCounts(watch: TrialMonitor): void {
+export function resetTrialCallCounts(watch: TrialMonitor): void {
   watch.round++
   watch.figures = watch.outgoing.figures = undefined
   watch.wasSuspect = watch.outgoing.wasSuspect = false
@@ -258,7 +258,7 @@ function findCallsBlocker(watch: TrialMonitor, policy: HealthPolicy, elapsedMs: 
 const abortCountMin = 2
 
 /** Whether a version has failed at so many of the peers that tried it that no further peer may install it. */
-export function hasFailedWidely(failed: number, tried: number, { abortPercent }: HealthPolicy): boolean {
+export function hasReachedAbortThreshold(failed: number, tried: number, { abortPercent }: HealthPolicy): boolean {
   return failed >= abortCountMin && failed >= (abortPercent / 100) * tried
 }
 

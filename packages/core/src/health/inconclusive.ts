@@ -47,10 +47,10 @@ export const acceptableMedianLatencyMs = 1000
  * After a trial has been inconclusive for this long, the peer no longer rolls back automatically if that would set the trial's writes
  * aside. Too many writes would leave the live state, so the operator must decide.
  */
-export const longInconclusiveMs = 3_600_000
+export const inconclusiveAutoRollbackLimitMs = 3_600_000
 
 /** A route that worked before the switch counts as failing once it has returned this many errors without a success. */
-export const routeErrorsMin = 5
+export const failingRouteErrorsMin = 5
 
 /** Returns why a trial is inconclusive. The name of a failing route appears only in the text for the operator. */
 export function describeInconclusiveTrial({ kind, evidence, route }: InconclusiveTrial): Reason {
@@ -69,7 +69,7 @@ export function evaluateFailingRoutes(
 }
 
 function describeFailingRoute(route: string): string {
-  return `${route} worked before, and now has ${routeErrorsMin} errors without one success`
+  return `${route} worked before, and now has ${failingRouteErrorsMin} errors without one success`
 }
 
 /**

@@ -260,7 +260,7 @@ export interface StateMeta {
   readonly isNew?: true | undefined
   /** Increases each time a new state is built. The number is part of the state's key prefixes. */
   readonly generation: number
-  readonly spaces: StateSpaces
+  readonly spaces: StateKeyPrefixes
   /**
    * The bundle of each future simulation object, keyed by the revision of its contract. The revision alone does not identify the code that
    * has written a state, because a repair has a separate module for each version from which it can be installed (§4).
@@ -289,7 +289,7 @@ export interface StateMeta {
    */
   readonly outgrown?: Readonly<Record<string, { readonly current: number; readonly chainId: string }>>
   /** The states of earlier versions that the operator can restore, oldest first. The peer's policy limits how long they are kept. */
-  readonly kept?: readonly KeptState[]
+  readonly kept?: readonly RestorableState[]
   /**
    * The states that hold the only copy of some acknowledged writes, each with the version that wrote them. When such a state is no longer
    * used, the host sets it aside (saves it for the operator) instead of deleting it.
@@ -306,7 +306,7 @@ export interface StateMeta {
 type VersionState = Pick<StateMeta, 'current' | 'chainId' | 'revision' | 'spaces' | 'steps' | 'isNew'>
 
 /** A backup of the state of an earlier version, which the operator can restore. */
-export interface KeptState extends VersionState {
+export interface RestorableState extends VersionState {
   /** The id of this backup. It is the `generation` number of the first `StateMeta` record that listed the backup. */
   readonly generation: number
   /** The wall clock time at which the object stopped using this state. The backup lacks all later changes. */
@@ -314,7 +314,7 @@ export interface KeptState extends VersionState {
 }
 
 /** The key prefixes under which the state database stores the state of the object, and of each simulation object that has a state. */
-export interface StateSpaces {
+export interface StateKeyPrefixes {
   readonly object: string
   /**
    * The key prefixes of the simulation objects. `past` and `future` are indexed by the revision of the contract, which is the version in

@@ -20,7 +20,7 @@ import { channelOf } from '../version-log/channels.js'
 type Side = 'past' | 'future'
 
 /** A class upgrade that has a past or a future simulation object, depending on `S`. */
-export interface SimulatedUpgrade<S extends Side> {
+export interface UpgradeWithSimulation<S extends Side> {
   readonly version: number
   readonly upgrade: ClassUpgrade & { readonly [Key in S]: SimulationModel }
 }
@@ -29,8 +29,8 @@ export interface SimulatedUpgrade<S extends Side> {
  * The past or the future simulation objects of a host, nearest to the object first. `endsAt` is the first upgrade whose simulation object
  * is missing or does not fit into the chain.
  */
-export interface ServableChain<S extends Side> {
-  readonly found: ReadonlyArray<SimulatedUpgrade<S>>
+export interface SimulationObjectChain<S extends Side> {
+  readonly found: ReadonlyArray<UpgradeWithSimulation<S>>
   readonly endsAt: number | undefined
 }
 
@@ -40,7 +40,7 @@ export function buildPastSimulationChain(
   lineage: ClassLineage,
   object: number,
   low: number
-): ServableChain<'past'> {
+): SimulationObjectChain<'past'> {
   const versions = listUpgradePathToVersion(log, lineage, object).filter(
     version => version > Math.max(low, lineage.since)
   )
@@ -55,8 +55,8 @@ export function buildFutureSimulationChain(
   log: VersionLog,
   lineage: ClassLineage,
   versions: readonly number[],
-  past: ServableChain<'past'>
-): ServableChain<'future'> {
+  past: SimulationObjectChain<'past'>
+): SimulationObjectChain<'future'> {
   return buildSimulationChain(
     log,
     lineage,
@@ -91,7 +91,7 @@ export function resolvePastSimulationCode(
   log: VersionLog,
   lineage: ClassLineage,
   object: number,
-  original: SimulatedUpgrade<'past'>
+  original: UpgradeWithSimulation<'past'>
 ): SimulationCode {
   for (const version of listUpgradePathToVersion(log, lineage, object).toReversed()) {
     if (version <= original.version) break
@@ -127,8 +127,8 @@ function buildSimulationChain<S extends Side>(
   side: S,
   versions: readonly number[],
   across: readonly SimulationModel[]
-): ServableChain<S> {
-  const found: Array<SimulatedUpgrade<S>> = []
+): SimulationObjectChain<S> {
+  const found: Array<UpgradeWithSimulation<S>> = []
   let hasTransform = false
   for (const version of versions) {
     const upgrade = findClassUpgrade(log, lineage, version)
@@ -138,7 +138,7 @@ function buildSimulationChain<S extends Side>(
     const inner = found.map(each => each.upgrade[side])
     if (model === undefined || !canExtendSimulationChain(model, inner, across) || (model === 'twin' && hasTransform))
       return { found, endsAt: version }
-    found.push({ version, upgrade: upgrade as SimulatedUpgrade<S>['upgrade'] })
+    found.push({ version, upgrade: upgrade as UpgradeWithSimulation<S>['upgrade'] })
   }
   return { found, endsAt: undefined }
 }

@@ -2,12 +2,12 @@
 
 import { serviceTraitsOf } from '../service-traits.js'
 import type { AnnouncedSlot } from '../announcement/announcement.js'
-import { requiredCaughtUpMs } from '../descriptor/program.js'
+import { requiredHealthyDurationMs } from '../descriptor/program.js'
 import type { Now } from '../now.js'
 import { isSwitchingOrOnTrial } from '../phase.js'
 import { matchesCertifiedClass, type RosterEntry } from '../roster/entry.js'
-import { listLimitedGroups, type SlotMember, type SlotView } from '../roster/slots.js'
-import { hasCheckResultLasted } from '../state/program-check.js'
+import { listDownLimitGroups, type SlotMember, type SlotView } from '../roster/slots.js'
+import { isCheckResultStableFor } from '../state/program-check.js'
 import type { PeerState } from '../state/state.js'
 import { classAtVersion, findClassUpgrade } from '../version-log/version-log.js'
 import { currentAndPendingUpgrades } from './programs.js'
@@ -19,7 +19,9 @@ import { detectCrashLoop } from '../health/crashes.js'
  */
 export function buildSlotView(state: Readonly<PeerState>, now: Now): SlotView | undefined {
   const { config, slots, roster, running } = state
-  const groups = listLimitedGroups(slots.signed, listReplicas(state)).filter(each => each.members.includes(config.peer))
+  const groups = listDownLimitGroups(slots.signed, listReplicas(state)).filter(each =>
+    each.members.includes(config.peer)
+  )
   if (groups.length === 0) return undefined
   const others = new Map<string, SlotMember>()
   for (const peer of groups.flatMap(each => each.members)) {
@@ -31,7 +33,7 @@ export function buildSlotView(state: Readonly<PeerState>, now: Now): SlotView | 
   return { self: { peer: config.peer, running, slot }, groups, others }
 }
 
-/** Whether this peer is a replica that must wait until a signed group contains it (see `listLimitedGroups`). */
+/** Whether this peer is a replica that must wait until a signed group contains it (see `listDownLimitGroups`). */
 export function isUngroupedReplica(state: Readonly<PeerState>, now: Now): boolean {
   return buildSlotView(state, now)?.groups.some(({ limit }) => limit === 0) === true
 }
@@ -70,21 +72,21 @@ function computeAvailability(state: Readonly<PeerState>, now: Now): AnnouncedSlo
   const object = host.plan?.object
   if (
     !serviceTraitsOf(object).hasReadyCheck ||
-    hasCheckResultLasted(slots.check.last, 'passed', requiredCaughtUpMs(object))
+    isCheckResultStableFor(slots.check.last, 'passed', requiredHealthyDurationMs(object))
   )
     return 'up'
   const { programSilenceMs } = state.config.timing
   // A member whose checks keep flapping counts as `behind`. If the member stayed `recovering`, it could never install a repair.
   const { count = 0, firstMonoMs = 0, lastMonoMs = 0 } = slots.check.relapses ?? {}
   const isFlapping = count >= flappingRelapsesMin && lastMonoMs - firstMonoMs >= programSilenceMs
-  return isFlapping || hasCheckResultLasted(slots.check.last, 'behind', programSilenceMs) ? 'behind' : 'recovering'
+  return isFlapping || isCheckResultStableFor(slots.check.last, 'behind', programSilenceMs) ? 'behind' : 'recovering'
 }
 
 /**
  * Whether another member of the group lets this peer upgrade first. That happens when this peer is down or behind, which keeps the other
  * member from getting a slot (the group's permission to go down). If the other member did not yield, the two would deadlock.
  */
-export function hasWaitingMemberYielded(state: Readonly<PeerState>, version: number, now: Now): boolean {
+export function hasMemberYieldedUpgradeTurn(state: Readonly<PeerState>, version: number, now: Now): boolean {
   const view = buildSlotView(state, now)
   if (view?.self.slot.standing !== 'down' && view?.self.slot.standing !== 'behind') return false
   return [...view.others.values()].some(({ slot }) => slot.cedes === version)
@@ -115,7 +117,7 @@ export function isChangingVersion({ versions, log, lineage }: Readonly<PeerState
  */
 export function isOutOfService(state: Readonly<PeerState>, now: Now): boolean {
   if (state.host.status === 'down') return detectCrashLoop(state, now.monoMs) !== undefined
-  return hasCheckResultLasted(state.slots.check.last, 'unready', state.config.timing.programSilenceMs)
+  return isCheckResultStableFor(state.slots.check.last, 'unready', state.config.timing.programSilenceMs)
 }
 
 /** Whether the service is stopped, or is being replaced by another version or configuration. */

@@ -4,13 +4,13 @@
 import { isExtension, type ClassUpgrade } from '../descriptor/descriptor.js'
 import type { HostPlan } from '../host-plan/host-plan.js'
 import type { PeerState } from '../state/state.js'
-import { isSkippedLocally, listRepairedVersions } from '../state/upgrade-path.js'
+import { isVersionSkippedByThisPeer, listVersionsSupersededBy } from '../state/upgrade-path.js'
 import { findContractIdAtVersion } from '../version-log/contract-ids.js'
 import {
   classAtVersion,
   findClassUpgrade,
   listUpgradePathToVersion,
-  previousVersionOnPath,
+  previousVersionOnUpgradePath,
   type ClassLineage
 } from '../version-log/version-log.js'
 
@@ -18,14 +18,18 @@ import {
  * Returns the module from which a host reads the contract that `version` extends. The function avoids modules that this peer skips or that
  * the extension repairs, because even the import of such code may crash the host.
  */
-export function findExtendedCode(state: Readonly<PeerState>, lineage: ClassLineage, version: number): ClassUpgrade {
+export function findExtensionBaseCode(
+  state: Readonly<PeerState>,
+  lineage: ClassLineage,
+  version: number
+): ClassUpgrade {
   const { log } = state
-  const source = classAtVersion(log, lineage, previousVersionOnPath(log, lineage, version))
-  const repaired = listRepairedVersions(state, version)
+  const source = classAtVersion(log, lineage, previousVersionOnUpgradePath(log, lineage, version))
+  const repaired = listVersionsSupersededBy(state, version)
   let code = source
-  while (isSkippedLocally(state, code.codeVersion) || repaired.includes(code.codeVersion)) {
+  while (isVersionSkippedByThisPeer(state, code.codeVersion) || repaired.includes(code.codeVersion)) {
     if (code.codeVersion === code.revision) return source.upgrade
-    code = classAtVersion(log, lineage, previousVersionOnPath(log, lineage, code.codeVersion))
+    code = classAtVersion(log, lineage, previousVersionOnUpgradePath(log, lineage, code.codeVersion))
   }
   // Use the earlier code only if its contract is the same. An equal revision does not guarantee that: a program that was first released as
   // a plain folder can later declare routes without a new revision.

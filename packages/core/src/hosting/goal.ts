@@ -31,25 +31,25 @@ import {
   type ClassLineage,
   findClassUpgrade,
   listUpgradePathToVersion,
-  previousVersionOnPath,
+  previousVersionOnUpgradePath,
   type ResolvedClass,
   versionEntryOf
 } from '../version-log/version-log.js'
 import { rollbackTargetOf } from '../state/history.js'
 import { findSnapshotRevert } from '../state/stop.js'
-import { findExtendedCode, planExactRollback } from './extensions.js'
+import { findExtensionBaseCode, planExactRollback } from './extensions.js'
 import { isSimulationUnloaded } from './probation.js'
 import { isSwitchingOrOnTrial, isSwitchingPhase, type Phase } from '../phase.js'
 import type { HostGoal } from '../state/host-state.js'
-import { planMissingSteps, resolveUpgradeCode, resolveUpgradeStepCode } from './programs.js'
-import { minimumAppliedSteps } from '../descriptor/migration-steps.js'
+import { planPendingMigrationSteps, resolveUpgradeCode, resolveUpgradeStepCode } from './programs.js'
+import { listBaselineMigrationSteps } from '../descriptor/migration-steps.js'
 import { migrationStepsAtVersion } from '../version-log/migration-steps.js'
 import { mayBeMigratingData, type PeerState } from '../state/state.js'
 import { omitUndefined } from '../primitives/defined.js'
 import { listProgramBundles } from '../descriptor/program.js'
 import { listIncludedMigrations } from '../version-log/channels.js'
 import { skipsEarlierVersion } from '../state/skips.js'
-import { isSkippedLocally, listRepairedVersions } from '../state/upgrade-path.js'
+import { isVersionSkippedByThisPeer, listVersionsSupersededBy } from '../state/upgrade-path.js'
 
 /**
  * Decides which versions the host process must serve, based on the phases of all versions. This is the only place that makes this decision.
@@ -214,7 +214,7 @@ function buildObjectPlan(
   const contracts = resolveContracts(state, lineage, revision, { version: codeVersion, calls: upgrade.calls })
   const record =
     versionEntryOf(state.log, codeVersion).descriptor.steps &&
-    minimumAppliedSteps(migrationStepsAtVersion(state.log, lineage, codeVersion))
+    listBaselineMigrationSteps(migrationStepsAtVersion(state.log, lineage, codeVersion))
   return {
     version: codeVersion,
     chainId,
@@ -304,26 +304,26 @@ function buildRollback(
   if (upgrade.back === 'transform') return { by: 'transform' }
   const before = classAtVersion(state.log, lineage, rollbackTargetOf(state, codeVersion))
   if (effectiveRollbackMode(state, codeVersion, upgrade) === 'copy') return { by: 'copy', to: before.codeVersion }
-  const isRepaired = isPatchOfBadCode(state, codeVersion) || undefined
+  const isRepaired = isRepairingPatch(state, codeVersion) || undefined
   const isExtended = planExactRollback(state, codeVersion, before.codeVersion).undoneExtensions && true
   return { by: 'exact', object: buildObjectPlan(state, lineage, before), ...omitUndefined({ isRepaired, isExtended }) }
 }
 
 /** Whether the version repairs the code that it replaces, and is a patch or an extension on this peer's upgrade path. */
-export function isPatchOfBadCode(state: PeerState, version: number): boolean {
+export function isRepairingPatch(state: PeerState, version: number): boolean {
   const { log, lineage } = state
   const upgrade = lineage && findClassUpgrade(log, lineage, version)
   if (lineage === undefined || upgrade === undefined || !upgradeSharesState(upgrade)) return false
   const { codeVersion } = classAtVersion(log, lineage, rollbackTargetOf(state, version))
-  return listRepairedVersions(state, version).includes(codeVersion)
+  return listVersionsSupersededBy(state, version).includes(codeVersion)
 }
 
 function buildPastPlans(state: PeerState, lineage: ClassLineage, goal: HostGoal): SimulationPlan[] {
   return buildPastSimulationChain(state.log, lineage, goal.object, goal.low).found.map(({ version, upgrade }) => {
-    const { revision } = classAtVersion(state.log, lineage, previousVersionOnPath(state.log, lineage, version))
+    const { revision } = classAtVersion(state.log, lineage, previousVersionOnUpgradePath(state.log, lineage, version))
     const code = resolvePastSimulationCode(state.log, lineage, goal.object, { version, upgrade })
     const isDerived = isExtension(upgrade) && code.version === version
-    const { bundle, entry } = isDerived ? findExtendedCode(state, lineage, version) : code
+    const { bundle, entry } = isDerived ? findExtensionBaseCode(state, lineage, version) : code
     return {
       revision,
       model: upgrade.past,
@@ -363,7 +363,7 @@ function buildUpgradeSteps(state: PeerState, lineage: ClassLineage, object: numb
   const last = classAtVersion(state.log, lineage, object).codeVersion
   let before = classAtVersion(state.log, lineage, state.joinedAt)
   for (const v of listUpgradePathToVersion(state.log, lineage, object)) {
-    if (v <= state.joinedAt || isSkippedLocally(state, v)) continue
+    if (v <= state.joinedAt || isVersionSkippedByThisPeer(state, v)) continue
     const upgrade = findClassUpgrade(state.log, lineage, v)
     if (upgrade === undefined) continue
     const after = classAtVersion(state.log, lineage, v)
@@ -384,7 +384,7 @@ function buildUpgradeSteps(state: PeerState, lineage: ClassLineage, object: numb
       ...(versionEntryOf(state.log, v).descriptor.reverts &&
         serviceTraitsOf(upgrade).hasOwnRelease &&
         !skipsEarlierVersion(state, v) && { isRevert: true }),
-      ...planMissingSteps(state, v, before.upgrade),
+      ...planPendingMigrationSteps(state, v, before.upgrade),
       ...resolveUpgradeStepCode(state.config, upgrade, before.upgrade)
     })
     before = after

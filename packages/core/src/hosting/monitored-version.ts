@@ -15,7 +15,7 @@ import { explainReplayOrCountFailure } from '../state/rehearsal-summary.js'
  * Returns the committed version whose calls this peer still monitors. The monitoring lasts while that version's code runs here, or while a
  * rollback would return to it. A later version that does not change the class does not end the monitoring.
  */
-export function activeAfterCommitMonitor(state: Readonly<PeerState>): PostCommitMonitoring | undefined {
+export function findPostCommitMonitoring(state: Readonly<PeerState>): PostCommitMonitoring | undefined {
   const { afterCommit, log, lineage } = state
   if (afterCommit === undefined || lineage === undefined) return undefined
   return classAtVersion(log, lineage, lowestRunnableVersion(state)).codeVersion === afterCommit.version
@@ -39,8 +39,8 @@ export function findMonitoredVersion(
 }
 
 /** Returns the committed version that has had too few calls for a verdict here, if there is one. */
-export function findUntestedVersion(state: Readonly<PeerState>): number | undefined {
-  const monitored = activeAfterCommitMonitor(state)
+export function findCommittedUntestedVersion(state: Readonly<PeerState>): number | undefined {
+  const monitored = findPostCommitMonitoring(state)
   return monitored?.watch.failure === undefined ? monitored?.version : undefined
 }
 
@@ -49,7 +49,7 @@ export function findUntestedVersion(state: Readonly<PeerState>): number | undefi
  * statistics have recovered.
  */
 export function findFailureAfterCommit(state: Readonly<PeerState>): { version: number; cause: Reason } | undefined {
-  const monitored = activeAfterCommitMonitor(state)
+  const monitored = findPostCommitMonitoring(state)
   const cause = monitored?.watch.failure
   return monitored === undefined || cause === undefined ? undefined : { version: monitored.version, cause }
 }
@@ -81,6 +81,6 @@ export function hasRehearsalDataLoss(progress: VersionProgress): boolean {
  * Whether to announce that the rehearsal's replay or data count has found a problem. Other peers then treat the problem like an
  * inconclusive trial. After a signed resume, the problem is no longer announced this way, so a data loss stops only this peer.
  */
-export function shouldAnnounceAsCaught({ resumed }: Readonly<PeerState>, progress: VersionProgress): boolean {
+export function shouldAnnounceCaughtByRehearsal({ resumed }: Readonly<PeerState>, progress: VersionProgress): boolean {
   return isCaughtByRehearsal(progress) && !resumed.has(progress.version)
 }

@@ -1,5 +1,5 @@
 import { evaluateHealth, trialCrashesMax, type FailedCall } from '../health/evaluate-health.js'
-import { isLoadedBeforeUpgrade, isSwitchingPhase } from '../phase.js'
+import { isIntroducingOrAwaitingUpgrade, isSwitchingPhase } from '../phase.js'
 import type { PeerState, VersionProgress } from '../state/state.js'
 import { resolveTrialHealthPolicy } from '../state/policy.js'
 import { setPhase, type StepContext } from '../state/step-context.js'
@@ -11,7 +11,7 @@ import type { Reason } from '../reason.js'
 /** Evaluates the health of each version whose simulation object is loaded, and marks the unhealthy ones as failed. */
 export function evaluateLoadedSimulations(turn: StepContext): void {
   for (const progress of turn.state.versions.values())
-    if (isLoadedBeforeUpgrade(progress.phase)) evaluateSimulation(turn, progress)
+    if (isIntroducingOrAwaitingUpgrade(progress.phase)) evaluateSimulation(turn, progress)
 }
 
 function evaluateSimulation(turn: StepContext, { version, probation }: VersionProgress): void {
@@ -37,13 +37,14 @@ export function handleSimulationCrash(
 ): void {
   const progress = turn.state.versions.get(version)
   // A host can report the same failure more than once.
-  if (progress === undefined || !isLoadedBeforeUpgrade(progress.phase) || isSimulationUnloaded(progress)) return
+  if (progress === undefined || !isIntroducingOrAwaitingUpgrade(progress.phase) || isSimulationUnloaded(progress))
+    return
   const { probation } = progress
   probation.crashes++
   probation.lastCrash = { cause, call: by }
   progress.watchedMonoMs = turn.now.monoMs
   evaluateSimulation(turn, progress)
-  if (!isLoadedBeforeUpgrade(progress.phase)) return
+  if (!isIntroducingOrAwaitingUpgrade(progress.phase)) return
   // The health evaluation has ignored these crashes, for example because of `--health off`. Unload the simulation object anyway, so that it
   // stops disturbing the running version.
   if (probation.crashes >= trialCrashesMax) progress.leftOut = 'untilUpgrade'
@@ -54,7 +55,7 @@ export function handleSimulationCrash(
 export function maybeReloadSimulation(turn: StepContext, progress: VersionProgress): void {
   const { version, phase } = progress
   if (isSwitchingPhase(phase)) return
-  if (!isLoadedBeforeUpgrade(phase)) progress.leftOut = undefined
+  if (!isIntroducingOrAwaitingUpgrade(phase)) progress.leftOut = undefined
   // The host must first run without the simulation object, so that it drops the stale state.
   const { goal, switching } = turn.state.host
   if (progress.leftOut !== 'briefly' || switching !== undefined || (goal?.high ?? 0) >= version) return

@@ -21,11 +21,11 @@ import {
 } from '../version-log/version-log.js'
 import type { PeerConfig, Timing } from '../config.js'
 import { isStoppedPhase } from '../phase.js'
-import { findRequiredRemovedFeature } from '../state/history.js'
+import { findRemovedFeatureNeededByVersion } from '../state/history.js'
 import type { PeerState } from '../state/state.js'
-import { findOwnMigration, listIncludedMigrations } from '../version-log/channels.js'
-import { findExtendedCode } from './extensions.js'
-import { repairLacksUpgrade } from '../version-log/layout.js'
+import { findMigrationIntroducedByVersion, listIncludedMigrations } from '../version-log/channels.js'
+import { findExtensionBaseCode } from './extensions.js'
+import { lacksUpgradeToRepairVersion } from '../version-log/layout.js'
 import { planPeerMigrationSteps } from '../state/applied-migration-steps.js'
 
 /** Returns the code of a class upgrade for a host plan. Omits the external program if this peer may not or cannot run it. */
@@ -88,7 +88,7 @@ export function resolveUpgradeStepCode(
 }
 
 /** Returns the migration steps that the upgrade from the code `older` to a version must run, as fields of a host plan. */
-export function planMissingSteps(
+export function planPendingMigrationSteps(
   state: Readonly<PeerState>,
   version: number,
   older: ClassUpgrade
@@ -112,7 +112,7 @@ export function planMissingSteps(
  * Instar 0.3.0. The function prefers a class upgrade that has such a migration.
  */
 function upgradeWithMigrationAt(log: VersionLog, lineage: ClassLineage, version: number): ClassUpgrade {
-  return findOwnMigration(log, lineage, version) ?? classAtVersion(log, lineage, version).upgrade
+  return findMigrationIntroducedByVersion(log, lineage, version) ?? classAtVersion(log, lineage, version).upgrade
 }
 
 /** Returns the earlier releases whose migrations a class upgrade runs at this peer. */
@@ -134,7 +134,7 @@ function findExtendedBundle(state: Readonly<PeerState>, upgrade: ClassUpgrade): 
   const { log, lineage, running } = state
   if (lineage === undefined || !isExtension(upgrade)) return []
   const version = log.slice(running).find(each => each.descriptor.classes.includes(upgrade))?.version
-  return version === undefined ? [] : [findExtendedCode(state, lineage, version).bundle]
+  return version === undefined ? [] : [findExtensionBaseCode(state, lineage, version).bundle]
 }
 
 /** Returns the bundles that this peer needs for a class upgrade and its migrations: modules, and files for this platform. */
@@ -159,7 +159,9 @@ function findStepBlocker(state: Readonly<PeerState>, lineage: ClassLineage, vers
   const { log, running } = state
   const blocker = planPeerMigrationSteps(state, version)?.obstacle
   return blocker &&
-    listUpgradePathToVersion(log, lineage, version).some(each => repairLacksUpgrade(log, lineage, running, each))
+    listUpgradePathToVersion(log, lineage, version).some(each =>
+      lacksUpgradeToRepairVersion(log, lineage, running, each)
+    )
     ? undefined
     : blocker
 }
@@ -170,7 +172,7 @@ function findStepBlocker(state: Readonly<PeerState>, lineage: ClassLineage, vers
  */
 export function findRunBlocker(state: Readonly<PeerState>, version: number): string | undefined {
   const { config, log, lineage, running } = state
-  const removed = findRequiredRemovedFeature(state, version)
+  const removed = findRemovedFeatureNeededByVersion(state, version)
   if (removed !== undefined)
     return `it needs ${removed.what}, which only Instar 0.2.0 supports: ${version > running ? 'ask the authors to supersede the version' : 'run this peer with that release'}`
   const [programs, upgrade] = [config.programs, lineage && classAtVersion(log, lineage, version).upgrade]
@@ -189,7 +191,7 @@ export function findRunBlocker(state: Readonly<PeerState>, version: number): str
 /** Whether a host plan needs a version that this peer refuses to run. */
 export function needsUnrunnableVersion(state: Readonly<PeerState>, plan: HostPlan): boolean {
   const { object, steps, reverse = [], rollBack } = plan
-  if (rollBack !== undefined && findRequiredRemovedFeature(state, state.running) !== undefined) return true
+  if (rollBack !== undefined && findRemovedFeatureNeededByVersion(state, state.running) !== undefined) return true
   const versions = [object.version, ...steps.map(step => step.to), ...reverse.map(step => step.from)]
   return versions.some(version => findRunBlocker(state, version) !== undefined)
 }

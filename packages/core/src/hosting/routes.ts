@@ -1,4 +1,4 @@
-import { isProvisionalRevision } from '../call/call-error.js'
+import { isRevisionServedByTemporaryCode } from '../call/call-error.js'
 import { chainIdPrefixOf, classAtVersion } from '../version-log/version-log.js'
 import { findDivergedVersion, wasVersionSkipped } from '../state/history.js'
 import { isSimulationUnloaded } from './probation.js'
@@ -7,7 +7,11 @@ import { comparePhases, isFailurePhase, isSwitchingOrOnTrial } from '../phase.js
 import { newestKnownVersion, type PeerState } from '../state/state.js'
 import { omitUndefined } from '../primitives/defined.js'
 import { publicTextOf } from '../reason.js'
-import { findSupersederInOwnChannel, isSkippedLocally, isVersionOfOtherChannel } from '../state/upgrade-path.js'
+import {
+  findSupersedingVersionInOwnChannel,
+  isVersionOfOtherChannel,
+  isVersionSkippedByThisPeer
+} from '../state/upgrade-path.js'
 import { findContractIdAtVersion } from '../version-log/contract-ids.js'
 
 /** How the peer handles calls at one version (R2, R3). */
@@ -75,7 +79,8 @@ export function buildRoutingTable(state: PeerState): RoutingTable {
   // the trial early, and can then be rolled back itself.
   const awaitsRepair =
     state.running < log.length &&
-    (findSupersederInOwnChannel(state, classAtVersion(log, lineage, state.running).codeVersion) ?? 0) > state.running
+    (findSupersedingVersionInOwnChannel(state, classAtVersion(log, lineage, state.running).codeVersion) ?? 0) >
+      state.running
   const isChanging = awaitsRepair || [...state.versions.values()].some(({ phase }) => isSwitchingOrOnTrial(phase))
   const entries = log
     .filter(({ version }) => version >= lineage.since)
@@ -94,8 +99,11 @@ export function buildRoutingTable(state: PeerState): RoutingTable {
         const { revision } = classAtVersion(log, lineage, state.running)
         return { ...base, state: 'served', revision, ...(isChanging && { isProvisional: true }) }
       }
-      if ((phase === 'superseded' && !isSkippedLocally(state, version)) || wasVersionSkipped(state, version)) {
-        const by = findSupersederInOwnChannel(state, version)
+      if (
+        (phase === 'superseded' && !isVersionSkippedByThisPeer(state, version)) ||
+        wasVersionSkipped(state, version)
+      ) {
+        const by = findSupersedingVersionInOwnChannel(state, version)
         return { ...base, state: 'superseded', ...omitUndefined({ by }) }
       }
       if (version > state.running && phase === 'halted') {
@@ -109,8 +117,11 @@ export function buildRoutingTable(state: PeerState): RoutingTable {
         return { ...base, state: 'retired', ...omitUndefined({ cause }) }
       }
       const isProvisional =
-        isProvisionalRevision(at.revision, classAtVersion(log, lineage, state.running).revision, isChanging) ||
-        undefined
+        isRevisionServedByTemporaryCode(
+          at.revision,
+          classAtVersion(log, lineage, state.running).revision,
+          isChanging
+        ) || undefined
       return { ...base, state: 'served', revision: at.revision, ...omitUndefined({ isProvisional }) }
     })
   return { entries, served, newest, ...omitUndefined({ divergedAt: diverged }) }

@@ -102,7 +102,7 @@ export function handleConfigChange(turn: StepContext): void {
  * Records whether the operator is running a command with `instar exec`. When it ends, a service that is down restarts at once, because the
  * command may have fixed it.
  */
-export function handleExecChange({ state }: StepContext, isRunning: boolean): void {
+export function recordExecCommandStatus({ state }: StepContext, isRunning: boolean): void {
   state.hasExec = isRunning
   if (!isRunning && state.host.status === 'down') state.host.retryMonoMs = state.host.failures = 0
 }
@@ -113,7 +113,7 @@ const loadedPhases: ReadonlySet<Phase> = new Set<Phase>(['introducing', 'probati
  * Handles a host process that failed to start because its configuration is invalid. A new version may be at fault, and must not keep the
  * running version from starting (P2). So the peer unloads all new versions that it does not serve yet, and rehearses those versions again.
  */
-export function rehearsePendingAgain(turn: StepContext): void {
+export function restartPendingIntroductions(turn: StepContext): void {
   const { host, versions, running } = turn.state
   const served = host.status === 'up' ? (host.goal?.high ?? running) : running
   for (const { version, phase } of versions.values())

@@ -1,6 +1,6 @@
 import {
   announcedLoadMax,
-  buildExplanationFields,
+  buildAnnouncedReasonFields,
   isFailedOrInconclusive,
   pastFailuresMax,
   reasonCharactersMax,
@@ -13,31 +13,35 @@ import { isSameJson } from '../codec/json.js'
 import { chainIdPrefixOf, classAtVersion, findSupersedingVersion } from '../version-log/version-log.js'
 import { findDivergedVersion, lowestRunnableVersion } from '../state/history.js'
 import { omitUndefined } from '../primitives/defined.js'
-import { findWaitNeedingPerson, isUpgradeBlockedLocally } from '../problems/problems.js'
+import { findWaitRequiringIntervention, isUpgradeBlockedLocally } from '../problems/problems.js'
 import type { Now } from '../now.js'
 import { effectivePolicy, resolveTrialHealthPolicy } from '../state/policy.js'
-import { buildResumeFields } from '../gates/peer-queries.js'
+import { buildResumeAnnouncementFields } from '../gates/peer-queries.js'
 import type { Phase } from '../phase.js'
 import { servedVersionRange } from '../hosting/routes.js'
 import { hasJoined, type PeerState } from '../state/state.js'
 import { describeCrashLoop, detectCrashLoop } from '../health/crashes.js'
 import type { StepContext } from '../state/step-context.js'
 import {
+  findCommittedUntestedVersion,
   findFailureAfterCommit,
   findInconclusiveReason,
-  findUntestedVersion,
   hasRehearsalDataLoss,
-  shouldAnnounceAsCaught
+  shouldAnnounceCaughtByRehearsal
 } from '../hosting/monitored-version.js'
 import { describeLastReplayDifferences } from '../state/replays.js'
-import { findRunningVersionCoverage } from '../state/running-coverage.js'
+import { findRunningVersionTestCoverage } from '../state/running-coverage.js'
 import { toCoverageLetters } from '../health/coverage.js'
 import { areBothVersionsDown } from '../hosting/supervise.js'
 import { buildAnnouncedUpdates } from './progress/update-progress.js'
 import { embedReasonInSentence, fullTextOf, publicTextOf } from '../reason.js'
-import { encodeAcceptedSteps } from '../state/applied-migration-steps.js'
+import { encodeAppliedOptionalSteps } from '../state/applied-migration-steps.js'
 import { noServiceClassName } from '../roster/entry.js'
-import { buildChannelField, findSupersederInOwnChannel, isVersionOfOtherChannel } from '../state/upgrade-path.js'
+import {
+  buildChannelField,
+  findSupersedingVersionInOwnChannel,
+  isVersionOfOtherChannel
+} from '../state/upgrade-path.js'
 import { createSkipReason } from '../state/skips.js'
 import { explainReplayOrCountFailure } from '../state/rehearsal-summary.js'
 
@@ -62,7 +66,7 @@ function buildAnnouncementContent(state: PeerState, now: Now, format: ReasonForm
   // A member without a service claims the newest version, because each announcement must name one, and the member needs no older code.
   const running = lineage === undefined ? log.length : state.running
   const served = servedVersionRange(state)
-  const coverage = findRunningVersionCoverage(state)
+  const coverage = findRunningVersionTestCoverage(state)
   const found = describeLastReplayDifferences(state)
   return {
     class: lineage === undefined ? noServiceClassName : classAtVersion(log, lineage, running).className,
@@ -92,9 +96,9 @@ function buildAnnouncementContent(state: PeerState, now: Now, format: ReasonForm
     ].slice(0, versionsMax),
     ...buildPastFailuresField(state),
     ...omitUndefined({
-      untested: findUntestedVersion(state),
+      untested: findCommittedUntestedVersion(state),
       tested: state.tested,
-      accepted: encodeAcceptedSteps(state)
+      accepted: encodeAppliedOptionalSteps(state)
     }),
     ...(found && { differences: { version: found.version, text: format(found.reason).slice(0, reasonCharactersMax) } }),
     ...(coverage && { coverage: toCoverageLetters(coverage) }),
@@ -141,8 +145,8 @@ function withFailureAfterCommit(state: PeerState, listed: Versions, format: Reas
   const failure = {
     hasFailed: true,
     failsCalls: true,
-    ...buildResumeFields(state, version),
-    ...buildExplanationFields(format, cause)
+    ...buildResumeAnnouncementFields(state, version),
+    ...buildAnnouncedReasonFields(format, cause)
   } as const
   return [{ version, chainId: chainIdPrefixOf(state.log, version) ?? '', phase: 'committed', ...failure }, ...listed]
 }
@@ -155,7 +159,7 @@ function withCrashLoop(state: PeerState, monoMs: number, listed: Versions, forma
   const loop = detectCrashLoop(state, monoMs)
   if (loop === undefined) return listed
   const version = state.running
-  const why = buildExplanationFields(format, describeCrashLoop(loop))
+  const why = buildAnnouncedReasonFields(format, describeCrashLoop(loop))
   // If the version is already listed, for example on trial, keep its phase. Other peers would interpret `committed` as a success, and start
   // the next stage of the roll-out.
   if (listed.some(each => each.version === version))
@@ -165,7 +169,7 @@ function withCrashLoop(state: PeerState, monoMs: number, listed: Versions, forma
     )
   const failure = resolveTrialHealthPolicy(state, version).off
     ? {}
-    : { hasFailed: true as const, ...buildResumeFields(state, version) }
+    : { hasFailed: true as const, ...buildResumeAnnouncementFields(state, version) }
   return [
     { version, chainId: chainIdPrefixOf(state.log, version) ?? '', phase: 'committed', ...why, ...failure },
     ...listed
@@ -180,7 +184,8 @@ function listSupersededUpToFloor(state: PeerState): Versions {
   const { log } = state
   const floor = lowestRunnableVersion(state)
   const version =
-    findSkippedByRejectedRepair(state) ?? (findSupersederInOwnChannel(state, floor) === undefined ? undefined : floor)
+    findSkippedByRejectedRepair(state) ??
+    (findSupersedingVersionInOwnChannel(state, floor) === undefined ? undefined : floor)
   return version === undefined ? [] : [{ version, chainId: chainIdPrefixOf(log, version) ?? '', phase: 'superseded' }]
 }
 
@@ -203,7 +208,7 @@ function findSkippedByRejectedRepair(state: PeerState): number | undefined {
 function listSkippedVersions({ versions, lowest, log }: PeerState, format: ReasonFormatter): Versions {
   return [...versions.values()].flatMap(({ version, skippedFor }) => {
     if (skippedFor === undefined || version < lowest) return []
-    const why = buildExplanationFields(format, createSkipReason(skippedFor))
+    const why = buildAnnouncedReasonFields(format, createSkipReason(skippedFor))
     return { version, chainId: chainIdPrefixOf(log, version) ?? '', phase: 'halted', isBlocked: true, ...why } as const
   })
 }
@@ -215,7 +220,7 @@ function buildPastFailuresField(state: PeerState): Pick<AnnouncementContent, 'pa
     // Other peers may still install a version that this peer has skipped. So announce that the version or its rehearsal has failed here.
     // The announcement pauses the other peers until the version is resumed.
     const phase = pastFailure?.phase ?? (explainReplayOrCountFailure(rehearsal.passed) && 'failed')
-    return phase === undefined ? [] : [{ version, phase, ...buildResumeFields(state, version) }]
+    return phase === undefined ? [] : [{ version, phase, ...buildResumeAnnouncementFields(state, version) }]
   })
   if (failures.length === 0) return {}
   return { pastFailures: failures.sort((a, b) => a.version - b.version).slice(-pastFailuresMax) }
@@ -253,13 +258,13 @@ function listPendingVersions(state: PeerState, now: Now, format: ReasonFormatter
           version,
           chainId: chainIdPrefixOf(state.log, version) ?? '',
           phase,
-          ...buildExplanationFields(format, text, doubt),
-          ...omitUndefined({ wait, isBlocked, hasFailed, needs: findWaitNeedingPerson(state, progress, now) }),
+          ...buildAnnouncedReasonFields(format, text, doubt),
+          ...omitUndefined({ wait, isBlocked, hasFailed, needs: findWaitRequiringIntervention(state, progress, now) }),
           ...(progress.rehearsal.passed?.skipped !== undefined && { isUnrehearsed: true as const }),
-          ...(shouldAnnounceAsCaught(state, progress) && { isCaught: true as const }),
+          ...(shouldAnnounceCaughtByRehearsal(state, progress) && { isCaught: true as const }),
           ...(hasRehearsalDataLoss(progress) && { losesData: true as const }),
           ...(isFailedOrInconclusive({ phase, hasFailed, doubt }) &&
-            buildResumeFields(state, version, hasFailed ? undefined : trial?.doubt))
+            buildResumeAnnouncementFields(state, version, hasFailed ? undefined : trial?.doubt))
         }
       })
   )

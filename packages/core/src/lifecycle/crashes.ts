@@ -18,7 +18,7 @@ import {
 import { recordSimulationFault, recordVersionUse, retireVersionsBelow } from './retire/retire.js'
 import { lowestRunnableVersion, wasVersionSkipped } from '../state/history.js'
 import { findSimulationFault } from '../hosting/past-failures.js'
-import { listRepairedVersions } from '../state/upgrade-path.js'
+import { listVersionsSupersededBy } from '../state/upgrade-path.js'
 import { isIntroducedPhase, isSwitchingPhase } from '../phase.js'
 import type { PeerState } from '../state/state.js'
 
@@ -124,7 +124,7 @@ function handlePastFailureInCall(
   // Do not count it against the trial of a repair either, because a rollback would restore bad code (promise B).
   const isExcused =
     version < lowestRunnableVersion(state) &&
-    (findSimulationFault(state, version, now) !== undefined || listRepairedVersions(state, running).length > 0)
+    (findSimulationFault(state, version, now) !== undefined || listVersionsSupersededBy(state, running).length > 0)
   if (isOnTrialWithRollback(state, lineage) && !isExcused) return recordTrialCrash(turn, cause, by)
   // Record the failed call as a use of the version, because its caller still needs the version. The router does not record refused calls itself.
   if (by?.revision === revision) recordVersionUse(turn, version)

@@ -37,7 +37,7 @@ export function maybeStartServiceEarly(turn: StepContext): void {
  * Marks the roster (the list of known peers) as loaded, which lets the lifecycle rules run. The peer connects to other peers only now, so
  * the timeouts for waiting on other peers also start now.
  */
-export function endRosterLoad({ state, now }: StepContext): void {
+export function markRosterLoaded({ state, now }: StepContext): void {
   state.isLoadingRoster = false
   state.startedMonoMs = now.monoMs
   if (state.host.lastPlan === 0) state.host.startingMonoMs = now.monoMs

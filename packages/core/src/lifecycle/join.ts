@@ -5,9 +5,9 @@ import type { SortedList } from '../roster/sorted-list.js'
 import {
   chainIdPrefixOf,
   classesAtVersion,
+  findClassLineage,
   findFirstUnsupportedVersion,
   findInstarUpdate,
-  findLineage,
   listUpgradePathToVersion,
   newestVersionInChannel,
   type ClassLineage,
@@ -16,7 +16,7 @@ import {
 import { findCalledContractId, findContractIdAtVersion } from '../version-log/contract-ids.js'
 import { trackNewVersions } from '../state/history.js'
 import type { Now } from '../now.js'
-import { findHaltOrFork, findOperatorStopForService, needsOperatorConsent } from '../state/stop.js'
+import { findHaltOrFork, findOperatorStopForServiceVersion, needsOperatorConsent } from '../state/stop.js'
 import { hasJoined, newestKnownVersion, type PeerState } from '../state/state.js'
 import { wakeAtMonotonicTime, type StepContext } from '../state/step-context.js'
 import { isOffUpgradePath, isVersionOfOtherChannel, selectChannelToJoin } from '../state/upgrade-path.js'
@@ -31,7 +31,7 @@ export function maybeJoinNetwork(turn: StepContext): void {
   const { state } = turn
   if (!state.started || hasJoined(state) || state.damage !== undefined || state.log.length === 0) return
   if (state.config.isVisitor === true) return
-  if (!runsStandalone(state) && (waitsForTicketPeer(state) || !hasSyncedWithMember(state, turn.now))) return
+  if (!runsStandalone(state) && (needsSyncWithTicketPeer(state) || !hasSyncedWithMember(state, turn.now))) return
   if (state.config.className === noServiceClassName) {
     state.isWithoutService = true
     const chainId = chainIdPrefixOf(state.log, 1) ?? ''
@@ -66,7 +66,7 @@ export function maybeJoinNetwork(turn: StepContext): void {
 }
 
 /** Whether a newcomer cannot join, because the network runs a version that is missing from the newcomer's trust documents. */
-export function waitsForUnknownVersion(state: Readonly<PeerState>, now: Now): boolean {
+export function isJoinBlockedByUnknownVersion(state: Readonly<PeerState>, now: Now): boolean {
   const lineage = lineageToJoin(state)
   // Check even if this peer's class is unknown, because the unknown version may be the one that adds the class.
   const committed =
@@ -78,7 +78,7 @@ export function waitsForUnknownVersion(state: Readonly<PeerState>, now: Now): bo
 
 function lineageToJoin({ config, log }: Readonly<PeerState>): ClassLineage | undefined {
   const className = config.className ?? findSoleClass(log)
-  return className === undefined ? undefined : findLineage(log, className)
+  return className === undefined ? undefined : findClassLineage(log, className)
 }
 
 /**
@@ -231,7 +231,7 @@ export function awaitAnnouncements(turn: StepContext): boolean {
  * its revocation by sending old trust documents. A peer that was reset does not wait: it has trust documents of its own, and its ticket may
  * be years old.
  */
-export function waitsForTicketPeer({ config: { namedPeers }, asked, isReset }: Readonly<PeerState>): boolean {
+export function needsSyncWithTicketPeer({ config: { namedPeers }, asked, isReset }: Readonly<PeerState>): boolean {
   return !isReset && namedPeers.size > 0 && ![...namedPeers].some(peer => asked.has(peer))
 }
 
@@ -242,7 +242,7 @@ export function recordSyncedPeer(state: PeerState, peer: string): void {
   const { asked, config } = state
   // Do not record this sync. Until a new peer has reached one of the peers named in its ticket, it ignores the announcements that other
   // neighbours relay.
-  if (!hasJoined(state) && waitsForTicketPeer(state) && !config.namedPeers.has(peer)) return
+  if (!hasJoined(state) && needsSyncWithTicketPeer(state) && !config.namedPeers.has(peer)) return
   const [oldest] = asked
   if (asked.size >= syncedPeersMax && oldest !== undefined) asked.delete(oldest)
   asked.add(peer)
@@ -262,7 +262,7 @@ export function discardCommandsBeforeJoin({ versions, running }: PeerState): voi
  */
 function newestAllowedVersion(state: Readonly<PeerState>, since: number, committed: number): number | undefined {
   const isStopped = (version: number): boolean => {
-    const scope = findOperatorStopForService(state, version)?.scope
+    const scope = findOperatorStopForServiceVersion(state, version)?.scope
     if (version <= state.log.length && isVersionOfOtherChannel(state, version)) return false
     if (scope === 'all') return version > Math.max(since, state.ranBeforeReset ?? 0)
     return scope !== undefined && scope !== 'unapproved' && !isOffUpgradePath(state, version)
@@ -296,7 +296,7 @@ function findSoleClass(log: VersionLog): string | undefined {
   const lineages = new Map<string, string>()
   for (const { version, descriptor } of log) {
     for (const { newClass } of descriptor.classes) {
-      const lineage = findLineage(log, newClass, version)
+      const lineage = findClassLineage(log, newClass, version)
       if (lineage !== undefined) lineages.set(`${lineage.since} ${lineage.className}`, newClass)
     }
   }

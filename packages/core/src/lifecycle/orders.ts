@@ -1,7 +1,7 @@
 import { baseVersionInChannel } from '../descriptor/source-versions.js'
 import { chainIdPrefixOf, findClassUpgrade, findInstarUpdate, versionEntryOf } from '../version-log/version-log.js'
 import type { JournalEntry, OperatorCommand } from '../state/journal-entries.js'
-import { buildResumeFields } from '../gates/peer-queries.js'
+import { buildResumeAnnouncementFields } from '../gates/peer-queries.js'
 import { areBothVersionsDown, resetCrashCounts } from '../hosting/supervise.js'
 import { detectCrashLoop } from '../health/crashes.js'
 import type { Now } from '../now.js'
@@ -9,7 +9,7 @@ import {
   cancelRehearsalAndSchedule,
   findDivergedVersion,
   findHistoryConflict,
-  findRequiredRemovedFeature,
+  findRemovedFeatureNeededByVersion,
   resetVersionProgress,
   rollbackTargetOf
 } from '../state/history.js'
@@ -24,14 +24,14 @@ import {
   findSnapshotRevert,
   findVersionStop,
   isVersionOnHold,
-  lacksUpgradeToRepair,
+  lacksUpgradePathToRepairVersion,
   needsOperatorConsent,
   type VersionStop
 } from '../state/stop.js'
 import {
   approveTrial,
   beginRollback,
-  excuseInconclusiveTrial,
+  markInconclusiveTrialNonBlocking,
   operatorRollbackReason,
   restartTrialChecks
 } from './trial/trial.js'
@@ -49,7 +49,7 @@ import { acceptReplayDifferences } from '../state/replays.js'
 import { findInstallationProgress, isNotYetInstalled } from '../state/roll-out-settings.js'
 import { ensureUpdateProgress, resumeUpdate, toUpdateEntry } from './progress/update-progress.js'
 import { areVersionSkipsFrozen, createSkipReason, planVersionSkips } from '../state/skips.js'
-import { evaluatePolicyGate, lacksScheduleApproval } from '../gates/schedule-gate.js'
+import { evaluateOperatorPolicyGate, lacksScheduleApproval } from '../gates/schedule-gate.js'
 import { requestSlot } from '../gates/limit-gate.js'
 import { evaluateTrustGate } from '../gates/trust-gate.js'
 import { lowestServableVersion } from '../host-plan/servable.js'
@@ -64,7 +64,7 @@ import { setHoldOnAllVersions } from '../state/policy.js'
  * Stops work on halted, forked and superseded versions, and resumes the work once the cause is gone (P1). The result depends only on the
  * halts and forks that are known now, not on the order in which they arrived.
  */
-export function applyVersionStops(turn: StepContext): void {
+export function stopOrResumeVersions(turn: StepContext): void {
   const { state } = turn
   const skips = areVersionSkipsFrozen(state) ? undefined : planVersionSkips(state)
   for (const progress of [...state.versions.values()]) {
@@ -113,7 +113,7 @@ function stopOrResumeVersion(turn: StepContext, progress: VersionProgress): void
 function failureToKeep(state: PeerState, { version, phase, cause, pastFailure }: VersionProgress) {
   if (pastFailure !== undefined) return omitUndefined({ cause, pastFailure })
   return isFailurePhase(phase)
-    ? omitUndefined({ cause, pastFailure: { phase, ...buildResumeFields(state, version) } })
+    ? omitUndefined({ cause, pastFailure: { phase, ...buildResumeAnnouncementFields(state, version) } })
     : {}
 }
 
@@ -127,7 +127,7 @@ function stopChangesPhase(state: PeerState, { version, phase }: VersionProgress,
   const unloads =
     state.halted.get(version)?.unload === true ||
     findReasonNotToLoadCode(state, version) !== undefined ||
-    lacksUpgradeToRepair(state, version)
+    lacksUpgradePathToRepairVersion(state, version)
   return stop.phase !== 'halted' || !isIntroduced || unloads
 }
 
@@ -187,7 +187,7 @@ function recordResume(turn: StepContext, version: number, order?: string): void 
   state.rosterRevision++
   progress.waited = createPeerWaitTimes()
   if (order !== undefined) {
-    excuseInconclusiveTrial(turn, progress)
+    markInconclusiveTrialNonBlocking(turn, progress)
     acceptReplayDifferences(turn, progress)
   }
   if (findFailureAfterCommit(state)?.version === version || progress.trial?.failure !== undefined)
@@ -237,7 +237,11 @@ function hasFailedHere({ state, now }: StepContext, version: number): boolean {
 function maybeRollBackForRepair(turn: StepContext): void {
   const { state, now } = turn
   const repair = nextUpgradeVersion(state)
-  if (repair === undefined || !lacksUpgradeToRepair(state, repair) || !evaluateTrustGate(state, repair, now).open)
+  if (
+    repair === undefined ||
+    !lacksUpgradePathToRepairVersion(state, repair) ||
+    !evaluateTrustGate(state, repair, now).open
+  )
     return
   const phase = state.versions.get(state.running)?.phase
   if (phase === 'trial')
@@ -261,7 +265,8 @@ function isRevertHeld({ state, now }: StepContext, repair: number): boolean {
   const progress = progressOf(state, repair)
   return versionEntryOf(state.log, repair).descriptor.classes.some(
     ({ schedule }) =>
-      !evaluatePolicyGate(state, progress, schedule, now).open || lacksScheduleApproval(state, progress, schedule)
+      !evaluateOperatorPolicyGate(state, progress, schedule, now).open ||
+      lacksScheduleApproval(state, progress, schedule)
   )
 }
 
@@ -271,7 +276,7 @@ function maybeRevert(turn: StepContext, repair: number): void {
   if (lineage === undefined || running === state.joinedAt) return
   const upgrade = findClassUpgrade(log, lineage, running)
   const target = rollbackTargetOf(state, running)
-  if (findRequiredRemovedFeature(state, running, target) !== undefined) return
+  if (findRemovedFeatureNeededByVersion(state, running, target) !== undefined) return
   const base = baseVersionInChannel(versionEntryOf(log, repair).descriptor, lineage.channel)
   const toSnapshot = findSnapshotRevert(state, repair)
   if (toSnapshot !== undefined) {

@@ -1,4 +1,4 @@
-import { selectDecisionFields } from '../announcement/announcement.js'
+import { selectDecisionRelevantFields } from '../announcement/announcement.js'
 import { isLive, silentSinceMonoMs, type RosterEntry } from '../roster/entry.js'
 import { isSameJson } from '../codec/json.js'
 import type { CoreEvent } from '../state/input.js'
@@ -47,7 +47,7 @@ function computeSilentSince(
 }
 
 /** Marks peers as silent or as live. A peer that has announced its stop stays silent until its next announcement. */
-export function receiveSilence(
+export function updatePeerLiveness(
   { state, now }: StepContext,
   { peers, silentMs }: Extract<CoreEvent, { fact: 'silence' }>
 ): void {
@@ -66,7 +66,11 @@ function selectScheduleFields(entry: RosterEntry | undefined): readonly unknown[
   if (entry === undefined || entry.admission.by === 'nothing') return []
   const { announcement, admission } = entry
   const { versions, updates } = announcement
-  const phases = [versions.map(selectDecisionFields), updates?.committed, updates?.versions.map(selectDecisionFields)]
+  const phases = [
+    versions.map(selectDecisionRelevantFields),
+    updates?.committed,
+    updates?.versions.map(selectDecisionRelevantFields)
+  ]
   const keys = ['pastFailures', 'tested', 'class', 'channel', 'groups', 'labels', 'running', 'floor', 'served'] as const
   return [phases, ...keys.map(key => announcement[key]), admission, isLive(entry)]
 }

@@ -4,8 +4,8 @@
 import { serviceTraitsOf } from '../service-traits.js'
 import { sha256Hex } from '../codec/hash.js'
 import { omitUndefined } from '../primitives/defined.js'
-import { requiredCaughtUpMs } from '../descriptor/program.js'
-import { lastMemberRequirement, listMembersNotUpgraded, slotRequestAgeMsMax } from '../gates/limit-gate.js'
+import { requiredHealthyDurationMs } from '../descriptor/program.js'
+import { findLastMemberWaitCondition, listMembersNotUpgraded, slotRequestAgeMsMax } from '../gates/limit-gate.js'
 import { nextUpgradeVersion } from '../hosting/goal.js'
 import { buildSlotView, isServiceRestarting } from '../hosting/availability.js'
 import {
@@ -99,7 +99,7 @@ function maybeCheckProgram(turn: StepContext, view: SlotView, wantsSlot: boolean
   if (standing === 'up' && requests.length === 0 && !wantsSlot && !isRollingOut) return
   const { last } = check
   if (last !== undefined && requests.every(each => last.requests.includes(each))) {
-    const dueMonoMs = nextProgramCheckMonoMs(last, requiredCaughtUpMs(object))
+    const dueMonoMs = nextProgramCheckMonoMs(last, requiredHealthyDurationMs(object))
     if (now.monoMs < dueMonoMs) return wakeAtMonotonicTime(turn, dueMonoMs)
   }
   check.running = { effect: allocateEffectId(turn), requests }
@@ -124,7 +124,7 @@ export function recordCaughtUpCheck(
  * Discards the result of the last `caughtUp` check if that check had passed. This member then no longer counts as up, and checks its
  * program again, even if no member of its group is upgrading.
  */
-export function invalidatePassedCheck({ state: { slots } }: StepContext): void {
+export function invalidateCaughtUpCheck({ state: { slots } }: StepContext): void {
   if (slots.check.last?.result === 'passed') delete slots.check.last
 }
 
@@ -136,7 +136,7 @@ function trackLastMemberSoak(turn: StepContext, view: SlotView): void {
   const { state, now } = turn
   const { slots } = state
   const version = nextUpgradeVersion(state)
-  const soakMs = version === undefined ? undefined : lastMemberRequirement(state, version)
+  const soakMs = version === undefined ? undefined : findLastMemberWaitCondition(state, version)
   const isSoaking =
     version !== undefined &&
     typeof soakMs === 'number' &&

@@ -8,7 +8,7 @@ import {
 } from '../version-log/version-log.js'
 import { restoreUpdates, toUpdateEntry } from './progress/update-progress.js'
 import { recordRollback, recordUpgradeTo } from './upgrade/record-upgrade.js'
-import { refreshPeerLineage, resolveJournalHistory, rollbackTargetOf } from '../state/history.js'
+import { findVersionHistoryOfJournal, refreshPeerLineage, rollbackTargetOf } from '../state/history.js'
 import { createTrialMonitor } from '../health/evaluate-health.js'
 import { type CoreEvent, type StoredStateVersion } from '../state/input.js'
 import type { Now } from '../now.js'
@@ -23,11 +23,11 @@ import { serviceTraitsOf } from '../service-traits.js'
 import {
   assumeFirstStartInterrupted,
   closeUpgradeAttempt,
-  describeInterruptions,
+  describeFirstStartInterruptions,
   endFirstStart,
-  recordFirstStart
+  recordFirstStartState
 } from './trial/first-start.js'
-import { replayTrialEntry, toCompactTrialEntry, toFirstStartFields } from './trial/trial-journal.js'
+import { replayTrialEntry, toCompactTrialEntry, toFirstStartJournalFields } from './trial/trial-journal.js'
 import {
   abortMultiVersionUpgrade,
   activeMultiVersionUpgrade,
@@ -76,7 +76,7 @@ export function restoreStateAtStart(turn: StepContext, boot: Extract<CoreEvent, 
   state.clean.dueMonoMs = turn.now.monoMs + state.config.timing.cleanEveryMs
   for (const bundle of boot.bundles)
     state.bundles.set(bundle, { status: 'ready', ...initialRetryState, cause: undefined })
-  state.log = resolveJournalHistory(state.trusted, boot.others ?? [], boot.entries)
+  state.log = findVersionHistoryOfJournal(state.trusted, boot.others ?? [], boot.entries)
   for (const entry of boot.entries) {
     applyJournalEntryToHolds(state.holds, entry)
     if (entry.type === 'update') continue
@@ -260,8 +260,8 @@ function handleInterruptedUpgrade(
     progress.firstStart === undefined &&
     serviceTraitsOf(findClassUpgrade(state.log, lineage, version)).takesSnapshot
   ) {
-    recordFirstStart(turn, progress, 'interrupted')
-    const cause = describeInterruptions(progress)
+    recordFirstStartState(turn, progress, 'interrupted')
+    const cause = describeFirstStartInterruptions(progress)
     if (!closeUpgradeAttempt(turn, progress)) return setPhase(turn, version, 'failed', { cause, reason: cause })
   }
   const multiVersionUpgrade = activeMultiVersionUpgrade(state, version)
@@ -330,7 +330,7 @@ export function buildCompactedJournal(state: Readonly<PeerState>, now: Now): rea
     if (progress.trial !== undefined)
       entries.push({ type: 'trial', ...of, ...toCompactTrialEntry(progress.trial, now, progress) })
     if (progress.firstStart !== undefined || progress.interruptions > 0)
-      entries.push({ type: 'trial', ...of, ...toFirstStartFields(progress) })
+      entries.push({ type: 'trial', ...of, ...toFirstStartJournalFields(progress) })
     for (const word of approvalCommands)
       if (progress.approval.has(word)) entries.push({ type: 'operator', word, ...of })
   }

@@ -1,9 +1,9 @@
-import { listFailedOrInconclusive } from '../announcement/announcement.js'
+import { listFailedOrInconclusiveVersions } from '../announcement/announcement.js'
 import { invariant } from '../errors.js'
 import { refreshPeerQueryCache } from '../gates/peer-queries.js'
 import { recordSettledCheck, repeatSettledCheck } from '../gates/settled-check.js'
 import { maybeAnnounce } from './announce.js'
-import { invalidatePassedCheck, reconcileSlots, recordCaughtUpCheck } from './reconcile-slots.js'
+import { invalidateCaughtUpCheck, reconcileSlots, recordCaughtUpCheck } from './reconcile-slots.js'
 import { ensureArchiveBundles, recordFetchOutcome } from './introduce/bundles.js'
 import { recordLostBundle, recoverLostCode } from './lost-code.js'
 import { maybeCleanUp, recordCleanUpDone } from './retire/clean.js'
@@ -11,18 +11,18 @@ import type { Effect } from '../state/effect.js'
 import {
   maybePruneDepartedPeers,
   receiveAnnouncement,
-  receiveSilence,
+  updatePeerLiveness,
   watchCertificateValidity
 } from './receive-announcement.js'
-import { advanceInstarUpdates, handleUpdateTaskResult, recordUpdateCalls } from './update/update.js'
+import { advanceInstarUpdates, handleInstarUpdateTaskResult, recordCallStatsForInstarUpdate } from './update/update.js'
 import { advanceMultiVersionUpgrade } from './upgrade/catch-up.js'
 import { addTrustedVersion, adoptTrustedHistory, applyForkDecision, trackNewVersions } from '../state/history.js'
-import { introduceVersions, recordLoadRehearsal, recordSimulationBuilt } from './introduce/introduce.js'
+import { introduceVersions, recordSimulationBuilt, recordTestLoadOutcome } from './introduce/introduce.js'
 import { handleSwitchOutcome, reconcileHost, recordSwitchStage } from './upgrade/switch-host.js'
-import { handleConfigChange, handleExecChange, maybeResetCrashLoop } from '../hosting/supervise.js'
+import { handleConfigChange, maybeResetCrashLoop, recordExecCommandStatus } from '../hosting/supervise.js'
 import { handleHostExit, handleSimulationFailure } from './crashes.js'
 import type { CoreEvent, EffectOutcome, Input } from '../state/input.js'
-import { applyOperatorCommand, applyResumeOrders, applyVersionStops } from './orders.js'
+import { applyOperatorCommand, applyResumeOrders, stopOrResumeVersions } from './orders.js'
 import { evaluateLoadedSimulations } from '../hosting/probation.js'
 import { recordMachineMeasurement } from './introduce/preflight.js'
 import { accumulateDowntime, recordVersionUse, retireByOperatorCommand, retireVersions } from './retire/retire.js'
@@ -30,16 +30,16 @@ import { cancelUnneededRehearsals, recordStateRehearsal } from './introduce/rehe
 import { changePolicy } from '../state/policy.js'
 import { maybeJoinNetwork, recordSyncedPeer } from './join.js'
 import { runLifecycleRules, type LifecycleRule } from './run-rules.js'
-import { endRosterLoad, maybeStartServiceEarly } from './early-start.js'
+import { markRosterLoaded, maybeStartServiceEarly } from './early-start.js'
 import { restoreStateAtStart } from './start.js'
 import { canRunLifecycleRules, hasJoined, type PeerState } from '../state/state.js'
-import { advanceDatabaseOutageCheck, handleDatabaseCheck } from './trial/database-outage.js'
+import { advanceDatabaseOutageCheck, handleDatabaseCheckResult } from './trial/database-outage.js'
 import { endFirstStart } from './trial/first-start.js'
 import { handleProbeResult, sendDueProbes } from './trial/probe.js'
 import { advanceTrial, recordCallStats, recordUnreadableData, restartStablePeriod } from './trial/trial.js'
-import { handleMultiVersionLoadTest, handleMultiVersionRehearsal } from './upgrade/multi-version-upgrade.js'
+import { handleMultiVersionCodeLoadResult, handleMultiVersionRehearsalResult } from './upgrade/multi-version-upgrade.js'
 import { createStepContext, wakeAtMonotonicTime, type StepContext } from '../state/step-context.js'
-import { accumulateRollOutPause } from './schedule/schedule-inputs.js'
+import { accumulateRollOutPauseTime } from './schedule/schedule-inputs.js'
 import { maybeBeginUpgrade, recordScheduleDecision } from './upgrade/upgrade.js'
 import { refreshUpgradePath } from './upgrade/record-upgrade.js'
 
@@ -103,7 +103,7 @@ function canBatchAnnouncement(state: PeerState, fact: CoreEvent): boolean {
   if (fact.fact !== 'announcement' || !canRunLifecycleRules(state) || state.roster.size <= batchAbovePeers) return false
   const { announcement } = fact
   return (
-    listFailedOrInconclusive(announcement).length === 0 &&
+    listFailedOrInconclusiveVersions(announcement).length === 0 &&
     (announcement.slot === undefined || !affectsOwnGroups(state, fact))
   )
 }
@@ -136,10 +136,10 @@ const rules: readonly LifecycleRule[] = [
   trackNewVersions,
   applyResumeOrders,
   refreshUpgradePath,
-  applyVersionStops,
+  stopOrResumeVersions,
   cancelUnneededRehearsals,
   evaluateLoadedSimulations,
-  accumulateRollOutPause,
+  accumulateRollOutPauseTime,
   recoverLostCode,
   turn => (turn.isWalking = advanceMultiVersionUpgrade(turn)),
   unlessMultiVersionUpgrade(unlessCodeIsLost(introduceVersions)),
@@ -201,7 +201,7 @@ function applyFact(turn: StepContext, fact: CoreEvent): void {
     case 'serveFirst':
       return maybeStartServiceEarly(turn)
     case 'rosterLoaded':
-      return endRosterLoad(turn)
+      return markRosterLoaded(turn)
     case 'versionTrusted':
       addTrustedVersion(state, fact.descriptor)
       if (!state.started) state.log = state.trusted
@@ -232,7 +232,7 @@ function applyFact(turn: StepContext, fact: CoreEvent): void {
     case 'announcement':
       return receiveAnnouncement(turn, fact)
     case 'silence':
-      return receiveSilence(turn, fact)
+      return updatePeerLiveness(turn, fact)
     case 'admissions':
       if (state.roster.updateAdmissions(fact.admissions)) state.rosterRevision++
       return
@@ -259,14 +259,14 @@ function applyFact(turn: StepContext, fact: CoreEvent): void {
     case 'configChanged':
       return handleConfigChange(turn)
     case 'exec':
-      return handleExecChange(turn, fact.isRunning)
+      return recordExecCommandStatus(turn, fact.isRunning)
     case 'firstStartEnded':
       return fact.version === state.running ? endFirstStart(turn, fact.outcome) : undefined
     case 'querySampled':
       state.hasSampledQuery = true
       return
     case 'programUnready':
-      return invalidatePassedCheck(turn)
+      return invalidateCaughtUpCheck(turn)
     case 'timers':
       state.host.timerRevisions = fact.revisions
       return
@@ -300,7 +300,7 @@ function applyFact(turn: StepContext, fact: CoreEvent): void {
       state.callsPerSecond = fact.callsPerSecond
       return
     case 'calls':
-      return recordUpdateCalls(turn, fact)
+      return recordCallStatsForInstarUpdate(turn, fact)
     case 'oldStates':
       state.oldStates = fact.states
       return
@@ -327,11 +327,11 @@ function handleEffectOutcome(turn: StepContext, id: number, outcome: EffectOutco
   }
   if (outcome.of === 'checkProgram')
     return state.settled.effect === id ? recordSettledCheck(turn, outcome) : recordCaughtUpCheck(turn, id, outcome)
-  if (outcome.of === 'checkDatabases') return handleDatabaseCheck(turn, id, outcome)
-  if (outcome.of === 'updateInstar') return handleUpdateTaskResult(turn, id, outcome)
+  if (outcome.of === 'checkDatabases') return handleDatabaseCheckResult(turn, id, outcome)
+  if (outcome.of === 'updateInstar') return handleInstarUpdateTaskResult(turn, id, outcome)
   if (outcome.of === 'clean') return recordCleanUpDone(turn, id)
   if (outcome.of === 'rehearseState') {
-    if (state.walk?.effect === id) return handleMultiVersionRehearsal(turn, state.walk, outcome)
+    if (state.walk?.effect === id) return handleMultiVersionRehearsalResult(turn, state.walk, outcome)
     const rehearsing = [...state.versions.values()].find(each => each.rehearsal.effect === id)
     if (rehearsing !== undefined) recordStateRehearsal(turn, rehearsing, outcome)
     return
@@ -350,9 +350,9 @@ function handleEffectOutcome(turn: StepContext, id: number, outcome: EffectOutco
     return
   }
   if (outcome.of === 'rehearse' && state.walk?.effect === id)
-    return handleMultiVersionLoadTest(turn, state.walk, outcome)
+    return handleMultiVersionCodeLoadResult(turn, state.walk, outcome)
   const progress = withUpdates.find(each => each.effect === id)
   if (progress === undefined) return
   if (outcome.of === 'evaluateSchedule') recordScheduleDecision(turn, progress, outcome)
-  else recordLoadRehearsal(turn, progress, outcome)
+  else recordTestLoadOutcome(turn, progress, outcome)
 }

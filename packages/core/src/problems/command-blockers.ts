@@ -11,7 +11,7 @@ import {
   findHeldVersionOnPath,
   findInstarUpdateStop,
   findOperatorStop,
-  findOperatorStopForService,
+  findOperatorStopForServiceVersion,
   findSnapshotRevert,
   findVersionStop,
   isVersionOnHold
@@ -20,7 +20,7 @@ import { effectivePolicy } from '../state/policy.js'
 import type { PeerState, VersionProgress } from '../state/state.js'
 import { findClassUpgrade, findInstarUpdate, findSupersedingVersion } from '../version-log/version-log.js'
 import {
-  findSupersederInOwnChannel,
+  findSupersedingVersionInOwnChannel,
   followedChannel,
   isOffUpgradePath,
   isVersionOfOtherChannel,
@@ -228,7 +228,7 @@ function explainStop(state: State, version: number, isApproved = false): string 
   const progress = findProgress(state, version)
   if (isUpdate(state, version) && state.config.updates === undefined)
     return 'this peer has not opted in to updates of Instar; restart it with --set selfUpdate=true'
-  const by = findSupersederInOwnChannel(state, version)
+  const by = findSupersedingVersionInOwnChannel(state, version)
   if (by !== undefined && progress?.phase !== 'trial') return `version ${by} supersedes it`
   const signed = isUpdate(state, version) ? findInstarUpdateStop(state, version) : findHaltOrFork(state, version)
   const unusable = isUpdate(state, version) && progress && isStoppedPhase(progress.phase) ? progress.reason : undefined
@@ -244,7 +244,7 @@ function explainStop(state: State, version: number, isApproved = false): string 
 function explainLocalStop(state: State, version: number): string | undefined {
   if (findProgress(state, version)?.phase !== 'trial') return findOperatorStop(state, version)?.reason
   const held = findHeldVersionOnPath(state, version)
-  return held === undefined ? undefined : findOperatorStopForService(state, held)?.reason
+  return held === undefined ? undefined : findOperatorStopForServiceVersion(state, held)?.reason
 }
 
 function explainFailure(state: State, version: number): string | undefined {

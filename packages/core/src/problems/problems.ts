@@ -9,7 +9,7 @@ import { evaluateLimitGate } from '../gates/limit-gate.js'
 import {
   evaluateConnectivityGate,
   evaluateDowntimeGate,
-  evaluatePolicyGate,
+  evaluateOperatorPolicyGate,
   evaluateSettledGate,
   isSwitchBlockedLocally
 } from '../gates/schedule-gate.js'
@@ -21,7 +21,7 @@ import {
   findInconclusiveReason,
   hasRehearsalDataLoss,
   isCaughtByRehearsal,
-  shouldAnnounceAsCaught
+  shouldAnnounceCaughtByRehearsal
 } from '../hosting/monitored-version.js'
 import { findRetirementFault, findSimulationFault } from '../hosting/past-failures.js'
 import { findUnavailableBundle, findUnrunnableVersion, listRequiredBundles } from '../hosting/programs.js'
@@ -64,7 +64,11 @@ export function listLocalProblems(state: PeerState, now: Now): Problem[] {
 }
 
 /** Returns the problem code of the first reason for which a version waits until a person acts. The peer announces this code in the field `needs`. */
-export function findWaitNeedingPerson(state: PeerState, progress: VersionProgress, now: Now): ProblemCode | undefined {
+export function findWaitRequiringIntervention(
+  state: PeerState,
+  progress: VersionProgress,
+  now: Now
+): ProblemCode | undefined {
   return listWaits(state, progress, now).find(each => each !== undefined && !each.endsByItself)?.code
 }
 
@@ -97,7 +101,7 @@ export function isUpgradeBlockedLocally(state: PeerState, version: number, now: 
     // If the rehearsal has caught this version responding much worse or losing data, the peer does not count as blocked. Peers later in the
     // roll-out then keep waiting for this peer, as they do for an inconclusive trial.
     if (findInconclusiveReason(each) !== undefined)
-      return !shouldAnnounceAsCaught(state, each) || each.version < version
+      return !shouldAnnounceCaughtByRehearsal(state, each) || each.version < version
     // A hold (the operator's stop) counts as blocking only after this peer has introduced the version, that is, begun to serve its calls. A
     // held peer still introduces the version, and other peers must wait for that.
     return each.version === version && isReadyToUpgrade(each) && isSwitchBlockedLocally(state, each, now)
@@ -277,7 +281,7 @@ function findGateWait(state: PeerState, progress: VersionProgress, now: Now): Op
   const { version, isUpdate, reason: cause = 'no cause is known' } = progress
   const schedule = findRollOutSettings(state, progress)?.schedule
   if (schedule === undefined || !isReadyToUpgrade(progress)) return undefined
-  const policy = evaluatePolicyGate(state, progress, schedule, now)
+  const policy = evaluateOperatorPolicyGate(state, progress, schedule, now)
   if (!policy.open)
     return policy.cause.kind === 'time' && policy.cause.untilMs === undefined ? { code: 'window', cause } : undefined
   if (!evaluateDowntimeGate(state, progress).open) return { code: 'pause', cause }

@@ -2,7 +2,7 @@ import type { AnnouncedProgress, Announcement } from '../announcement/announceme
 import type { PositionedPeer } from './roll-out-position.js'
 import type { Now } from '../now.js'
 import type { Phase } from '../phase.js'
-import { findLineage, type VersionLog } from '../version-log/version-log.js'
+import { findClassLineage, type VersionLog } from '../version-log/version-log.js'
 import { toIsoTime } from '../codec/iso-time.js'
 
 /** This peer's record of another peer: its newest announcement, its liveness and its admission. */
@@ -142,7 +142,7 @@ export function announcesCrashLoop({ running, versions }: Announcement): boolean
 }
 
 /** Whether a peer announces that it skips a version, or has skipped it (R4). */
-export function announcesSkip({ versions }: Pick<Announcement, 'versions'>, version: number): boolean {
+export function announcesVersionSkip({ versions }: Pick<Announcement, 'versions'>, version: number): boolean {
   return versions.some(each => each.version === version && each.code === 'skipped')
 }
 
@@ -221,7 +221,7 @@ export function matchesCertifiedClass(
 ): boolean {
   if (name === certified) return true
   if (name === noServiceClassName || certified === noServiceClassName) return false
-  const runs = findLineage(log, name, running.version)
-  const may = findLineage(log, certified)
+  const runs = findClassLineage(log, name, running.version)
+  const may = findClassLineage(log, certified)
   return runs === undefined || may === undefined || (runs.since === may.since && runs.className === may.className)
 }

@@ -5,7 +5,7 @@ import { isAdmitted, isReachable, type RosterEntry } from './entry.js'
 import type { Announcement } from '../announcement/announcement.js'
 import { toPositionedPeer, type PositionedPeer } from './roll-out-position.js'
 import type { PeerConfig } from '../config.js'
-import { type ClassLineage, findLineage, type VersionLog } from '../version-log/version-log.js'
+import { type ClassLineage, findClassLineage, type VersionLog } from '../version-log/version-log.js'
 
 /** The part of this peer's state that is needed to classify other peers. It seldom changes, but each change forces a recount of all peers. */
 export interface RosterQueryContext {
@@ -56,8 +56,8 @@ function toAdmittedPeerSnapshot(
   if (entry === undefined || !isAdmitted(context, entry, now)) return undefined
   const { config, log, forks, lineage: own } = context
   const { announcement, admission } = entry
-  const lineage = findLineage(log, announcement.class, announcement.running.version)
-  const objectsAs = (admission.by === 'certificate' ? findLineage(log, admission.class) : undefined) ?? lineage
+  const lineage = findClassLineage(log, announcement.class, announcement.running.version)
+  const objectsAs = (admission.by === 'certificate' ? findClassLineage(log, admission.class) : undefined) ?? lineage
   const differsFrom = findFirstDivergingVersion(log, forks, announcement)
   return {
     entry,
@@ -139,11 +139,11 @@ export interface RosterQuery<Item> {
   readonly parameter?: unknown
   /** Returns the key of the list to which a peer belongs, or undefined if it belongs to none. */
   readonly keyOf: (peer: AdmittedPeerSnapshot) => string | undefined
-  readonly listing: RosterListFormat<Item>
+  readonly listing: RosterResultListFormat<Item>
 }
 
 /** Defines the items in a query's result lists, and their sort order. */
-export interface RosterListFormat<Item> {
+export interface RosterResultListFormat<Item> {
   /**
    * Returns the list item for a peer, or undefined to omit the peer. The function need not be fast: it runs only when the peer's list key
    * (see `keyOf`) changes.
@@ -158,7 +158,7 @@ export interface RosterListFormat<Item> {
 }
 
 /** Makes a roster query list peer ids in ascending order, so that peers with the same roster produce the same list. */
-export const peerIdListFormat: RosterListFormat<string> = {
+export const peerIdListFormat: RosterResultListFormat<string> = {
   itemOf: ({ announcement }) => announcement.peer,
   isBefore: (a, b) => a < b
 }

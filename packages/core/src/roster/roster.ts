@@ -1,6 +1,6 @@
 import { isSameJson } from '../codec/json.js'
 import type { Now } from '../now.js'
-import { listFailedOrInconclusive, type Announcement } from '../announcement/announcement.js'
+import { listFailedOrInconclusiveVersions, type Announcement } from '../announcement/announcement.js'
 import {
   isLive,
   isNewerAnnouncement,
@@ -104,7 +104,7 @@ export class Roster {
     const isFull = admission.by !== 'nothing' && this.size - this.#strangers.length >= admittedPeersMax
     if (known === undefined ? isFull && !isNamed : !isNewerAnnouncement(announcement, known.announcement))
       return undefined
-    const trouble = listFailedOrInconclusive(announcement)
+    const trouble = listFailedOrInconclusiveVersions(announcement)
     const since = trouble.map(({ version }) => [version, known?.troubleMonoMs.get(version) ?? learnedMonoMs] as const)
     const entry = {
       announcement: this.#interner.internAnnouncement(announcement, known?.announcement),

@@ -12,7 +12,7 @@ import { groupsPerPeerMax, slotGrantsMax, type AnnouncedSlot } from '../announce
 import { sha256Hex } from '../codec/hash.js'
 
 /** A group of members, of which at most `limit` may be down at the same time. */
-export interface LimitedGroup {
+export interface DownLimitGroup {
   /** The name of a signed group. The default group of a replicated program has none. */
   readonly group?: string
   /** The peer ids, in ascending order. */
@@ -25,10 +25,10 @@ export interface LimitedGroup {
  * member of the default group may be down at a time. But if other replicas are in signed groups, no member may. The signed groups may
  * belong to the same cluster, and would not notice that a member of the default group is down.
  */
-export function listLimitedGroups(
-  signed: readonly LimitedGroup[],
+export function listDownLimitGroups(
+  signed: readonly DownLimitGroup[],
   replicas: readonly string[]
-): readonly LimitedGroup[] {
+): readonly DownLimitGroup[] {
   const members = replicas.filter(peer => !signed.some(each => each.members.includes(peer))).sort()
   return members.length === 0 ? signed : [...signed, { members, limit: members.length === replicas.length ? 1 : 0 }]
 }
@@ -37,7 +37,7 @@ export function listLimitedGroups(
 const groupHashCache = new Map<string, string>()
 
 /** Returns a short hash of a group's members and limit. Members compare these hashes to check that they define the group in the same way. */
-export function computeGroupHash({ limit, members }: LimitedGroup): string {
+export function computeGroupHash({ limit, members }: DownLimitGroup): string {
   const text = `${limit} ${members.join()}`
   const id = groupHashCache.get(text) ?? sha256Hex(text).slice(0, 12)
   if (groupHashCache.size > 2 * groupsPerPeerMax) groupHashCache.clear()
@@ -59,7 +59,7 @@ export interface SlotMember {
 export interface SlotView {
   readonly self: SlotMember
   /** The groups of this member. */
-  readonly groups: readonly LimitedGroup[]
+  readonly groups: readonly DownLimitGroup[]
   /** The other members of these groups, as far as they are known. */
   readonly others: ReadonlyMap<string, SlotMember>
 }
@@ -72,7 +72,7 @@ export type SlotBlocker = Exclude<AnnouncedSlot['standing'], 'up'> | 'ahead' | '
 
 /** A group in which a member has no slot (permission to go down). `obstacles` lists the other members that count against the group's limit. */
 export interface GroupWithoutSlot {
-  readonly group: LimitedGroup
+  readonly group: DownLimitGroup
   readonly obstacles: ReadonlyArray<{ readonly peer: string; readonly obstacle: SlotBlocker }>
 }
 

@@ -1,11 +1,16 @@
 // Determines which migration steps have run on this peer's data, and which ones an upgrade still has to run.
 
 import type { Announcement } from '../announcement/announcement.js'
-import { minimumAppliedSteps, sortSteps } from '../descriptor/migration-steps.js'
+import { listBaselineMigrationSteps, sortSteps } from '../descriptor/migration-steps.js'
 import { migrationStepsAtVersion, planMigrationSteps, type MigrationStepPlan } from '../version-log/migration-steps.js'
-import { findClassUpgrade, findLineage, listUpgradePathToVersion, type VersionLog } from '../version-log/version-log.js'
+import {
+  findClassLineage,
+  findClassUpgrade,
+  listUpgradePathToVersion,
+  type VersionLog
+} from '../version-log/version-log.js'
 import type { PeerState } from './state.js'
-import { isSkippedLocally } from './upgrade-path.js'
+import { isVersionSkippedByThisPeer } from './upgrade-path.js'
 import { serviceTraitsOf } from '../service-traits.js'
 
 /**
@@ -21,7 +26,9 @@ export function listAppliedMigrationSteps({
 }: Readonly<PeerState>): readonly string[] {
   if (host.steps !== undefined || lineage === undefined || running > log.length) return host.steps ?? []
   const ran = listUpgradePathToVersion(log, lineage, running).filter(each => each >= Math.min(joinedAt, running))
-  return sortSteps([...new Set(ran.flatMap(each => minimumAppliedSteps(migrationStepsAtVersion(log, lineage, each))))])
+  return sortSteps([
+    ...new Set(ran.flatMap(each => listBaselineMigrationSteps(migrationStepsAtVersion(log, lineage, each))))
+  ])
 }
 
 /**
@@ -33,7 +40,7 @@ export function listAppliedMigrationSteps({
 export function planPeerMigrationSteps(
   state: Readonly<PeerState>,
   version: number,
-  isSkipped = (each: number) => isSkippedLocally(state, each)
+  isSkipped = (each: number) => isVersionSkippedByThisPeer(state, each)
 ): MigrationStepPlan | undefined {
   const { log, lineage, host, running, halted } = state
   const from = host.stateVersion ?? running
@@ -58,7 +65,7 @@ export function planPeerMigrationSteps(
  * Encodes the field `accepted` of this peer's announcement. The field has one digit for each optional migration step, that is, a step that
  * the running version tolerates but does not require. The digit is 1 if the step has run here, and otherwise 0.
  */
-export function encodeAcceptedSteps(state: Readonly<PeerState>): string | undefined {
+export function encodeAppliedOptionalSteps(state: Readonly<PeerState>): string | undefined {
   const { log, lineage, running } = state
   const accepted = lineage === undefined ? [] : migrationStepsAtVersion(log, lineage, running).accepted
   const record = new Set(accepted.length === 0 ? [] : listAppliedMigrationSteps(state))
@@ -69,7 +76,7 @@ export function encodeAcceptedSteps(state: Readonly<PeerState>): string | undefi
  * Returns the optional migration steps that have run on a member's data. These are steps that the member's version tolerates but does not
  * require. Returns undefined if the member announces none.
  */
-export function listExtraMigrationSteps(
+export function listAppliedOptionalSteps(
   log: VersionLog,
   member: Pick<Announcement, 'class' | 'running' | 'accepted'>
 ): string[] | undefined {
@@ -77,6 +84,7 @@ export function listExtraMigrationSteps(
     running: { version },
     accepted
   } = member
-  const lineage = accepted === undefined || version > log.length ? undefined : findLineage(log, member.class, version)
+  const lineage =
+    accepted === undefined || version > log.length ? undefined : findClassLineage(log, member.class, version)
   return lineage && migrationStepsAtVersion(log, lineage, version).accepted.filter((_, i) => accepted?.[i] === '1')
 }

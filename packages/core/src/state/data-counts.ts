@@ -18,7 +18,7 @@ import {
   type ClassLineage,
   type VersionLog
 } from '../version-log/version-log.js'
-import { findLastRelease, recordRehearsalResult } from './replays.js'
+import { findLastRehearsedOrInstalledVersion, recordRehearsalResult } from './replays.js'
 import type { PeerState, VersionProgress } from './state.js'
 import type { StepContext } from './step-context.js'
 
@@ -31,14 +31,14 @@ export function buildDataCountRequest(
   version: number
 ): DataCountRequest | undefined {
   if (lineage === undefined || versionEntryOf(log, version).descriptor.reverts !== undefined) return undefined
-  return { declared: listDeclaredDrops(log, lineage, running, version) }
+  return { declared: listDeclaredDataLosses(log, lineage, running, version) }
 }
 
 /**
  * Lists the intended data losses (`drops`) that the authors have declared in any release that an upgrade includes. Releases of other
  * channels count too. Superseded and reverted releases are ignored.
  */
-export function listDeclaredDrops(log: VersionLog, lineage: ClassLineage, from: number, to: number): string[] {
+export function listDeclaredDataLosses(log: VersionLog, lineage: ClassLineage, from: number, to: number): string[] {
   const had = new Set(listVersionsWithAncestors(log, [from]))
   const crossed = listVersionsWithAncestors(log, [to]).filter(
     each => !had.has(each) && findSupersedingVersion(log, each) === undefined
@@ -50,7 +50,7 @@ export function listDeclaredDrops(log: VersionLog, lineage: ClassLineage, from: 
  * Merges a rehearsal's new data count with the previous one, and marks the losses that the authors or the operator have accepted.
  * @param last the previous count of the same upgrade
  */
-export function reconcileDataCount(
+export function mergeWithPreviousDataCount(
   count: DataCount | undefined,
   last: DataCount | undefined,
   order: DataCountRequest | undefined
@@ -94,7 +94,7 @@ export function approveDataLosses(turn: StepContext, progress: VersionProgress):
 /** Returns the data count of the release that this peer has rehearsed or installed last. Undefined if that release converts no state. */
 export function findLastDataCount(
   state: Readonly<PeerState>,
-  version = findLastRelease(state)
+  version = findLastRehearsedOrInstalledVersion(state)
 ): (DataCount & { readonly version: number }) | undefined {
   const { log, lineage, versions } = state
   if (lineage === undefined || version === undefined) return undefined

@@ -8,7 +8,7 @@ import type { CodeRef } from '../descriptor/fields.js'
 import type { JournalEntry } from './journal-entries.js'
 import type { SwitchPurpose } from './host-state.js'
 import type { RollbackTestPlans } from './rehearsal-summary.js'
-import type { UpdateTask } from './update.js'
+import type { InstarUpdateTask } from './update.js'
 
 /**
  * The actions that the core asks the calling code to run. The calling code first writes `persist` to disk (§11), then starts the other
@@ -96,7 +96,7 @@ export type Effect =
       readonly volumes: Program['volumes']
       readonly stopsProgram: boolean
     }
-  | { readonly effect: 'updateInstar'; readonly id: number; readonly task: UpdateTask }
+  | { readonly effect: 'updateInstar'; readonly id: number; readonly task: InstarUpdateTask }
   | { readonly effect: 'announce'; readonly content: AnnouncementContent }
   /** These peers have departed (§14). Delete their stored announcements. */
   | { readonly effect: 'forgetPeers'; readonly peers: readonly string[] }

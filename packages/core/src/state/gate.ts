@@ -37,7 +37,7 @@ export interface WaitCause {
 }
 
 /** The state of a gate that does not block the upgrade. */
-export const gateOpenState: GateState = Object.freeze({ open: true })
+export const openGateState: GateState = Object.freeze({ open: true })
 
 /** Creates the state of a gate that blocks the upgrade. `rule` cites the rule that closes the gate, such as `R21`. */
 export function createClosedGate(

@@ -9,7 +9,7 @@ import {
   findClassUpgrade,
   findSupersedingVersion,
   listUpgradePathToVersion,
-  previousVersionOnPath,
+  previousVersionOnUpgradePath,
   type ClassLineage,
   type VersionEntry,
   type VersionLog
@@ -24,7 +24,7 @@ import {
   type StepContext
 } from './step-context.js'
 import { omitUndefined } from '../primitives/defined.js'
-import { buildChannelField, isSkippedLocally, usesChannels } from './upgrade-path.js'
+import { buildChannelField, isVersionSkippedByThisPeer, usesChannels } from './upgrade-path.js'
 import { findRemovedFeature, type RemovedFeature } from '../descriptor/removed-features.js'
 
 // A peer keeps two version histories, because authors can fork a version by signing two descriptors for it (§6). `log` is the peer's own
@@ -176,7 +176,7 @@ function hasUnloadedVersionsFrom({ running, host }: PeerState, at: number): bool
  *
  * @param others stored descriptors that the network does not accept
  */
-export function resolveJournalHistory(
+export function findVersionHistoryOfJournal(
   trusted: VersionLog,
   others: readonly Descriptor[],
   entries: readonly JournalEntry[]
@@ -234,7 +234,9 @@ export function refreshPeerLineage(state: PeerState): void {
   const ran: number[] = []
   for (let version = joinedAt; version <= Math.min(running, log.length); version++) {
     const isOwn =
-      version === joinedAt || versions.get(version)?.phase !== 'superseded' || isSkippedLocally(state, version)
+      version === joinedAt ||
+      versions.get(version)?.phase !== 'superseded' ||
+      isVersionSkippedByThisPeer(state, version)
     if (isOwn && (usesChannels(state) || findSupersedingVersion(log, version) !== undefined)) ran.push(version)
   }
   const { channel } = buildChannelField(state)
@@ -272,7 +274,7 @@ export function resetVersionProgress(turn: StepContext, progress: VersionProgres
  * Returns a feature that was removed from Instar, if this peer needs it to run a version, to upgrade to it, or to roll back from its trial.
  * @param from the version from which the peer upgrades, or to which it rolls back
  */
-export function findRequiredRemovedFeature(
+export function findRemovedFeatureNeededByVersion(
   state: Readonly<PeerState>,
   version: number,
   from?: number
@@ -283,7 +285,7 @@ export function findRequiredRemovedFeature(
   const before = classAtVersion(
     log,
     lineage,
-    from ?? (version > running ? previousVersionOnPath(log, lineage, version) : lowestRunnableVersion(state))
+    from ?? (version > running ? previousVersionOnUpgradePath(log, lineage, version) : lowestRunnableVersion(state))
   )
   return findRemovedFeature(upgrade, before.codeVersion < codeVersion ? before.upgrade : undefined)
 }

@@ -145,7 +145,7 @@ export interface ResourceShortage {
 }
 
 /** A backup of the state of an earlier version, which the operator can restore. */
-export interface OldState {
+export interface OldStateBackup {
   readonly generation: number
   /** The version of the code that wrote the state (`ObjectPlan.version`). */
   readonly version: number

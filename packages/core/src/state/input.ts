@@ -3,10 +3,10 @@ import type { Descriptor } from '../descriptor/descriptor.js'
 import type { ScheduleDecision } from './schedule-inputs.js'
 import type { StateMeta, SwitchStage } from '../host-plan/host-plan.js'
 import type { JournalEntry, OperatorCommand } from './journal-entries.js'
-import type { MachineMeasurement, OldState } from './host-state.js'
+import type { MachineMeasurement, OldStateBackup } from './host-state.js'
 import type { PeerAdmission } from '../roster/entry.js'
-import type { LimitedGroup } from '../roster/slots.js'
-import type { RehearsedCodeFeatures, StateRehearsalSummary } from './rehearsal-summary.js'
+import type { DownLimitGroup } from '../roster/slots.js'
+import type { DetectedCodeFeatures, StateRehearsalSummary } from './rehearsal-summary.js'
 import type { PolicyField, PolicyOverrides } from '../config.js'
 import type { CallReport, FailedCall, FailedOutgoingCall, ProbeOutcome } from '../health/evaluate-health.js'
 import type { Now } from '../now.js'
@@ -85,7 +85,7 @@ export type CoreEvent =
    */
   | { readonly fact: 'synced'; readonly peer: string; readonly isNewcomer?: boolean }
   /** All signed groups of the network. Sent before the start, and whenever they change. */
-  | { readonly fact: 'groups'; readonly groups: readonly LimitedGroup[] }
+  | { readonly fact: 'groups'; readonly groups: readonly DownLimitGroup[] }
   /** This peer's certificate expires at this time. The time is 0 if a rotation of keys has made the certificate invalid. */
   | { readonly fact: 'membership'; readonly lapsesAtMs: number }
   /** The peers that are connected now. */
@@ -198,7 +198,7 @@ export type CoreEvent =
       readonly outgoing?: CallReport<FailedOutgoingCall>
     })
   /** The current list of state backups from earlier versions. Sent whenever the list changes. */
-  | { readonly fact: 'oldStates'; readonly states: readonly OldState[] }
+  | { readonly fact: 'oldStates'; readonly states: readonly OldStateBackup[] }
   /** The operator asks the peer to remove unneeded bundles and states now. */
   | { readonly fact: 'clean' }
   | { readonly fact: 'done'; readonly id: number; readonly outcome: EffectOutcome }
@@ -228,7 +228,7 @@ interface Failure {
 }
 
 export type LoadOutcome =
-  | (RehearsedCodeFeatures & { readonly of: 'fetchBundle' | 'rehearse' | 'updateInstar'; readonly ok: true })
+  | (DetectedCodeFeatures & { readonly of: 'fetchBundle' | 'rehearse' | 'updateInstar'; readonly ok: true })
   /** A failed fetch, rehearsal or update. `transient` means that the code is not at fault, so a retry can help. */
   | (Failure & {
       readonly of: 'fetchBundle' | 'rehearse' | 'updateInstar'

@@ -4,7 +4,7 @@ import type { StateRehearsalSummary } from './rehearsal-summary.js'
 import type { PolicyOverrides } from '../config.js'
 import type { ClassLineage } from '../version-log/version-log.js'
 import type { InconclusiveRehearsalKind, InconclusiveTrial, ResponseStats } from '../health/inconclusive.js'
-import type { UpdateRecord } from './update.js'
+import type { InstarUpdateRecord } from './update.js'
 import type { Reason, StoredReason } from '../reason.js'
 
 /**
@@ -131,7 +131,7 @@ export type JournalEntry =
    */
   | { readonly type: 'restore'; readonly version: number; readonly chainId: string; readonly atMs: number }
   /** The progress of an update of Instar. The entry replaces the previous one for its version. */
-  | ({ readonly type: 'update' } & Readonly<UpdateRecord>)
+  | ({ readonly type: 'update' } & Readonly<InstarUpdateRecord>)
   /** An operator has reset this peer. It joins the network like a new peer, even if it once created the network (§6). */
   | { readonly type: 'reset'; readonly atMs: number; readonly ran?: number }
   /**

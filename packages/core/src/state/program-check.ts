@@ -36,7 +36,7 @@ export function updateLastProgramCheck(
 }
 
 /** Whether the checks have continuously returned this result for at least `durationMs`. */
-export function hasCheckResultLasted(
+export function isCheckResultStableFor(
   last: LastProgramCheck | undefined,
   result: LastProgramCheck['result'],
   durationMs: number

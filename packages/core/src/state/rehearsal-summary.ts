@@ -5,7 +5,7 @@ import { findReplayBlocker, type ReplayResult } from '../health/replay.js'
 import { fullTextOf, type Reason } from '../reason.js'
 
 /** The optional features of the new code, as detected by a rehearsal on an empty state. */
-export interface RehearsedCodeFeatures {
+export interface DetectedCodeFeatures {
   readonly hasReadEntry?: true
 }
 
@@ -74,7 +74,7 @@ export function explainReplayOrCountFailure(
 }
 
 /** The zero times and sizes for a rehearsal that only replays samples of entries or queries, and so measures nothing. */
-export const sampleRehearsalDefaults = {
+export const unmeasuredRehearsalDefaults = {
   isSample: true,
   pauseMs: 0,
   transformMs: 0,

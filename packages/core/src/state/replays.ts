@@ -63,7 +63,7 @@ export function acceptReplayDifferences(turn: StepContext, progress: VersionProg
 }
 
 /** Returns the version that this peer has rehearsed or installed last. Undefined before any upgrade. */
-export function findLastRelease({
+export function findLastRehearsedOrInstalledVersion({
   log,
   lineage,
   running,
@@ -84,7 +84,7 @@ export function findLastRelease({
  */
 export function findLastReplay(
   state: Readonly<PeerState>,
-  version = findLastRelease(state)
+  version = findLastRehearsedOrInstalledVersion(state)
 ): (ReplayResult & { readonly version: number }) | undefined {
   const { log, lineage, running, versions } = state
   if (lineage === undefined || version === undefined) return undefined

@@ -75,7 +75,7 @@ export function isNotYetInstalled(
  * Returns the health policy for the trial of a version or of an update of Instar. An update uses the default policy, but takes its probe
  * (the test query) from the running service.
  */
-export function resolveProgressHealthPolicy(
+export function resolveVersionOrUpdateHealthPolicy(
   state: Readonly<PeerState>,
   { version, isUpdate }: VersionProgress
 ): HealthPolicy {

@@ -8,7 +8,7 @@ import type { PeerState } from './state.js'
  * Returns a summary of the tests that the peer ran before it switched to the running version. Returns undefined if that version did not
  * change the peer's code.
  */
-export function findRunningVersionCoverage(state: Readonly<PeerState>): RehearsalCoverage | undefined {
+export function findRunningVersionTestCoverage(state: Readonly<PeerState>): RehearsalCoverage | undefined {
   const { log, lineage, running, joinedAt, versions } = state
   if (lineage === undefined || running <= joinedAt || running > log.length) return undefined
   if (classAtVersion(log, lineage, running).codeVersion !== running) return undefined

@@ -99,7 +99,7 @@ export type WaitKind = (typeof waitKinds)[number]
  * Why a peer must wait for its wave of the roll-out. `waitsFor` lists the peers that cause the wait: those at which the version has failed,
  * or those whose turn it is now.
  */
-export interface WaveWait {
+export interface WaveWaitReason {
   readonly kind: 'peers' | 'failures'
   readonly reason: string
   readonly waitsFor: readonly string[]

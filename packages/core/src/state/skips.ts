@@ -10,9 +10,9 @@ import { isFailurePhase, isSwitchingPhase } from '../phase.js'
 import type { Reason } from '../reason.js'
 import { findClassUpgrade } from '../version-log/version-log.js'
 import { isCheckWaivedByOperator, type PeerState, type VersionProgress } from './state.js'
-import { findHaltOrFork, findOperatorStopForService, lacksUpgradeToRepair } from './stop.js'
+import { findHaltOrFork, findOperatorStopForServiceVersion, lacksUpgradePathToRepairVersion } from './stop.js'
 import { planPeerMigrationSteps } from './applied-migration-steps.js'
-import { findSupersederInOwnChannel, isVersionOfOtherChannel } from './upgrade-path.js'
+import { findSupersedingVersionInOwnChannel, isVersionOfOtherChannel } from './upgrade-path.js'
 
 /**
  * Returns the future versions that this peer skips, each mapped to the later version that it installs instead.
@@ -27,10 +27,11 @@ export function planVersionSkips(state: Readonly<PeerState>, approved = 0): Read
   )
   const passed: number[] = []
   for (const { version, descriptor } of log.slice(running)) {
-    if (findSupersederInOwnChannel(state, version) !== undefined || isVersionOfOtherChannel(state, version)) continue
+    if (findSupersedingVersionInOwnChannel(state, version) !== undefined || isVersionOfOtherChannel(state, version))
+      continue
     const progress = versions.get(version)
     if (lineage === undefined || progress === undefined || descriptor.outlineOf !== undefined) break
-    if (findHaltOrFork(state, version) !== undefined || lacksUpgradeToRepair(state, version)) break
+    if (findHaltOrFork(state, version) !== undefined || lacksUpgradePathToRepairVersion(state, version)) break
     const upgrade = findClassUpgrade(log, lineage, version)
     const isUnfit =
       isFailurePhase(progress.pastFailure?.phase ?? progress.phase) ||
@@ -79,7 +80,7 @@ function needsOperatorToSkip(
   { version, rehearsal }: VersionProgress,
   isUnfit: boolean
 ): boolean {
-  const scope = findOperatorStopForService(state, version)?.scope
+  const scope = findOperatorStopForServiceVersion(state, version)?.scope
   const isInconclusive = (explainReplayOrCountFailure(rehearsal.passed) ?? rehearsal.doubt) !== undefined
   return scope === 'version' || (!isUnfit && (scope === 'unapproved' || isInconclusive))
 }

@@ -1,11 +1,11 @@
 import type { AnnouncedSlot } from '../announcement/announcement.js'
-import type { LimitedGroup } from '../roster/slots.js'
+import type { DownLimitGroup } from '../roster/slots.js'
 import type { LastProgramCheck } from './program-check.js'
 
 /** This peer's state in the slot protocol, which limits how many members of a group are down at once (§3). This state is not persisted. */
 export interface SlotState {
   /** All signed groups of the network. */
-  signed: readonly LimitedGroup[]
+  signed: readonly DownLimitGroup[]
   /**
    * The peers that have at some time announced a group membership while they were admitted. A peer does so by announcing its state in the
    * slot protocol.

@@ -1,6 +1,6 @@
 import type { SimulationFault } from './journal-entries.js'
 import { emptyCallStats, type HealthSignals, type TrialMonitor } from '../health/evaluate-health.js'
-import type { PeerCountRow, WaveWait } from './schedule-inputs.js'
+import type { PeerCountRow, WaveWaitReason } from './schedule-inputs.js'
 import type { AnnouncedWait, AnnouncementContent, VersionRef } from '../announcement/announcement.js'
 import type { WaitCause } from './gate.js'
 import { Roster } from '../roster/roster.js'
@@ -10,7 +10,7 @@ import {
   createHostState,
   type HostState,
   type MachineMonitorState,
-  type OldState,
+  type OldStateBackup,
   type ResourceShortage
 } from './host-state.js'
 import type { PastFailure, Phase } from '../phase.js'
@@ -18,7 +18,7 @@ import type { SettledCheckState } from './program-check.js'
 import { createSlotState, type SlotState } from './slot-state.js'
 import type { StateRehearsalSummary } from './rehearsal-summary.js'
 import type { InconclusiveRehearsalKind } from '../health/inconclusive.js'
-import type { LauncherReport, UpdateBaseline, UpdateRecord, UpdateTask } from './update.js'
+import type { InstarUpdateHealthBaseline, InstarUpdateRecord, InstarUpdateTask, LauncherReport } from './update.js'
 import type { Reason, ReasonOrText } from '../reason.js'
 
 /**
@@ -92,7 +92,7 @@ export interface PeerState {
   /** The policy settings that the operator has changed at run time; see `effectivePolicy`. */
   policy: PolicyOverrides
   /** The individual versions and updates that the operator has put on hold, so that this peer does not install them; see `findOperatorStop`. */
-  readonly holds: Map<number, Hold>
+  readonly holds: Map<number, OperatorHold>
 
   /**
    * The versions whose simulation objects may have left state from a rejected fork on the disk (§6). A version is removed from this set
@@ -106,7 +106,7 @@ export interface PeerState {
    */
   restoring: VersionRef | undefined
   /** The state backups from earlier versions. Undefined until the host has reported them. */
-  oldStates: readonly OldState[] | undefined
+  oldStates: readonly OldStateBackup[] | undefined
   /** An upgrade through several versions in one switch (§14). Set from before its rehearsal until the end of its trial. */
   walk: MultiVersionUpgrade | undefined
   /** Set if the peer has recorded queries to its class, which a rehearsal can replay. The recorded queries are lost in a restart. */
@@ -120,7 +120,7 @@ export interface PeerState {
   isolationCauses: InconclusiveRehearsalKind | undefined
   /**
    * The last version that was committed with too few calls to evaluate its health, so that the peer keeps monitoring it (§15); see
-   * `activeAfterCommitMonitor`.
+   * `findPostCommitMonitoring`.
    */
   afterCommit: PostCommitMonitoring | undefined
   /** The newest committed version that has passed its health checks at this peer with real calls. */
@@ -172,7 +172,7 @@ export interface Halt {
 }
 
 /** An operator's hold on one version, which keeps this peer from installing that version. */
-export interface Hold {
+export interface OperatorHold {
   /** The history hash that identifies the held version. Undefined if the peer did not know the version when the operator put it on hold. */
   readonly chainId: string | undefined
   readonly isUpdate: boolean
@@ -222,7 +222,7 @@ export interface VersionProgress {
   readyMs: number | undefined
   /**
    * How long the whole roll-out has been paused, for example by a halt, since this peer became ready to upgrade (`readyMs`); see
-   * `accumulateRollOutPause`.
+   * `accumulateRollOutPauseTime`.
    */
   standstill: { readonly endedMs: number; readonly sinceMonoMs: number | undefined } | undefined
   /** The wall clock time since which the roll-out strategy has been the only reason for this peer to wait. */
@@ -293,7 +293,7 @@ export interface VersionProgress {
    */
   leftOut: 'briefly' | 'untilUpgrade' | undefined
   /** Set after this peer has rehearsed the version, while the peer waits until its wave may load the version (§2b). */
-  loading: IntroductionWait | undefined
+  loading: IntroductionWaitState | undefined
   /** Whether the version has failed while this peer was still waiting for its wave, for example in a rehearsal. */
   hasFailedEarly: boolean
   /** The resources that this machine lacked when the peer last checked whether it can take the upgrade's next step. */
@@ -322,9 +322,9 @@ interface UpdateState {
   launch: LauncherReport
   readonly versions: Map<number, UpdateProgress>
   /** The running `updateInstar` effect. There is at most one. */
-  work?: { readonly id: number; readonly task: UpdateTask } | undefined
+  work?: { readonly id: number; readonly task: InstarUpdateTask } | undefined
   /** The last report on the service's recent calls. It is the baseline for the trial of an update. */
-  calls: Pick<UpdateBaseline, 'calls' | 'outgoing' | 'answers'>
+  calls: Pick<InstarUpdateHealthBaseline, 'calls' | 'outgoing' | 'answers'>
   /** Set once the service's health check has succeeded through each network listener of this process. */
   areListenersChecked?: true
   /** Whether this process has shown that its networking works. To show that, it must sync with another member and fetch a bundle from that member. */
@@ -332,7 +332,8 @@ interface UpdateState {
 }
 
 /** The progress of one update of Instar. It has the form of a version's progress, so that the same gates apply. */
-export type UpdateProgress = VersionProgress & Pick<UpdateRecord, 'chainId' | 'afterResume' | 'isExcused' | 'before'>
+export type UpdateProgress = VersionProgress &
+  Pick<InstarUpdateRecord, 'chainId' | 'afterResume' | 'isExcused' | 'before'>
 
 interface CachedScheduleDecision {
   readonly decision: 'upgrade' | 'wait'
@@ -382,12 +383,12 @@ interface ProbeState {
 }
 
 /** A peer's wait until its wave may introduce a version, that is, load the version's simulation object. */
-export interface IntroductionWait {
+export interface IntroductionWaitState {
   readonly sinceMs: number
   readonly waited: PeerWaitTimes
   /** The monotonic time at which the peer last computed `wait`. */
   decidedMonoMs: number
-  wait: WaveWait | undefined
+  wait: WaveWaitReason | undefined
 }
 
 /** Records when calls last used one version. */

@@ -6,11 +6,11 @@ import {
   findInstarUpdate,
   findSupersedingVersion
 } from '../version-log/version-log.js'
-import { findHistoryConflict, findRequiredRemovedFeature, rollbackTargetOf } from './history.js'
-import { isCheckWaivedByOperator, type Halt, type Hold, type PeerState } from './state.js'
-import { isRevertibleToSnapshot, repairLacksUpgrade } from '../version-log/layout.js'
+import { findHistoryConflict, findRemovedFeatureNeededByVersion, rollbackTargetOf } from './history.js'
+import { isCheckWaivedByOperator, type Halt, type OperatorHold, type PeerState } from './state.js'
+import { isRevertibleToSnapshot, lacksUpgradeToRepairVersion } from '../version-log/layout.js'
 import {
-  findSupersederInOwnChannel,
+  findSupersedingVersionInOwnChannel,
   followedChannel,
   isOffUpgradePath,
   isVersionOfOtherChannel
@@ -41,14 +41,14 @@ export function findVersionStop(state: Readonly<PeerState>, version: number): Ve
       rule: '§4',
       reason: `it is not on this peer's upgrade path in the channel ${followedChannel(state)}`
     }
-  const by = findSupersederInOwnChannel(state, version)
+  const by = findSupersedingVersionInOwnChannel(state, version)
   if (by !== undefined) return createSupersededStop(by)
   const keptOut = findReasonNotToLoadCode(state, version)
   const local = keptOut === undefined ? undefined : ({ phase: 'halted', rule: '§1', reason: keptOut } as const)
-  if (local !== undefined && findOperatorStopForService(state, version)?.scope !== 'unapproved') return local
+  if (local !== undefined && findOperatorStopForServiceVersion(state, version)?.scope !== 'unapproved') return local
   // Ask the operator for an approval only if it would help, that is, if no halt or fork also stops the version.
   const question = local && (findHaltOrFork(state, version) ?? ({ ...local, code: 'approval' } as const))
-  if (!lacksUpgradeToRepair(state, version)) return question ?? findHaltOrFork(state, version)
+  if (!lacksUpgradePathToRepairVersion(state, version)) return question ?? findHaltOrFork(state, version)
   const revert = findSnapshotRevert(state, version)
   if (revert === undefined && question !== undefined) return question
   const reason = revert?.reason ?? `it has no upgrade from version ${state.running}, which runs here`
@@ -61,8 +61,11 @@ function createSupersededStop(repair: number): VersionStop {
 }
 
 /** Whether a repair (a version that supersedes bad versions) offers no upgrade from the version that this peer runs (§4). */
-export function lacksUpgradeToRepair({ log, lineage, running }: Readonly<PeerState>, repair: number): boolean {
-  return lineage !== undefined && repair <= log.length && repairLacksUpgrade(log, lineage, running, repair)
+export function lacksUpgradePathToRepairVersion(
+  { log, lineage, running }: Readonly<PeerState>,
+  repair: number
+): boolean {
+  return lineage !== undefined && repair <= log.length && lacksUpgradeToRepairVersion(log, lineage, running, repair)
 }
 
 /**
@@ -72,7 +75,7 @@ export function lacksUpgradeToRepair({ log, lineage, running }: Readonly<PeerSta
  */
 export function mayInstallVersion(state: Readonly<PeerState>, version: number): boolean {
   const isClear = (each: number): boolean =>
-    (findVersionStop(state, each) ?? findOperatorStopForService(state, each)) === undefined &&
+    (findVersionStop(state, each) ?? findOperatorStopForServiceVersion(state, each)) === undefined &&
     !isFailurePhase(state.versions.get(each)?.phase ?? 'known')
   const ahead = state.log.slice(state.running, version).map(each => each.version)
   return !isOffUpgradePath(state, version) && ahead.every(each => isOffUpgradePath(state, each) || isClear(each))
@@ -80,7 +83,7 @@ export function mayInstallVersion(state: Readonly<PeerState>, version: number): 
 
 /** Returns why the operator forbids this peer to load any code of the version, or undefined if loading is allowed. */
 export function findReasonNotToLoadCode(state: Readonly<PeerState>, version: number): string | undefined {
-  const stop = version > state.running ? findOperatorStopForService(state, version) : undefined
+  const stop = version > state.running ? findOperatorStopForServiceVersion(state, version) : undefined
   return stop?.keepsCodeOut === true ? stop.reason : undefined
 }
 
@@ -160,13 +163,13 @@ export function findSnapshotRevert(state: Readonly<PeerState>, repair: number): 
   if (
     running === state.joinedAt ||
     isVersionOfOtherChannel(state, repair) ||
-    !repairLacksUpgrade(log, lineage, running, repair)
+    !lacksUpgradeToRepairVersion(log, lineage, running, repair)
   )
     return undefined
   const upgrade = findClassUpgrade(log, lineage, running)
   if (upgrade === undefined || !isRevertibleToSnapshot(upgrade)) return undefined
   const target = rollbackTargetOf(state, running)
-  if (findRequiredRemovedFeature(state, running, target) !== undefined) return undefined
+  if (findRemovedFeatureNeededByVersion(state, running, target) !== undefined) return undefined
   const isApproved = isCheckWaivedByOperator(versions.get(repair), 'question')
   const { codeVersion } = classAtVersion(log, lineage, target)
   const hasSnapshot = oldStates?.some(each => each.version === codeVersion)
@@ -242,7 +245,7 @@ export function needsOperatorConsent(state: Readonly<PeerState>, version: number
   if (lineage === undefined) return !state.isWithoutService
   if (version <= running) return false
   const isRevert =
-    log[version - 1]?.descriptor.reverts !== undefined && repairLacksUpgrade(log, lineage, running, version)
+    log[version - 1]?.descriptor.reverts !== undefined && lacksUpgradeToRepairVersion(log, lineage, running, version)
   return isRevert || findClassUpgrade(log, lineage, version) !== undefined
 }
 
@@ -250,7 +253,10 @@ export function needsOperatorConsent(state: Readonly<PeerState>, version: number
  * Returns the operator's stop that keeps the service from advancing to a version. Unlike `findOperatorStop`, this function ignores a hold
  * or a missing approval if the version is an update of Instar. Such a stop would otherwise block all later versions of the service.
  */
-export function findOperatorStopForService(state: Readonly<PeerState>, version: number): OperatorStop | undefined {
+export function findOperatorStopForServiceVersion(
+  state: Readonly<PeerState>,
+  version: number
+): OperatorStop | undefined {
   return findOperatorStop(state, version, findInstarUpdate(state.log, version) !== undefined)
 }
 
@@ -270,7 +276,7 @@ export function findHeldVersionOnPath(state: Readonly<PeerState>, version: numbe
       each <= version &&
       each > rollbackTargetOf(state, version) &&
       (each === version || !isOffUpgradePath(state, each)) &&
-      findOperatorStopForService(state, each)?.scope === 'version'
+      findOperatorStopForServiceVersion(state, each)?.scope === 'version'
   )
 }
 
@@ -286,7 +292,7 @@ function isSameVersion(a: string | undefined, b: string | undefined): boolean {
  * Applies a journal entry to the holds (the versions that the operator has stopped at this peer). The entry may be about a version that the
  * peer does not know, for example after a restore.
  */
-export function applyJournalEntryToHolds(holds: Map<number, Hold>, entry: JournalEntry): void {
+export function applyJournalEntryToHolds(holds: Map<number, OperatorHold>, entry: JournalEntry): void {
   if (entry.type !== 'update' && entry.type !== 'operator') return
   const { version, chainId } = entry
   const word = entry.type === 'operator' ? entry.word : entry.held ? 'hold' : 'resume'
@@ -296,7 +302,7 @@ export function applyJournalEntryToHolds(holds: Map<number, Hold>, entry: Journa
 
 /** Returns the entries that add these holds to a journal. The hold of an update goes into the update's own entry, from which `applyJournalEntryToHolds` learns its kind. */
 export function holdsToJournalEntries(
-  holds: ReadonlyMap<number, Hold>,
+  holds: ReadonlyMap<number, OperatorHold>,
   journal: readonly JournalEntry[]
 ): JournalEntry[] {
   const updates = journal.filter(each => each.type === 'update')
@@ -344,7 +350,7 @@ export function carryOverOperatorStops(present: StoredOperatorStops, next: Store
 }
 
 function loadOperatorStops({ journal, policy }: StoredOperatorStops) {
-  const holds = new Map<number, Hold>()
+  const holds = new Map<number, OperatorHold>()
   for (const entry of journal) applyJournalEntryToHolds(holds, entry)
   const overrides = journal.findLast(each => each.type === 'policy')?.set ?? {}
   const config = { policy: { ...defaultPolicy, ...policy } }

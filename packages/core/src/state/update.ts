@@ -22,7 +22,7 @@ export interface LauncherReport {
  * The peer's health under the previous release of Instar. It is the baseline for the trial of an update, so the new release only has to be
  * as healthy as the previous one. Instar 0.2.0 omits the optional fields.
  */
-export interface UpdateBaseline {
+export interface InstarUpdateHealthBaseline {
   readonly hadContact: boolean
   readonly wasServing: boolean
   readonly calls: CallStats
@@ -32,7 +32,7 @@ export interface UpdateBaseline {
 }
 
 /** The progress of one update of Instar, as the journal stores it. */
-export interface UpdateRecord {
+export interface InstarUpdateRecord {
   readonly version: number
   readonly chainId: string
   phase: Phase
@@ -51,7 +51,7 @@ export interface UpdateRecord {
    */
   afterResume?: string | undefined
   isExcused?: true | undefined
-  before?: UpdateBaseline | undefined
+  before?: InstarUpdateHealthBaseline | undefined
 }
 
 /**
@@ -64,7 +64,7 @@ export interface UpdateRecord {
  * - `commit`: make the launcher start this release from now on.
  * - `leave`: unregister the candidate from the launcher, and stop this process.
  */
-export type UpdateTask = { readonly version: number } & (
+export type InstarUpdateTask = { readonly version: number } & (
   | { readonly step: 'rehearse' | 'restart'; readonly release: string; readonly bundle: string }
   | { readonly step: 'prove'; readonly sources: ReadonlyArray<{ readonly peer: string; readonly bundle: string }> }
   | { readonly step: 'checkListeners' | 'commit' | 'leave' }

@@ -44,7 +44,7 @@ export function usesChannels(state: State): boolean {
 }
 
 /** Returns the version that supersedes this one in this peer's channel, or undefined. */
-export function findSupersederInOwnChannel(state: State, version: number): number | undefined {
+export function findSupersedingVersionInOwnChannel(state: State, version: number): number | undefined {
   if (state.isWithoutService) return findSupersedingVersion(state.log, version)
   return findSupersedingVersion(
     state.log,
@@ -56,14 +56,14 @@ export function findSupersederInOwnChannel(state: State, version: number): numbe
 /** Whether a version is not on this peer's upgrade path, because it is superseded, belongs to another channel, or is skipped by this peer. */
 export function isOffUpgradePath(state: State, version: number): boolean {
   return (
-    findSupersederInOwnChannel(state, version) !== undefined ||
+    findSupersedingVersionInOwnChannel(state, version) !== undefined ||
     isVersionOfOtherChannel(state, version) ||
-    isSkippedLocally(state, version)
+    isVersionSkippedByThisPeer(state, version)
   )
 }
 
 /** Whether this peer has decided on its own to skip a version of its channel. This includes a version that it has already skipped (R4). */
-export function isSkippedLocally({ versions }: State, version: number): boolean {
+export function isVersionSkippedByThisPeer({ versions }: State, version: number): boolean {
   return versions.get(version)?.skippedFor !== undefined
 }
 
@@ -71,7 +71,7 @@ export function isSkippedLocally({ versions }: State, version: number): boolean 
  * Returns the versions that `version` supersedes at this peer. The peer may skip an earlier repair (a version that supersedes others) in
  * favour of `version`. The result then includes the versions that the skipped repair supersedes.
  */
-export function listRepairedVersions({ log, versions }: State, version: number): readonly number[] {
+export function listVersionsSupersededBy({ log, versions }: State, version: number): readonly number[] {
   const skipped = [...versions.values()].filter(each => each.skippedFor === version).map(each => each.version)
   return [version, ...skipped].flatMap(each => versionEntryOf(log, each).descriptor.supersedes)
 }
@@ -91,7 +91,8 @@ export function isVersionOfOtherChannel(state: State, version: number): boolean 
     return false
   if (lineage === undefined) return !isVersionInChannel(log, version, selectChannelToJoin(state))
   const channel = followedChannel(state)
-  if (findSupersederInOwnChannel(state, version) !== undefined) return !isVersionInChannel(log, version, channel)
+  if (findSupersedingVersionInOwnChannel(state, version) !== undefined)
+    return !isVersionInChannel(log, version, channel)
   if (version > running) return !listChannelUpgradePath(log, channel, running).includes(version)
   return version > state.joinedAt || !isVersionInChannel(log, version, selectChannelToJoin(state))
 }
@@ -100,7 +101,7 @@ export function isVersionOfOtherChannel(state: State, version: number): boolean 
  * Returns a sentence fragment that explains why this peer cannot upgrade to any release of its channel. Returns undefined if it has an
  * upgrade path.
  */
-export function describeChannelWait(state: State): string | undefined {
+export function describeMissingUpgradePath(state: State): string | undefined {
   const { log, lineage, running } = state
   const channel = followedChannel(state)
   if (lineage === undefined || !lacksUpgradePathInChannel(log, { channel, running })) return undefined

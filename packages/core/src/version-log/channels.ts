@@ -18,7 +18,7 @@ import {
 } from './version-log.js'
 
 /** The channel that a peer follows, and the version that it runs. */
-export interface ChannelPosition {
+export interface ChannelAndRunningVersion {
   /** The channel that the peer follows. Absent for the stable channel. */
   readonly channel?: string | undefined
   readonly running: number
@@ -38,7 +38,7 @@ export function isVersionInChannel(log: VersionLog, version: number, channel: st
  * Whether a peer is stuck, because no release of its channel has an upgrade from its running version. The peer must then wait for such a
  * release. This can happen after the peer has changed its channel.
  */
-export function lacksUpgradePathInChannel(log: VersionLog, peer: ChannelPosition): boolean {
+export function lacksUpgradePathInChannel(log: VersionLog, peer: ChannelAndRunningVersion): boolean {
   const { running } = peer
   const channel = channelOf(peer)
   return (
@@ -52,7 +52,7 @@ export function lacksUpgradePathInChannel(log: VersionLog, peer: ChannelPosition
  * Whether a peer takes part in the roll-out of a version. All peers take part in an update of Instar. In a network without channels, all
  * peers on the stable channel take part in every roll-out.
  */
-export function takesPartInRollOut(log: VersionLog, peer: ChannelPosition, version: number): boolean {
+export function takesPartInRollOut(log: VersionLog, peer: ChannelAndRunningVersion, version: number): boolean {
   const { running } = peer
   const channel = channelOf(peer)
   if (version > log.length || findInstarUpdate(log, version) !== undefined || version === running) return true
@@ -67,7 +67,7 @@ export function takesPartInRollOut(log: VersionLog, peer: ChannelPosition, versi
 }
 
 /** Whether a version is for the channel of a peer, but no upgrade path leads there from the version that the peer runs. */
-export function missesVersion(log: VersionLog, peer: ChannelPosition, version: number): boolean {
+export function missesVersion(log: VersionLog, peer: ChannelAndRunningVersion, version: number): boolean {
   if (peer.running >= version || takesPartInRollOut(log, peer, version)) return false
   return isVersionInChannel(log, version, channelOf(peer)) && lacksUpgradePathInChannel(log, peer)
 }
@@ -87,7 +87,7 @@ export function listVersionsWithAncestors(log: VersionLog, versions: readonly nu
  * If a version promotes a release from another channel, returns the version of that release. A promotion has the same code and settings as
  * its source.
  */
-export function findPromotionSource(log: VersionLog, version: number): number | undefined {
+export function findPromotedSourceRelease(log: VersionLog, version: number): number | undefined {
   const { descriptor } = versionEntryOf(log, version)
   if (descriptor.channels === undefined || (descriptor.reverts ?? descriptor.outlineOf) !== undefined) return undefined
   const codeAt = (each: number) =>
@@ -109,7 +109,11 @@ export function findPromotionSource(log: VersionLog, version: number): number | 
  * version can have several source versions, from which the upgrade can begin. If only the upgrades from some of them migrate, those
  * upgrades merely catch up on an earlier version's migration, and the result is undefined.
  */
-export function findOwnMigration(log: VersionLog, lineage: ClassLineage, version: number): ClassUpgrade | undefined {
+export function findMigrationIntroducedByVersion(
+  log: VersionLog,
+  lineage: ClassLineage,
+  version: number
+): ClassUpgrade | undefined {
   const { descriptor } = versionEntryOf(log, version)
   const [name, parents] = [
     version < lineage.since ? undefined : classNameAtVersion(log, lineage, version),
@@ -130,7 +134,7 @@ export function listMissingMigrations(
 ): number[] {
   const has = new Set(listVersionsWithAncestors(log, [start]))
   return listVersionsWithAncestors(log, versions).filter(
-    each => !has.has(each) && findOwnMigration(log, lineage, each) !== undefined
+    each => !has.has(each) && findMigrationIntroducedByVersion(log, lineage, each) !== undefined
   )
 }
 
@@ -145,7 +149,7 @@ export function listIncludedMigrations(
 ): Array<{ readonly version: number; readonly upgrade: ClassUpgrade }> {
   return (including.migrations ?? []).flatMap(each => {
     const isOwn = log[each - 1]?.descriptor.classes.includes(including) ?? true
-    const upgrade = isOwn ? undefined : findOwnMigration(log, lineage, each)
+    const upgrade = isOwn ? undefined : findMigrationIntroducedByVersion(log, lineage, each)
     return upgrade === undefined ? [] : { version: each, upgrade }
   })
 }

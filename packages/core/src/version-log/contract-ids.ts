@@ -3,7 +3,7 @@ import {
   classAtVersion,
   type ClassLineage,
   classNameAtVersion,
-  findLineage,
+  findClassLineage,
   findSupersedingVersion,
   listChannelUpgradePath,
   versionEntryOf,
@@ -40,7 +40,7 @@ export function listVersionsWithContract(
 
 function searchVersions(log: VersionLog, name: string, contractId: string | undefined): CalledClass[] {
   const found = log.flatMap(({ version }) => {
-    const lineage = findLineage(log, name, version) ?? findLineage(log, name)
+    const lineage = findClassLineage(log, name, version) ?? findClassLineage(log, name)
     const className = lineage && version >= lineage.since ? classNameAtVersion(log, lineage, version) : undefined
     return className !== undefined && findCalledContractId(log, { className, version }) === contractId
       ? { className, version }
@@ -106,7 +106,7 @@ function findCalledClass(
   log: VersionLog,
   { className, version }: CalledClass
 ): { lineage: ClassLineage; named: number } | undefined {
-  const lineage = version <= log.length ? findLineage(log, className, version) : undefined
+  const lineage = version <= log.length ? findClassLineage(log, className, version) : undefined
   if (lineage === undefined) return undefined
   let named = version
   while (named > lineage.since && classAtVersion(log, lineage, named).className !== className) named--

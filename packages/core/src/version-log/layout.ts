@@ -4,8 +4,8 @@ import { sourceVersionOf } from '../descriptor/source-versions.js'
 import {
   classAtVersion,
   classesAtVersion,
+  findClassLineage,
   findClassUpgrade,
-  findLineage,
   versionEntryOf,
   type ClassLineage,
   type VersionLog
@@ -33,7 +33,7 @@ function findOrigin(
   version: number,
   canCross: (upgrade: ClassUpgrade) => boolean
 ): number | undefined {
-  const lineage = classesAtVersion(log, version).has(className) ? findLineage(log, className, version) : undefined
+  const lineage = classesAtVersion(log, version).has(className) ? findClassLineage(log, className, version) : undefined
   if (lineage === undefined) return undefined
   const { codeVersion } = classAtVersion(log, lineage, version)
   const sourceVersions = versionEntryOf(log, codeVersion)
@@ -66,7 +66,12 @@ function isRevertibleExtension(upgrade: ClassUpgrade): boolean {
  * Whether an object at version `running` needs an upgrade to the version `repair`, which supersedes bad versions, although `repair`
  * contains no upgrade from `running` (§4).
  */
-export function repairLacksUpgrade(log: VersionLog, lineage: ClassLineage, running: number, repair: number): boolean {
+export function lacksUpgradeToRepairVersion(
+  log: VersionLog,
+  lineage: ClassLineage,
+  running: number,
+  repair: number
+): boolean {
   const { supersedes, withoutUpgradeFrom = [] } = versionEntryOf(log, repair).descriptor
   if (!withoutUpgradeFrom.includes(running)) return false
   const own = { ...lineage, ran: [...(lineage.ran ?? []), running] }

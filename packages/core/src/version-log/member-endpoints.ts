@@ -6,7 +6,7 @@ import { type ClassUpgrade, listCalledContracts } from '../descriptor/descriptor
 import { findMembersPlaceholders } from '../descriptor/member-placeholders.js'
 import { endpointsOf, isDirectEndpoint, mainEndpointName, type Endpoint } from '../descriptor/program.js'
 import { findCalledContractId, listVersionsWithContract, type CalledClass } from './contract-ids.js'
-import { classAtVersion, classNameAtVersion, findLineage, versionEntryOf, type VersionLog } from './version-log.js'
+import { classAtVersion, classNameAtVersion, findClassLineage, versionEntryOf, type VersionLog } from './version-log.js'
 
 /** A class that a program calls. */
 export interface CalledProgram {
@@ -20,7 +20,7 @@ export interface CalledProgram {
 
 /** Whether two names belong to one class, which an upgrade may have renamed. An unknown name belongs to no class. */
 export function isSameClass(log: VersionLog, name: string, other: string): boolean {
-  const [first, second] = [findLineage(log, name), findLineage(log, other)]
+  const [first, second] = [findClassLineage(log, name), findClassLineage(log, other)]
   return first !== undefined && first.since === second?.since && first.className === second.className
 }
 
@@ -34,7 +34,7 @@ export function declaresCallsToClass(
   calledClass: string,
   version: number
 ): boolean {
-  const lineage = findLineage(log, callerClass)
+  const lineage = findClassLineage(log, callerClass)
   if (lineage === undefined || classNameAtVersion(log, lineage, version) === undefined) return false
   const { className, codeVersion } = classAtVersion(log, lineage, version)
   // A repair (a version that supersedes bad ones) has one class upgrade for each version from which it can be installed. The caller may
@@ -85,14 +85,14 @@ export function listCalledPrograms(log: VersionLog, upgrade: ClassUpgrade, versi
 function listReleasesWithContract(log: VersionLog, called: CalledClass): ClassUpgrade[] {
   return listVersionsWithContract(log, called.className, findCalledContractId(log, called)).flatMap(
     ({ className, version }) => {
-      const lineage = findLineage(log, className, version)
+      const lineage = findClassLineage(log, className, version)
       return lineage === undefined ? [] : classAtVersion(log, lineage, version).upgrade
     }
   )
 }
 
 /** Checks that each program of the newest version is able to call the members that it declares calls to. Returns the first problem, or undefined. */
-export function validateMemberCalls(log: VersionLog): string | undefined {
+export function validateProgramCallsToMembers(log: VersionLog): string | undefined {
   for (const upgrade of log.at(-1)?.descriptor.classes ?? []) {
     const problem = validateCallingProgram(log, upgrade)
     if (problem !== undefined) return `The program ${upgrade.newClass} ${problem}.`

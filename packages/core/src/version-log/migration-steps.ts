@@ -9,11 +9,11 @@ import type { ClassUpgrade, Descriptor } from '../descriptor/descriptor.js'
 import { listParentVersions, sourceVersionOf } from '../descriptor/source-versions.js'
 import {
   formatStepList,
-  isStepFile,
+  isMigrationStepFileName,
   legacyStepName,
-  listCompatibleSteps,
-  listMissingSteps,
-  minimumAppliedSteps,
+  listBaselineMigrationSteps,
+  listCompatibleMigrationSteps,
+  listUnappliedMigrationSteps,
   recordedStepName,
   sortSteps,
   type MigrationSteps
@@ -23,7 +23,7 @@ import {
   classNameAtVersion,
   findClassUpgrade,
   findSupersedingVersion,
-  previousVersionOnPath,
+  previousVersionOnUpgradePath,
   versionEntryOf,
   type ClassLineage,
   type VersionEntry,
@@ -72,16 +72,16 @@ export function planMigrationSteps(
   // A release that declares no steps runs its own migration commands, as its authors have configured them. So no missing steps are planned
   // for such a release.
   const isStated = versionEntryOf(log, version).descriptor.steps?.some(each => each === steps) === true
-  const after = sortSteps([...record, ...minimumAppliedSteps(steps)])
+  const after = sortSteps([...record, ...listBaselineMigrationSteps(steps)])
   const refuse = (obstacle: string): MigrationStepPlan => ({ run: [], record: after, obstacle })
-  const unread = listUnsupportedSteps(steps, isStated ? record : record.filter(isStepFile))
+  const unread = listUnsupportedSteps(steps, isStated ? record : record.filter(isMigrationStepFileName))
   if (unread.length > 0)
     return refuse(
       `it does not read ${formatStepList(unread)}, which the data has had: the authors must release code that has the same steps, or accept them with --reads`
     )
-  const missing = (isStated ? listMissingSteps(steps, record) : []).map(name => ({
+  const missing = (isStated ? listUnappliedMigrationSteps(steps, record) : []).map(name => ({
     name,
-    version: steps.gone.includes(name) ? findLastReleaseWithStep(log, lineage, name, version, halted) : version
+    version: steps.gone.includes(name) ? findLastReleaseWithMigrationStep(log, lineage, name, version, halted) : version
   }))
   const run = sortStepsByRelease(log, lineage, steps, missing)
   const had = [...record]
@@ -105,7 +105,7 @@ export function planMigrationSteps(
  * Returns the last release before `version` that contains the file of the named migration step, and is neither halted nor superseded.
  * Returns 0 if there is none.
  */
-export function findLastReleaseWithStep(
+export function findLastReleaseWithMigrationStep(
   log: VersionLog,
   lineage: ClassLineage,
   name: string,
@@ -124,7 +124,7 @@ export function findLastReleaseWithStep(
 }
 
 function listUnsupportedSteps(steps: MigrationSteps, record: readonly string[]): string[] {
-  const readable = new Set(listCompatibleSteps(steps))
+  const readable = new Set(listCompatibleMigrationSteps(steps))
   return record.filter(each => !readable.has(each))
 }
 
@@ -139,7 +139,7 @@ function sortStepsByRelease(
   missing: MigrationStepPlan['run']
 ): MigrationStepPlan['run'] {
   const sources = [...new Set(missing.map(each => each.version))].filter(each => each > 0).sort((a, b) => a - b)
-  const records = sources.map(each => new Set(minimumAppliedSteps(migrationStepsAtVersion(log, lineage, each))))
+  const records = sources.map(each => new Set(listBaselineMigrationSteps(migrationStepsAtVersion(log, lineage, each))))
   const rankOf = (name: string): number => records.findIndex(each => each.has(recordedStepName(steps, name)))
   return missing.toSorted((a, b) => rankOf(a.name) - rankOf(b.name))
 }
@@ -150,7 +150,7 @@ function cachedStepsAtVersion(log: VersionLog, version: number): ReadonlyMap<str
 
 function collectStepsByClass(log: VersionLog, descriptor: Descriptor): ReadonlyMap<string, MigrationSteps> {
   const { version, classes, steps } = descriptor
-  const found = new Map(cachedStepsAtVersion(log, previousVersionOnPath(log, {}, version)))
+  const found = new Map(cachedStepsAtVersion(log, previousVersionOnUpgradePath(log, {}, version)))
   for (const name of new Set(classes.map(each => each.newClass)))
     found.set(name, steps?.find(each => each.className === name) ?? inferUndeclaredSteps(log, descriptor, name))
   return found
@@ -171,9 +171,11 @@ function inferUndeclaredSteps(log: VersionLog, descriptor: Descriptor, className
   const isMigration = (each: ClassUpgrade): boolean =>
     each.program?.migrate !== undefined &&
     classesAtVersion(log, sourceVersionOf(each, version)).get(className)?.bundle === each.bundle
-  const gone = sortSteps(ofParents.map(before).flatMap(minimumAppliedSteps)).filter(each => !isStepFile(each))
-  const accepted = sortSteps(upgrades.map(before).flatMap(listCompatibleSteps)).filter(
-    each => !isStepFile(each) && !gone.includes(each)
+  const gone = sortSteps(ofParents.map(before).flatMap(listBaselineMigrationSteps)).filter(
+    each => !isMigrationStepFileName(each)
+  )
+  const accepted = sortSteps(upgrades.map(before).flatMap(listCompatibleMigrationSteps)).filter(
+    each => !isMigrationStepFileName(each) && !gone.includes(each)
   )
   return { files: ofParents.every(isMigration) ? { [legacyStepName(version)]: '' } : {}, gone, accepted, had: {} }
 }

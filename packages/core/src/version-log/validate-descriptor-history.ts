@@ -1,6 +1,6 @@
 import { sourceVersionOf, sourceVersionsOf } from '../descriptor/source-versions.js'
 import type { Descriptor } from '../descriptor/descriptor.js'
-import { findClassUpgrade, findLineage, hasChannels, versionEntryOf, type VersionLog } from './version-log.js'
+import { findClassLineage, findClassUpgrade, hasChannels, versionEntryOf, type VersionLog } from './version-log.js'
 import { listIncludedMigrations } from './channels.js'
 
 /**
@@ -40,7 +40,7 @@ export function validateDescriptorHistory(log: VersionLog, descriptor: Descripto
 
 function validateIncludedMigrations(log: VersionLog, { version, classes }: Descriptor): string | undefined {
   const invalid = classes.find(upgrade => {
-    const lineage = findLineage(log, upgrade.newClass)
+    const lineage = findClassLineage(log, upgrade.newClass)
     const found = lineage === undefined ? [] : listIncludedMigrations(log, lineage, upgrade)
     return (
       found.filter(each => each.upgrade.compatible).length <
@@ -55,7 +55,7 @@ function validateIncludedMigrations(log: VersionLog, { version, classes }: Descr
 
 /** Returns the name of a class at a later version. Undefined if no upgrade path leads from the earlier version to the later one. */
 function findLaterClassName(log: VersionLog, className: string, version: number, later: number): string | undefined {
-  const lineage = findLineage(log, className, version)
+  const lineage = findClassLineage(log, className, version)
   if (lineage === undefined) return undefined
   let name = className
   for (let v = version + 1; v <= later; v++) {

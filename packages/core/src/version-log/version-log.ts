@@ -115,7 +115,7 @@ export interface ClassLineage {
 // them, the step leads there. Otherwise the step leads to the version's predecessor in the object's channel.
 
 /** Returns the version before the given one on an object's upgrade path, or 0 if there is none. */
-export function previousVersionOnPath(
+export function previousVersionOnUpgradePath(
   log: VersionLog,
   { ran, channel }: Pick<ClassLineage, 'ran' | 'channel'>,
   version: number
@@ -140,7 +140,7 @@ export function previousVersionOnPath(
 /** Returns all versions on an object's upgrade path to the given version, in ascending order. Both ends are included. */
 export function listUpgradePathToVersion(log: VersionLog, lineage: ClassLineage, version: number): readonly number[] {
   const path: number[] = []
-  for (let v = version; v >= lineage.since; v = previousVersionOnPath(log, lineage, v)) path.push(v)
+  for (let v = version; v >= lineage.since; v = previousVersionOnUpgradePath(log, lineage, v)) path.push(v)
   return path.reverse()
 }
 
@@ -218,7 +218,7 @@ export function listChannelUpgradePath(log: VersionLog, channel: string, running
   const known = paths.get(key)
   if (known !== undefined) return known
   const path: number[] = []
-  for (; version > running; version = previousVersionOnPath(log, { ran: [running], channel }, version))
+  for (; version > running; version = previousVersionOnUpgradePath(log, { ran: [running], channel }, version))
     path.push(version)
   const found = version === running ? path.reverse() : []
   paths.set(key, found)
@@ -239,7 +239,7 @@ export interface ResolvedClass {
  * Finds the class that has the given name at `version`, or had that name earlier. If several classes have had this name, the newest class
  * is returned.
  */
-export function findLineage(
+export function findClassLineage(
   log: VersionLog,
   className: string,
   version: number = log.length
@@ -290,7 +290,7 @@ function searchLineage(log: VersionLog, className: string, version: number): Cla
  */
 function findClassOrigin(log: VersionLog, version: number, upgrade: ClassUpgrade): ClassLineage | undefined {
   if (upgrade.oldClass === undefined) return { since: version, className: upgrade.newClass }
-  return findLineage(log, upgrade.oldClass, sourceVersionOf(upgrade, version))
+  return findClassLineage(log, upgrade.oldClass, sourceVersionOf(upgrade, version))
 }
 
 /** Returns the class upgrade at exactly this version, or undefined if the version does not change the class. */

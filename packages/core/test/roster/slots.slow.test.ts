@@ -8,8 +8,8 @@ import type { AnnouncedSlot } from '../../src/announcement/announcement.js'
 import {
   computeGroupHash,
   computeNextSlotAnnouncement,
+  type DownLimitGroup,
   findGroupWithoutSlot,
-  type LimitedGroup,
   type SlotMember,
   type SlotView
 } from '../../src/roster/slots.js'
@@ -22,7 +22,7 @@ type Rules = typeof shipped
 
 interface Case {
   /** The lists of the group, oldest first. Each member learns of the next one at any time. */
-  readonly lists: readonly LimitedGroup[]
+  readonly lists: readonly DownLimitGroup[]
   /** How many requests each member can make. */
   readonly requests: readonly number[]
 }
@@ -42,7 +42,7 @@ interface World {
 }
 
 const peers = ['a', 'b', 'c']
-const groupOf = (limit: number, members = peers): LimitedGroup => ({ members, limit })
+const groupOf = (limit: number, members = peers): DownLimitGroup => ({ members, limit })
 const blank: AnnouncedSlot = { standing: 'recovering', lists: [], grants: [] }
 
 /** Returns all states that one member can reach in one step, with these announcements of the others. */

@@ -42,7 +42,7 @@ const timeoutMs = 10_000
  * Moves the dashboard's access secret from the page's URL into `localStorage`, so that copied links and screenshots do not contain it. Only
  * pages on the same port can read that storage.
  */
-export function moveSecretToStorage(): void {
+export function moveUrlSecretToLocalStorage(): void {
   const secret = /^#secret=([\w-]+)/.exec(location.hash)?.[1]
   if (secret === undefined) return
   localStorage.setItem('secret', secret)
@@ -111,7 +111,7 @@ export function usePolledMemberList<T>(key: string, load?: (key: string) => Prom
  * Loads a roll-out with all its members, for the views that search the members. Until the full list has loaded, the result for the newest
  * roll-out contains only the members that most need attention.
  */
-export function useFullRollOut(version: number): PolledValue<RollOut> {
+export function useRollOutWithAllMembers(version: number): PolledValue<RollOut> {
   const { newest } = useNetwork()
   const live = usePolledMemberList<RollOut>(`/v1/roll-out?version=${version}&limit=${Number.MAX_SAFE_INTEGER}`)
   const whole = live.value?.version === version ? live.value : undefined

@@ -62,7 +62,7 @@ export function UntrustedText({ text = '' }: { text?: string | undefined }) {
 }
 
 /** Shows a sentence that the local peer has produced, and formats the commands in it as code. */
-export function AdviceText({ text }: { text: string }) {
+export function TextWithInlineCommands({ text }: { text: string }) {
   return <>{text.split(/`((?:instar |--)[\w …<>=-]+)`/).map((part, i) => (i % 2 === 0 ? part : <code>{part}</code>))}</>
 }
 

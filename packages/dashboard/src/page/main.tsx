@@ -1,7 +1,7 @@
 import { render } from 'preact'
 import { useEffect, useRef, useState } from 'preact/hooks'
-import { loadNetwork, moveSecretToStorage, NetworkContext, usePolling } from './api.js'
-import { AdviceText, formatClockTime, Heading } from './elements.js'
+import { loadNetwork, moveUrlSecretToLocalStorage, NetworkContext, usePolling } from './api.js'
+import { formatClockTime, Heading, TextWithInlineCommands } from './elements.js'
 import { OverviewView } from './overview.js'
 import { PeersView, PeerView } from './peers.js'
 import { ReleasesView, ReleaseView } from './releases.js'
@@ -15,7 +15,7 @@ function App() {
   const main = useRef<HTMLElement>(null)
   useEffect(() => {
     addEventListener('hashchange', () => {
-      moveSecretToStorage()
+      moveUrlSecretToLocalStorage()
       setAddress(location.hash)
       // Move the focus, so that keyboard navigation and screen readers continue at the top of the new view.
       main.current?.focus({ preventScroll: true })
@@ -53,7 +53,7 @@ function App() {
         {network === undefined && <Heading title={error === undefined ? 'Loading…' : 'No connection'} />}
         {error !== undefined && (
           <p class="banner failed" role="alert">
-            <AdviceText text={error} />{' '}
+            <TextWithInlineCommands text={error} />{' '}
             {network &&
               `This page shows the state of ${formatClockTime(network.nowMs, network.nowMs)}, and keeps trying.`}
           </p>
@@ -74,5 +74,5 @@ function View({ section, id }: { section: string; id: string | undefined }) {
   return section === 'trust' ? <TrustView /> : <OverviewView />
 }
 
-moveSecretToStorage()
+moveUrlSecretToLocalStorage()
 render(<App />, document.body)

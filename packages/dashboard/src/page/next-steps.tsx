@@ -2,7 +2,15 @@ import type { OperatorAction, RollOut } from '@instar/node/control'
 import { useLayoutEffect, useRef, useState } from 'preact/hooks'
 import { requestControlApi, useNetwork } from './api.js'
 import { buildActionControls, type ConfirmationDialog } from './controls.js'
-import { AdviceText, Badge, Card, CopyableCommand, DefinitionList, PeerLink, UntrustedText } from './elements.js'
+import {
+  Badge,
+  Card,
+  CopyableCommand,
+  DefinitionList,
+  PeerLink,
+  TextWithInlineCommands,
+  UntrustedText
+} from './elements.js'
 
 /** Shows what people can do about a version: buttons for this peer, and commands for the whole network. */
 export function NextSteps({ rollOut }: { rollOut: RollOut }) {
@@ -18,7 +26,11 @@ export function NextSteps({ rollOut }: { rollOut: RollOut }) {
       </p>
       {own.detail !== undefined && (
         <p class="muted sentence">
-          {own.state === 'waiting' ? <AdviceText text={withNames(own.detail)} /> : <UntrustedText text={own.detail} />}
+          {own.state === 'waiting' ? (
+            <TextWithInlineCommands text={withNames(own.detail)} />
+          ) : (
+            <UntrustedText text={own.detail} />
+          )}
         </p>
       )}
       {status.limits?.map(({ group, limit, membersCount, down }) => (
@@ -80,7 +92,7 @@ function Actions({ rollOut: { actions, version } }: { rollOut: RollOut }) {
       </div>
       {error !== '' && (
         <p class="banner failed" role="alert">
-          <AdviceText text={error} />
+          <TextWithInlineCommands text={error} />
         </p>
       )}
       {question && <Confirmation {...question} version={version} />}

@@ -2,13 +2,13 @@ import { formatCount } from '@instar/core/format'
 import type { RollOut, RollOutPeer } from '@instar/node/control'
 import { useNetwork } from './api.js'
 import {
-  AdviceText,
   Card,
   compareNames,
   formatDateTime,
   Heading,
   Icon,
   RelativeTime,
+  TextWithInlineCommands,
   UntrustedText
 } from './elements.js'
 import { NextSteps } from './next-steps.js'
@@ -83,9 +83,9 @@ function Notices({ title, tone, texts }: { title: string; tone: string; texts: r
         return (
           <li>
             <b>
-              <AdviceText text={what} />
+              <TextWithInlineCommands text={what} />
             </b>{' '}
-            <AdviceText text={wayOut.join(' ')} />
+            <TextWithInlineCommands text={wayOut.join(' ')} />
           </li>
         )
       })}

@@ -1,7 +1,7 @@
 import { formatCount, formatDuration, formatSize } from '@instar/core/format'
 import type { NeighbourStatus, PeerPage, PeerStatus, WhyReport } from '@instar/node/control'
 import { useMemo, useState } from 'preact/hooks'
-import { requestControlApi, useFullRollOut, useNetwork, usePolledMemberList, usePolling } from './api.js'
+import { requestControlApi, useNetwork, usePolledMemberList, usePolling, useRollOutWithAllMembers } from './api.js'
 import {
   Badge,
   Card,
@@ -80,7 +80,7 @@ export function PeersView() {
 /** Returns each member's state in the roll-out of the newest version. */
 function useMemberStates() {
   const { newest, status } = useNetwork()
-  const { value } = useFullRollOut(newest?.version ?? status.newest)
+  const { value } = useRollOutWithAllMembers(newest?.version ?? status.newest)
   return new Map(value?.peers.map(each => [each.peer, each.state]))
 }
 

@@ -1,6 +1,6 @@
 import { formatCount, formatDuration } from '@instar/core/format'
 import type { RollOut, RollOutHistory, RollOutPeer, TimelineStepKind } from '@instar/node/control'
-import { useFullRollOut, useNetwork, usePolling } from './api.js'
+import { useNetwork, usePolling, useRollOutWithAllMembers } from './api.js'
 import {
   Badge,
   Card,
@@ -53,7 +53,7 @@ export function ReleasesView() {
 
 export function ReleaseView({ version }: { version: number }) {
   const { withNames } = useNetwork()
-  const { value: rollOut, error = 'Loading…' } = useFullRollOut(version)
+  const { value: rollOut, error = 'Loading…' } = useRollOutWithAllMembers(version)
   if (rollOut === undefined) return <Heading title={`Version ${version}`}>{error}</Heading>
   return (
     <>

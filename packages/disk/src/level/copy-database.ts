@@ -1,7 +1,7 @@
 import { copyFile, link, mkdir, readdir, rm } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import { ignoreMissingFile, InstarError } from '@instar/core'
-import { withPinnedEntry } from '../symlink-safe-fs.js'
+import { withPinnedFileOrFolder } from '../symlink-safe-fs.js'
 import { loadDatabaseFile } from './manifest.js'
 
 const attemptsMax = 20
@@ -21,7 +21,7 @@ export async function copyDatabase(from: string, to: string): Promise<void> {
     for (const name of await listDatabaseFiles(to)) await rm(join(to, name))
     for (const name of await listDatabaseFiles(from)) {
       const [source, target] = [join(from, name), join(to, name)]
-      const copy = async () => withPinnedEntry(source, file => copyFile(file, target))
+      const copy = async () => withPinnedFileOrFolder(source, file => copyFile(file, target))
       // Ignoring a missing file is safe: LevelDB changes the manifest before it deletes a file, and a changed manifest causes a retry. If
       // linking fails, copy the file instead, because some file systems have no hard links.
       await (name.endsWith('.ldb') ? link(source, target).catch(copy) : copy()).catch(ignoreMissingFile)

@@ -11,7 +11,7 @@ const firstType = 2
 // The type code of a record's last fragment. Code 3, a middle fragment, needs no constant.
 const lastType = 4
 
-export interface LogReadResult {
+export interface LevelLogReadResult {
   /** All complete records before `endsAt`. */
   readonly records: readonly Buffer[]
   /**
@@ -22,7 +22,7 @@ export interface LogReadResult {
 }
 
 /** Reads a whole log. If the log ends early, determines whether it was truncated by a crash or damaged later. */
-export function readLogRecords(bytes: Buffer): LogReadResult {
+export function readLevelLogRecords(bytes: Buffer): LevelLogReadResult {
   const records: Buffer[] = []
   let begun: Buffer[] = []
   let at = 0
@@ -52,7 +52,7 @@ function readFragment(bytes: Buffer, at: number, left: number): { kind: number; 
   const kind = bytes.readUInt8(at + 6)
   const end = at + headerBytes + length
   if (kind < fullType || kind > lastType || headerBytes + length > left || end > bytes.length) return undefined
-  return unmaskChecksum(bytes.readUInt32LE(at)) === crc32c(bytes.subarray(at + 6, end))
+  return unmaskLevelChecksum(bytes.readUInt32LE(at)) === crc32c(bytes.subarray(at + 6, end))
     ? { kind, data: bytes.subarray(at + headerBytes, end) }
     : undefined
 }
@@ -75,7 +75,7 @@ function lastSectorOf(bytes: Buffer): number {
 
 /** Whether a fragment's checksum matches if the fragment is assumed to end at `end`. If so, only its length field is damaged. */
 function matchesChecksumUpTo(bytes: Buffer, at: number, end: number): boolean {
-  return unmaskChecksum(bytes.readUInt32LE(at)) === crc32c(bytes.subarray(at + 6, end))
+  return unmaskLevelChecksum(bytes.readUInt32LE(at)) === crc32c(bytes.subarray(at + 6, end))
 }
 
 /**
@@ -91,13 +91,13 @@ function hasLaterFragment(bytes: Buffer, at: number): boolean {
 }
 
 /** Unmasks a stored checksum. LevelDB masks checksums, because a CRC is weak over data that itself contains CRCs. */
-export function unmaskChecksum(stored: number): number {
+export function unmaskLevelChecksum(stored: number): number {
   const rotated = (stored - 0xa282ead8) >>> 0
   return ((rotated >>> 17) | (rotated << 15)) >>> 0
 }
 
 /** One batch in LevelDB's log. Its operations are numbered consecutively, starting at `sequence`. */
-export interface LoggedBatch {
+export interface LoggedWriteBatch {
   readonly sequence: number
   readonly operations: readonly LoggedOperation[]
 }
@@ -112,7 +112,7 @@ const batchHeaderBytes = 12
  * Parses a log record as a LevelDB write batch.
  * @throws RangeError if the bytes are not a batch
  */
-export function parseWriteBatch(record: Buffer): LoggedBatch {
+export function parseWriteBatch(record: Buffer): LoggedWriteBatch {
   const sequence = Number(record.readBigUInt64LE(0))
   const count = record.readUInt32LE(8)
   const reader = new LevelRecordReader(record, batchHeaderBytes)

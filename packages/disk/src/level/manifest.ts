@@ -1,8 +1,8 @@
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { ignoreMissingFile, type InstarError } from '@instar/core'
-import { LevelRecordReader, readLogRecords } from './log.js'
-import { withPinnedEntry } from '../symlink-safe-fs.js'
+import { LevelRecordReader, readLevelLogRecords } from './log.js'
+import { withPinnedFileOrFolder } from '../symlink-safe-fs.js'
 
 export interface LevelManifest {
   /**
@@ -42,7 +42,7 @@ const skip: Readonly<Record<number, (reader: LevelRecordReader) => readonly unkn
 export function parseLevelManifest(bytes: Buffer): LevelManifest | undefined {
   const tables = new Map<number, number>()
   const found = { logsFrom: 0, previousLog: 0, lastSequence: 0, tables, flushedTable: undefined as number | undefined }
-  const { records, end, endsAt } = readLogRecords(bytes)
+  const { records, end, endsAt } = readLevelLogRecords(bytes)
   for (const record of records) {
     const reader = new LevelRecordReader(record, 0)
     const { logsFrom } = found
@@ -104,7 +104,7 @@ export async function readLevelManifest(
 
 /** Returns the bytes of a database file. It refuses a symbolic link or a pipe, because the author's code could put one into its state folder. */
 export async function loadDatabaseFile(path: string): Promise<Buffer> {
-  return withPinnedEntry(path, file => readFile(file))
+  return withPinnedFileOrFolder(path, file => readFile(file))
 }
 
 async function loadTextIfExists(path: string): Promise<string | undefined> {

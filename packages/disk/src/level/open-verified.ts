@@ -4,7 +4,7 @@ import { setTimeout as wait } from 'node:timers/promises'
 import { computeBackoffMs, errorCodeOf, ignoreMissingFile, InstarError } from '@instar/core'
 import type { Level } from 'level'
 import { syncPath } from '../durable-file.js'
-import { type LoggedBatch, parseWriteBatch, readLogRecords } from './log.js'
+import { type LoggedWriteBatch, parseWriteBatch, readLevelLogRecords } from './log.js'
 import { type DamageErrorFactory, type LevelManifest, readLevelManifest } from './manifest.js'
 import { findLastSequenceInTable, type TableVerifier } from './table.js'
 import { isDatabaseLockedError } from '../disk-errors.js'
@@ -111,7 +111,7 @@ export type LevelSnapshot = ReturnType<BinaryLevelDatabase['snapshot']>
 /** The writes that are in the logs of a database, but not in its tables. */
 export interface UnflushedWrites {
   /** The batches that precede the first lost batch, oldest first. */
-  readonly batches: readonly LoggedBatch[]
+  readonly batches: readonly LoggedWriteBatch[]
   /**
    * The paths of the logs that come after a gap, where the end of an earlier log was lost. A power cut causes such a gap if a new log
    * reaches the disk before the old one. No write in these logs was acknowledged as durable. Before such an acknowledgement,
@@ -144,11 +144,11 @@ export async function readUnflushedWrites(directory: string, damaged: DamageErro
 async function readLogs(directory: string, damaged: DamageErrorFactory): Promise<UnflushedWrites> {
   const names = await readdir(directory).catch(ignoreMissingFile)
   const manifest = await readLevelManifest(directory, damaged)
-  const batches: LoggedBatch[] = []
+  const batches: LoggedWriteBatch[] = []
   if (names === undefined || manifest === undefined) return { batches, afterGap: [] }
   const logs = listLiveLogs(names, manifest).map(name => join(directory, name))
   for (const [index, path] of logs.entries()) {
-    const { records, end, endsAt } = readLogRecords(await readFile(path))
+    const { records, end, endsAt } = readLevelLogRecords(await readFile(path))
     if (end === 'damaged') throw damaged(path, `it is damaged at byte ${endsAt}`)
     for (const record of records) {
       const batch = parseWriteBatch(record)
@@ -184,7 +184,7 @@ async function findFirstLoggedSequence(
 export async function replaySkippedBatches(
   db: BinaryLevelDatabase,
   directory: string,
-  batches: readonly LoggedBatch[],
+  batches: readonly LoggedWriteBatch[],
   damaged: DamageErrorFactory
 ): Promise<boolean> {
   const next = nextSequence(batches)
@@ -199,7 +199,7 @@ export async function replaySkippedBatches(
   return true
 }
 
-function nextSequence(batches: readonly LoggedBatch[]): number | undefined {
+function nextSequence(batches: readonly LoggedWriteBatch[]): number | undefined {
   const last = batches.at(-1)
   return last === undefined ? undefined : last.sequence + last.operations.length
 }

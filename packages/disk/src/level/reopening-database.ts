@@ -18,7 +18,7 @@ type StringKeyedLevel = Level<string, Uint8Array>
  * After a failed write, LevelDB either refuses all later writes, or accepts them and loses them at the next start (see
  * findings/leveldb-loses-writes-after-a-full-disk.sh). So this class writes one batch at a time, and reopens the database after a failure.
  */
-export class ReopeningDatabase {
+export class AutoReopeningDatabase {
   readonly #damaged: DamageErrorFactory
   #db: StringKeyedLevel
   /** The changes queued behind the write in progress. They are written next, in order and as one batch. */
@@ -37,8 +37,8 @@ export class ReopeningDatabase {
    *
    * @throws the error that `damaged` creates, InstarError DataDirectoryInUse, and errors of `level`
    */
-  static async open(directory: string, damaged: DamageErrorFactory): Promise<ReopeningDatabase> {
-    return new ReopeningDatabase(await openDatabase(directory, damaged, new TableVerifier()), damaged)
+  static async open(directory: string, damaged: DamageErrorFactory): Promise<AutoReopeningDatabase> {
+    return new AutoReopeningDatabase(await openDatabase(directory, damaged, new TableVerifier()), damaged)
   }
 
   /** The read methods of the database. Do not store the returned object, because reopening the database replaces it. */

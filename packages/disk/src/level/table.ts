@@ -4,7 +4,7 @@ import { setImmediate } from 'node:timers/promises'
 import { crc32c, ignoreMissingFile } from '@instar/core'
 import { snappyUncompressor } from 'hysnappy'
 import { loadDatabaseFile, readLevelManifest, type DamageErrorFactory } from './manifest.js'
-import { LevelRecordReader, unmaskChecksum } from './log.js'
+import { LevelRecordReader, unmaskLevelChecksum } from './log.js'
 
 // This module verifies the checksums of LevelDB's tables before the database is opened. Tables never change after they are written, so each
 // file is checked only once.
@@ -244,6 +244,6 @@ function assertBlockIntact(bytes: Buffer, block: BlockHandle): void {
   if (endOf(block) > bytes.length - footerBytes)
     throw new TableDamageError(`a block at byte ${offset} reaches beyond its end`)
   const kindAt = offset + size
-  if (unmaskChecksum(bytes.readUInt32LE(kindAt + 1)) !== crc32c(bytes.subarray(offset, kindAt + 1)))
+  if (unmaskLevelChecksum(bytes.readUInt32LE(kindAt + 1)) !== crc32c(bytes.subarray(offset, kindAt + 1)))
     throw new TableDamageError(`the block at byte ${offset} is damaged`)
 }

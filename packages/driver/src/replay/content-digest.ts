@@ -32,7 +32,7 @@ const boilerplatePhrase =
   /^((hi|hello|welcome|loading|please wait|(logged|signed) in)\b.{0,20}|(log|sign) ?out|ok|up|pong|healthy|success)$/i
 
 /** Whether the phrase with this checksum contains a digit. The lowest bit of the checksum stores that. */
-export function checksumHasDigitFlag(checksum: number): boolean {
+export function isChecksumOfPhraseWithDigit(checksum: number): boolean {
   return (checksum & 1) === 1
 }
 

@@ -11,7 +11,7 @@ import {
 import { hasSuccessStatus, type ResponseSummary, type SampledRead } from './response-summary.js'
 
 /** A sampled request to which the running release has responded successfully twice, with those responses. */
-export interface ReadBaseline {
+export interface ReadRequestBaseline {
   readonly read: SampledRead
   readonly old: readonly ResponseSummary[]
   /** The running release's response to the same request without its credentials. */
@@ -24,7 +24,7 @@ export interface ReadBaseline {
 }
 
 /** The running release's responses to a sampled request, together with the new release's response. */
-export interface ComparedRead extends ReadBaseline {
+export interface ComparedReadRequest extends ReadRequestBaseline {
   readonly next: ResponseSummary
   /** Whether the new release gives the private content of this read to an anonymous caller. */
   readonly isExposed?: boolean
@@ -50,10 +50,13 @@ const caughtKinds = new Set<ReplayDifferenceKind>([
  * @param hasNewContract if true, the release also fails the replay if a field is missing or has another type in a response that was
  *   translated to the old contract (R10)
  */
-export function listReplayDifferences(all: readonly ComparedRead[], hasNewContract: boolean): ReplayDifference[] {
+export function listReplayDifferences(
+  all: readonly ComparedReadRequest[],
+  hasNewContract: boolean
+): ReplayDifference[] {
   const loggedOut = all.filter(each => isLoggedOut(each, all))
   const found = new Map<string, ReplayDifference>()
-  const add = ({ read: { route }, next }: ComparedRead, [kind, words]: Finding): void => {
+  const add = ({ read: { route }, next }: ComparedReadRequest, [kind, words]: Finding): void => {
     const isCaught = caughtKinds.has(kind) || (kind === 'field' && hasNewContract && next.isTranslated === true)
     found.set(`${kind} ${route}`, { kind, route, words, isCaught })
   }
@@ -159,9 +162,9 @@ function describeField(path: string): string {
  * Whether a response differs only because the caller has lost its session. Without a session, applications redirect, return 404, or show a
  * login form with status 200. So this function compares the response with what an anonymous caller got from the running release.
  */
-function isLoggedOut(compared: ComparedRead, all: readonly ComparedRead[]): boolean {
-  if (!isPrivateRead(compared) || !looksLikeStranger(compared)) return false
-  const own = all.filter(each => each.read.hasSameCaller(compared.read) && isPrivateRead(each))
+function isLoggedOut(compared: ComparedReadRequest, all: readonly ComparedReadRequest[]): boolean {
+  if (!isPrivateReadRequest(compared) || !looksLikeStranger(compared)) return false
+  const own = all.filter(each => each.read.hasSameCaller(compared.read) && isPrivateReadRequest(each))
   const isStillIn = own.some(each => areCredentialsStillAccepted(each, each.next))
   // Empty lists alone do not prove a logout, because data loss looks the same.
   return (
@@ -174,7 +177,10 @@ function isLoggedOut(compared: ComparedRead, all: readonly ComparedRead[]): bool
  * Detects a lock-out, in which the new release no longer accepts any `Authorization` header. Returns the rejected requests, or an empty
  * list if there is no lock-out. An upgrade may end sessions, but passwords must keep working.
  */
-function findLockedOut(all: readonly ComparedRead[], loggedOut: readonly ComparedRead[]): ComparedRead[] {
+function findLockedOut(
+  all: readonly ComparedReadRequest[],
+  loggedOut: readonly ComparedReadRequest[]
+): ComparedReadRequest[] {
   const authorized = all.filter(each => each.isAuthorized === true)
   const refused = authorized.filter(
     each =>
@@ -184,21 +190,21 @@ function findLockedOut(all: readonly ComparedRead[], loggedOut: readonly Compare
   if (accepted.length === 0) return refused
   // Clients also send the `Authorization` header to public routes, which ignore it. So a success there does not prove that the header still
   // works. If only public routes succeed, report a lock-out, provided that at least one request was rejected with status 401.
-  const arePublic = accepted.every(each => !isPrivateRead(each) && each.stranger?.bytes === each.old[0]?.bytes)
+  const arePublic = accepted.every(each => !isPrivateReadRequest(each) && each.stranger?.bytes === each.old[0]?.bytes)
   return arePublic && refused.some(each => each.next.status === 401) ? refused : []
 }
 
 /** Whether a later response shows that the release still accepts the request's credentials. */
-export function areCredentialsStillAccepted({ old }: ReadBaseline, later: ResponseSummary): boolean {
+export function areCredentialsStillAccepted({ old }: ReadRequestBaseline, later: ResponseSummary): boolean {
   return hasSuccessStatus(later) && findLostContent(old, later) === undefined
 }
 
 /** Whether the running release rejects an anonymous caller for this request, or returns much less data to it. */
-export function isPrivateRead({ old, stranger }: ReadBaseline): boolean {
+export function isPrivateReadRequest({ old, stranger }: ReadRequestBaseline): boolean {
   return stranger !== undefined && (!hasSuccessStatus(stranger) || findLostContent(old, stranger) !== undefined)
 }
 
-function looksLikeStranger({ stranger, next }: ComparedRead): boolean {
+function looksLikeStranger({ stranger, next }: ComparedReadRequest): boolean {
   if (isAuthErrorOrRedirect(next)) return true
   if (next.status !== stranger?.status) return false
   // Accept 422 too, because a class rejects an anonymous caller with the error `Failed`, which maps to that HTTP status.

@@ -3,15 +3,15 @@
 // caller gets the same phrases that were private before.
 
 import { hasSuccessStatus, type ResponseSummary } from './response-summary.js'
-import { checksumHasDigitFlag } from './content-digest.js'
-import { isPrivateRead, type ReadBaseline } from './differences.js'
+import { isChecksumOfPhraseWithDigit } from './content-digest.js'
+import { isPrivateReadRequest, type ReadRequestBaseline } from './differences.js'
 
 /**
  * The private phrases (pieces of text) in the response to one request. The running release returned them in both responses to the original
  * caller, and never to an anonymous caller on any route.
  */
 export interface PrivateContent {
-  readonly baseline: ReadBaseline
+  readonly baseline: ReadRequestBaseline
   readonly phrases: readonly number[]
   /** The private phrases (pieces of text) that belong to this page, rather than to the layout that all pages of the site share. */
   readonly own: readonly number[]
@@ -24,7 +24,7 @@ export interface PrivateContent {
 const harmlessRoute = /\/(locales?|i18n|lang)\/|\/(manifest\.json|robots\.txt|version|healthz?|ping)$|\.webmanifest$/
 
 /** Returns the private content of each read that has some. */
-export function findPrivateContent(baselines: readonly ReadBaseline[]): PrivateContent[] {
+export function findPrivateContent(baselines: readonly ReadRequestBaseline[]): PrivateContent[] {
   const open = new Set<number>()
   for (const { read, stranger, old } of baselines) {
     const shown = stranger ?? (read.isAuthenticated === true ? undefined : old[0])
@@ -34,7 +34,8 @@ export function findPrivateContent(baselines: readonly ReadBaseline[]): PrivateC
     const phrases = intersect(baseline.old.map(each => each.content?.phrases ?? [])).filter(each => !open.has(each))
     // If the page looks public, treat it as private only if one of its private phrases contains no digit. A phrase with digits may be a
     // time or a counter, which can differ from the anonymous response by chance.
-    return phrases.some(each => !checksumHasDigitFlag(each)) || (phrases.length > 0 && isPrivateRead(baseline))
+    return phrases.some(each => !isChecksumOfPhraseWithDigit(each)) ||
+      (phrases.length > 0 && isPrivateReadRequest(baseline))
       ? { baseline, phrases }
       : []
   })
@@ -65,7 +66,7 @@ export function isPrivateContentExposed(
   return shareShown(own) >= (isLayoutUnknown ? 1 : 0.9) && shareShown(phrases) > 0.5
 }
 
-function mayBePrivate(baseline: ReadBaseline): boolean {
+function mayBePrivate(baseline: ReadRequestBaseline): boolean {
   const { read, stranger } = baseline
   if (stranger?.content === undefined || stranger.content.isCut) return false
   // An error or a rate limit does not show what an anonymous caller may see.
@@ -73,7 +74,7 @@ function mayBePrivate(baseline: ReadBaseline): boolean {
   return pageKindOf(baseline) !== 'shell' && !harmlessRoute.test(read.route)
 }
 
-function pageKindOf({ old }: ReadBaseline) {
+function pageKindOf({ old }: ReadRequestBaseline) {
   return old[0]?.content?.page
 }
 

@@ -22,11 +22,11 @@ import {
   areCredentialsStillAccepted,
   findWorstDifference,
   isAuthErrorOrRedirect,
-  isPrivateRead,
+  isPrivateReadRequest,
   listReplayDifferences,
   sortDifferences,
-  type ComparedRead,
-  type ReadBaseline
+  type ComparedReadRequest,
+  type ReadRequestBaseline
 } from './differences.js'
 import { findPrivateContent, isPrivateContentExposed, type PrivateContent } from './private-content.js'
 
@@ -69,7 +69,7 @@ export async function recordReplayBaselines(
   withRunning: WithRunningRelease,
   pace: ReplayTiming,
   onLeftOut?: OnLeftOut
-): Promise<ReadBaseline[]> {
+): Promise<ReadRequestBaseline[]> {
   let spentMs = 0
   for (let [reads, attempt] = [sample, 1]; ; attempt++) {
     const { baselines, harmful } = await withRunning(target => {
@@ -145,13 +145,13 @@ function findSuspectedLogouts(
 
 /** Sends the sampled requests to the new release, and returns the differences that persist on a retry. */
 export async function replayReads(
-  baselines: readonly ReadBaseline[],
+  baselines: readonly ReadRequestBaseline[],
   target: ReplayTarget,
   pace: ReplayTiming,
   hasNewContract: boolean
 ): Promise<ReplayResult> {
   const served = new Set<string>()
-  const ask = async (baseline: ReadBaseline, signal: AbortSignal): Promise<ComparedRead> => {
+  const ask = async (baseline: ReadRequestBaseline, signal: AbortSignal): Promise<ComparedReadRequest> => {
     const slowMs = 10 * Math.min(...baseline.old.map(each => each.elapsedMs))
     // Cap the timeout at twice `hangMs`, because a longer wait would not fit into the time limit of one pass over the sampled requests.
     const timeoutMs = Math.min(2 * pace.hangMs, Math.max(pace.hangMs, slowMs))
@@ -187,7 +187,7 @@ export async function replayReads(
  * in both of two attempts. This check runs last, because a program may ban a caller after rejected requests.
  */
 async function findExposedReads(
-  baselines: readonly ReadBaseline[],
+  baselines: readonly ReadRequestBaseline[],
   target: ReplayTarget,
   pace: ReplayTiming,
   served: Set<string>
@@ -207,16 +207,16 @@ async function findExposedReads(
  * their tokens have merely expired, so this function reclassifies the lock-out as a harmless logout. Call it after the new release has
  * stopped.
  */
-export async function reclassifyExpiredTokens(
+export async function reclassifyLockOutIfTokensExpired(
   replay: ReplayResult,
-  baselines: readonly ReadBaseline[],
+  baselines: readonly ReadRequestBaseline[],
   withRunning: WithRunningRelease,
   pace: ReplayTiming
 ): Promise<ReplayResult> {
   const lockOut = replay.differences.find(each => each.kind === 'lockOut')
   if (lockOut === undefined) return replay
   const refused = baselines.filter(
-    each => each.isAuthorized === true && (isPrivateRead(each) || each.read.route === lockOut.route)
+    each => each.isAuthorized === true && (isPrivateReadRequest(each) || each.read.route === lockOut.route)
   )
   const served = new Set<string>()
   const responses = await withRunning(
@@ -242,7 +242,7 @@ export async function reclassifyExpiredTokens(
  * Adds the omitted routes to a replay's result, grouped by the cause of the omission. A sampled route is omitted if none of its requests
  * was compared. If a request has no entry in `causes`, the replay ran out of time for it.
  */
-export function addLeftOutRoutes(
+export function addOmittedRoutesToResult(
   replay: ReplayResult,
   sample: readonly SampledRead[],
   causes: ReadonlyMap<SampledRead, RouteOmissionCause>

@@ -27,7 +27,7 @@ const retryTimeoutMs = 90_000
  * A workload that edits pages through several clients, and verifies every response. Calls for one key never overlap, so exactly one
  * response is correct.
  */
-export class VerifiedClientLoad {
+export class SelfCheckingWorkload {
   /** The last acknowledged value of each key. */
   readonly expected = new Map<string, string>()
   readonly counts = new Map<string, ClientCallCounts>()

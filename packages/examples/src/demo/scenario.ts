@@ -38,7 +38,7 @@ export async function upgradeStores(service: StoreNetwork, log: Log, meanwhile?:
 }
 
 /** The outcome of a bad release: the one store that tried it and rolled back, and the reason. */
-export interface StoppedRelease {
+export interface BadReleaseOutcome {
   readonly peer: LocalPeer
   readonly reason: string
 }
@@ -48,7 +48,7 @@ export interface StoppedRelease {
  *
  * @throws Error unless exactly one store has tried the patch, and has rolled back
  */
-export async function releaseBadPatch(service: StoreNetwork, module: string): Promise<StoppedRelease> {
+export async function releaseBadPatch(service: StoreNetwork, module: string): Promise<BadReleaseOutcome> {
   const { network, gateway, stores, statuses } = service
   const version = (await gateway.status()).newest + 1
   await network.upgrade(gateway, { modules: [module], title: 'A bad patch', schedule: 'waves', stable: '1m' })

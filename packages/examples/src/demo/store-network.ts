@@ -7,7 +7,7 @@ import { messageOf, unlessAborted } from '@instar/core'
 import type { LocalNetwork, LocalPeer, LocalPeerStartOptions, PeerStatus } from '@instar/local-network'
 import { causalStore, gateway, store, type VersionVector } from '../store/contracts.js'
 import { Ring } from '../store/ring.js'
-import { type StoreClient, VerifiedClientLoad } from './checked-load.js'
+import { SelfCheckingWorkload, type StoreClient } from './checked-load.js'
 
 /** The timeout for each step of the demo. It is generous, because its only purpose is to end a run that hangs. */
 const stepTimeoutMs = 120_000
@@ -28,7 +28,7 @@ export class StoreNetwork {
   readonly gateway: LocalPeer
   /** The members of the ring, whether they run or not. */
   readonly stores: LocalPeer[] = []
-  readonly load: VerifiedClientLoad
+  readonly load: SelfCheckingWorkload
   /** Aborts at the first wrong response, or when the signal passed to the constructor aborts. */
   readonly signal: AbortSignal
   /** The latest status of each running peer. */
@@ -47,7 +47,7 @@ export class StoreNetwork {
     this.network = network
     this.signal = AbortSignal.any([signal, this.#failed.signal])
     this.gateway = network.addPeer('gate')
-    this.load = new VerifiedClientLoad(readDocs(), error => this.#failed.abort(error))
+    this.load = new SelfCheckingWorkload(readDocs(), error => this.#failed.abort(error))
   }
 
   /** Starts the gateway and the named stores, and waits until all know each other. */

@@ -4,7 +4,7 @@ import upgrade from './causal-store.ts'
 import type { Sibling, TimestampedValue } from './contracts.ts'
 import { network } from './network.specification.ts'
 import { Ring } from './ring.ts'
-import { survivors, toSibling } from './siblings.ts'
+import { listUnreplacedWrites, toSibling } from './siblings.ts'
 
 type Copies<T> = ReadonlyMap<string, T>
 
@@ -42,7 +42,7 @@ export default defineSpecification(upgrade, {
   shadows: {
     old: {
       keep: (next, { args: [, key, entry] }) =>
-        new Map(next).set(key, survivors([...(next.get(key) ?? []), toSibling(entry)])),
+        new Map(next).set(key, listUnreplacedWrites([...(next.get(key) ?? []), toSibling(entry)])),
       forget: (next, { args: [, key] }) => new Map([...next].filter(([each]) => each !== key)),
       startRepair: next => next
     },

@@ -3,7 +3,7 @@ import type { ObjectContext, ObjectOf, Shadowed } from '@instar/simulator-runtim
 import { causalStore, store, type Sibling, type TimestampedValue, type VersionVector } from './contracts.ts'
 import { majority, Replica, ringOf } from './replica.ts'
 import type { Ring } from './ring.ts'
-import { mergeVersionVectors, survivors, toSibling } from './siblings.ts'
+import { listUnreplacedWrites, mergeVersionVectors, toSibling } from './siblings.ts'
 import { Store } from './store.ts'
 
 /** Sends a write to the three stores that own the key, and returns when two of them have stored it. */
@@ -19,7 +19,7 @@ export async function readFromMajority(
 ): Promise<{ values: string[]; seen: VersionVector }> {
   const ring = ringOf(ctx, causalStore)
   const answers = await majority(ring.readersOf(key).map(id => ctx.peer(id, causalStore).siblings(ring.id, key)))
-  const siblings = survivors(answers.flat())
+  const siblings = listUnreplacedWrites(answers.flat())
   return { values: siblings.map(({ value }) => value), seen: mergeVersionVectors(siblings) }
 }
 
@@ -41,7 +41,7 @@ export class CausalStore extends Replica implements ObjectOf<typeof causalStore>
   }
 
   async merge(ringId: number, key: string, writes: Sibling[]): Promise<void> {
-    await this.ctx.state.put(key, survivors([...(await this.siblings(ringId, key)), ...writes]))
+    await this.ctx.state.put(key, listUnreplacedWrites([...(await this.siblings(ringId, key)), ...writes]))
   }
 
   async siblings(ringId: number, key: string): Promise<Sibling[]> {

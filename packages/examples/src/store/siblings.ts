@@ -10,7 +10,7 @@ export function toSibling({ value, time }: TimestampedValue): Sibling {
 }
 
 /** Returns the writes that no later write replaces, with the latest first. */
-export function survivors(writes: readonly Sibling[]): Sibling[] {
+export function listUnreplacedWrites(writes: readonly Sibling[]): Sibling[] {
   const kept: Sibling[] = []
   for (const write of writes.toSorted((a, b) => latestFirst(a, b) || compareNamedWritersFirst(a.writer, b.writer))) {
     if (!kept.some(later => replaces(later, write))) kept.push(write)

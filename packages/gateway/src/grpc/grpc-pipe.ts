@@ -1,6 +1,6 @@
 import type { ClientHttp2Session, ClientHttp2Stream, IncomingHttpHeaders, OutgoingHttpHeaders } from 'node:http2'
 import { CallError, messageOf } from '@instar/core'
-import { grpcStatusOf, loadHttp2Module, type GrpcStatus } from '@instar/simulator-runtime/codec'
+import { extractGrpcStatus, loadHttp2Module, type GrpcStatus } from '@instar/simulator-runtime/codec'
 import type { GrpcCall } from './grpc-call.js'
 import { splitRepeatedHeaders } from './status.js'
 
@@ -116,7 +116,7 @@ export class GrpcPipe {
 
   #finish(trailers: IncomingHttpHeaders, passed: OutgoingHttpHeaders): void {
     const { call, onStatus } = this.#init
-    const status = grpcStatusOf(trailers)
+    const status = extractGrpcStatus(trailers)
     if (status === 'DEADLINE_EXCEEDED' && call.remainingMs() < nearDeadlineMs) this.#countUnfinished()
     else if (status !== 'OK' || !this.#isCounted) onStatus(status)
     this.#isCounted = true

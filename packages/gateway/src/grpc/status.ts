@@ -1,7 +1,7 @@
 import type { IncomingHttpHeaders, OutgoingHttpHeaders } from 'node:http2'
 import { CallError } from '@instar/core'
 import type { CallOutcome } from '@instar/rpc'
-import { grpcStatusOf, toGrpcTrailers, type GrpcStatus } from '@instar/simulator-runtime/codec'
+import { extractGrpcStatus, toGrpcTrailers, type GrpcStatus } from '@instar/simulator-runtime/codec'
 import { classifyOutgoingCallError } from '@instar/simulator-runtime/host'
 import { findHeaderValue, neverForwardedHeaders } from '../http/headers.js'
 import { toProblemResponse, type HttpRejection } from '../http/problem.js'
@@ -49,7 +49,7 @@ export function classifyGrpcCallError(error: CallError | HttpRejection): CallOut
   const chosen = findHeaderValue(error.detail.http?.headers ?? [], 'grpc-status')
   return chosen === undefined
     ? classifyOutgoingCallError(error)
-    : classifyGrpcStatus(grpcStatusOf({ 'grpc-status': chosen }))
+    : classifyGrpcStatus(extractGrpcStatus({ 'grpc-status': chosen }))
 }
 
 /**

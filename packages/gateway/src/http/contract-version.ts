@@ -27,17 +27,17 @@ export function findRequestedVersion(
   { version, contract }: RequestHead
 ): number | undefined {
   if (contract === undefined) return version
-  if (version !== undefined) return resolveContractVersion(served, version)
+  if (version !== undefined) return resolveVersionServingSameContract(served, version)
   return indexContracts(served).versions.get(contract.id ?? '') ?? findByFingerprint(served, contract.fingerprint)
 }
 
 /** Returns the id of a served version's contract. */
-export function servedContractId(served: ServedVersionsSnapshot, version: number): string {
+export function getServedContractId(served: ServedVersionsSnapshot, version: number): string {
   return indexContracts(served).ids.get(version) ?? ''
 }
 
 /** Returns the version that currently serves the contract of `version`. The result changes when a patch is installed or rolled back. */
-export function resolveContractVersion(served: ServedVersionsSnapshot, version: number): number {
+export function resolveVersionServingSameContract(served: ServedVersionsSnapshot, version: number): number {
   const { ids, versions } = indexContracts(served)
   return versions.get(ids.get(version) ?? '') ?? version
 }
@@ -45,7 +45,7 @@ export function resolveContractVersion(served: ServedVersionsSnapshot, version: 
 function findByFingerprint(served: ServedVersionsSnapshot, fingerprint: string): number {
   const { facades, routes } = served
   const found = new Set(
-    filterByFingerprint(facades, fingerprint).map(each => resolveContractVersion(served, each.revision))
+    filterByFingerprint(facades, fingerprint).map(each => resolveVersionServingSameContract(served, each.revision))
   )
   const [only] = found
   if (only !== undefined && found.size === 1) return only

@@ -7,9 +7,9 @@ import type { ProgramGate, ProgramLease } from '@instar/program'
 import type { CallOutcome } from '@instar/rpc'
 import type { Logger } from 'pino'
 import { assertRequestInScope } from '../access/scope.js'
-import type { Rpc } from '../rpc/rpc.js'
+import type { PeerRpcService } from '../rpc/rpc.js'
 import type { AdmittedRequest } from './admitted-request.js'
-import { assertIntendedMethod, assertServiceIsClass } from './fetch-protocol.js'
+import { assertRouteMatchesCalledMethod, assertServiceIsClass } from './fetch-protocol.js'
 import type { ServedAssets } from './assets.js'
 import type { IdempotencyKeyStore } from './idempotency-key-store.js'
 import type { HttpLimits } from './limits.js'
@@ -17,7 +17,7 @@ import { HttpRejection } from './problem.js'
 import {
   createCallHeader,
   type RequestTarget,
-  resolveRunningTarget,
+  resolveTargetAtRunningVersion,
   routeRequest,
   type ServedVersionsSnapshot
 } from './route-request.js'
@@ -42,10 +42,12 @@ export interface DispatcherInit {
   /** Returns the reason why requests cannot reach the program, if the program lacks the listener's endpoint. */
   readonly whyNoEndpoint?: () => string | undefined
   readonly programGate: Pick<ProgramGate, 'enter' | 'opened'>
-  readonly rpc: Pick<Rpc, 'router' | 'subscribe'> & { readonly received: Pick<Rpc['received'], 'add'> }
+  readonly rpc: Pick<PeerRpcService, 'router' | 'subscribe'> & {
+    readonly received: Pick<PeerRpcService['received'], 'add'>
+  }
   readonly health: Pick<CallHealthMonitor, 'selectWindow' | 'recordResponse' | 'recordAbandonedCall'>
   /** Collects a program's successful read requests, which the next rehearsal replays. */
-  readonly sample?: { add(request: AdmittedRequest, read: SuccessfulRead): void } | undefined
+  readonly sample?: { add(request: AdmittedRequest, read: SuccessfulReadRequest): void } | undefined
   readonly refuseCommands: () => CallError | undefined
   /** The store of Idempotency-Keys. If it is absent, the peer ignores the Idempotency-Key header, and lets the program handle it. */
   readonly keys?: IdempotencyKeyStore
@@ -55,7 +57,7 @@ export interface DispatcherInit {
 }
 
 /** A read request that has succeeded: its route, revision and endpoint, and its payload if it has one. */
-export interface SuccessfulRead {
+export interface SuccessfulReadRequest {
   readonly route: string
   readonly revision: number
   /** The name of the program's endpoint. Undefined for the main endpoint. */
@@ -119,9 +121,9 @@ export function resolveRequestTarget(
     if (exchange.member !== undefined && endpoint === undefined) head = { ...head, version: exchange.member.version() }
     if (head.contract !== undefined) assertServiceIsClass(init.isProgram())
     const target =
-      endpoint === undefined ? routeRequest(head, served(), settings.version) : resolveRunningTarget(served())
+      endpoint === undefined ? routeRequest(head, served(), settings.version) : resolveTargetAtRunningVersion(served())
     assertProtocol(init, target, protocol)
-    if (head.contract !== undefined) assertIntendedMethod(head, target)
+    if (head.contract !== undefined) assertRouteMatchesCalledMethod(head, target)
     if (token !== undefined) assertRequestInScope(token, head, target, isWebSocket)
     return target
   } catch (thrown) {

@@ -9,8 +9,8 @@ import {
 import { assertTokenAllowsClass, safeVerbs, tokenAllowsMethod } from '../access/scope.js'
 import { ContractRoutes } from '../access/contract-routes.js'
 import { maybeServeAsset } from './assets.js'
-import { waitForNextBatch } from './batch.js'
-import { servedContractId } from './contract-version.js'
+import { waitForNextIoBatch } from './batch.js'
+import { getServedContractId } from './contract-version.js'
 import {
   createProgramNotRunningError,
   deliverWithRetries,
@@ -68,7 +68,7 @@ export class HttpDispatcher {
       (exchange.contentLength !== undefined || idempotentVerbs.has(verb) || queryVerbs.has(verb))
     )
       await exchange.read(this.#init.limits.repeatableBytesMax)
-    await waitForNextBatch()
+    await waitForNextIoBatch()
     await this.#send(exchange, undefined)
   }
 
@@ -189,7 +189,7 @@ export class HttpDispatcher {
     const args = extractMethodArguments(exchange.head, method, await exchange.readAll(limits.jsonBytesMax))
     const plain = createCallHeader(target, method.name, limits.callMs)
     const header = keyed?.session === undefined ? plain : { ...plain, ...keyed, seq: 1, doneBelow: 1 }
-    const contractId = exchange.head.contract && servedContractId(this.#init.served(), version)
+    const contractId = exchange.head.contract && getServedContractId(this.#init.served(), version)
     const response = await awaitHttpResponse(callHost(rpc.router, exchange, header, args), method, version, contractId)
     // The peer itself responds with status 422 if a translator (a program's simulation object) throws `Failed`. So that status does not
     // count as an error of the caller.

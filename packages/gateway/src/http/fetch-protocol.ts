@@ -41,7 +41,7 @@ export function assertServiceIsClass(isProgram: boolean): void {
  * `/notes/{id}` into `/notes/new`.
  * @throws CallError InvalidInput
  */
-export function assertIntendedMethod({ headers, path }: RequestHead, { method }: RequestTarget): void {
+export function assertRouteMatchesCalledMethod({ headers, path }: RequestHead, { method }: RequestTarget): void {
   if (method === undefined || headers['instar-method'] === encodeURIComponent(method.name)) return
   const message = `The path ${path.slice(0, 200)} belongs to the method ${method.name}: pass another path parameter.`
   throw new CallError('InvalidInput', { message })

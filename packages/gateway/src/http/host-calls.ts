@@ -43,7 +43,7 @@ export async function callHost(
     remainingMs: header.remainingMs
   }
   const { isForeign } = exchange
-  const result = callInEnvelope({ method: header.method, args, verb, headers, isForeign }, envelope =>
+  const result = callWithHttpEnvelope({ method: header.method, args, verb, headers, isForeign }, envelope =>
     router(exchange.caller, header, envelope, call)
   )
   return isForeign ? result.catch(rethrowCrossOriginError) : result
@@ -62,7 +62,7 @@ function rethrowCrossOriginError(thrown: unknown): never {
 }
 
 /** Wraps a call in an envelope with its HTTP verb and headers, sends it to a host with `pass`, and unwraps the result. @throws CallError */
-export async function callInEnvelope(
+export async function callWithHttpEnvelope(
   call: { method: string; args: readonly unknown[]; verb: string; headers: readonly string[]; isForeign?: boolean },
   pass: (envelope: Uint8Array) => Promise<Uint8Array>
 ): Promise<HostResult> {

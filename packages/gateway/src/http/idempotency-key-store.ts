@@ -1,6 +1,6 @@
 import { decodeValue, encodeValue } from '@instar/simulator-runtime/codec'
 import { InstarError } from '@instar/core'
-import { ReopeningDatabase } from '@instar/disk/level'
+import { AutoReopeningDatabase } from '@instar/disk/level'
 import type { BufferedResponse } from './problem.js'
 
 /** The stored record of one Idempotency-Key: the request's hash and, once it is known, the response. */
@@ -36,11 +36,11 @@ export class IdempotencyKeyStore {
   readonly #keysMax: number
   readonly #running: () => number
   readonly #nextSlots = new Map<string, number>()
-  readonly #db: ReopeningDatabase
+  readonly #db: AutoReopeningDatabase
   #history: RollbackRecord
   #savedHistory: RollbackRecord
 
-  private constructor(db: ReopeningDatabase, keysMax: number, running: () => number) {
+  private constructor(db: AutoReopeningDatabase, keysMax: number, running: () => number) {
     this.#running = running
     this.#db = db
     this.#keysMax = keysMax
@@ -58,7 +58,7 @@ export class IdempotencyKeyStore {
         'DataDirectoryDamaged',
         `${file} is damaged (${what}): restore the data directory from a backup, or delete ${path} to discard all Idempotency-Keys.`
       )
-    return new IdempotencyKeyStore(await ReopeningDatabase.open(path, damaged), keysMax, running)
+    return new IdempotencyKeyStore(await AutoReopeningDatabase.open(path, damaged), keysMax, running)
   }
 
   async get(caller: string, key: string): Promise<IdempotencyKeyRecord | undefined> {

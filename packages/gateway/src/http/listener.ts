@@ -10,7 +10,7 @@ import type { AdmittedRequest, AdmittedRequestInit } from './admitted-request.js
 import type { DispatcherInit } from './delivery.js'
 import { HttpDispatcher } from './dispatcher.js'
 import { toReconnectResponse } from './subscription-stream.js'
-import { SubscriptionStreams } from './subscription-streams.js'
+import { SubscriptionStreamManager } from './subscription-streams.js'
 import { AdmittedHttpExchange } from './exchange.js'
 import { HttpRejection, toProblemResponse, type BufferedResponse } from './problem.js'
 import { CallerQuota } from '../access/quota.js'
@@ -63,7 +63,7 @@ export class HttpListener {
   readonly #init: HttpListenerInit
   readonly #server: Server
   readonly #dispatcher: HttpDispatcher
-  readonly #streams: SubscriptionStreams
+  readonly #streams: SubscriptionStreamManager
   readonly #connections = new InFlightMap<Socket, Connection>()
   readonly #connectionLimiter: ServerConnectionLimiter
   readonly #unauthorizedLimiter: ServerConnectionLimiter
@@ -77,7 +77,7 @@ export class HttpListener {
     const { limits } = init
     this.#init = init
     this.#dispatcher = new HttpDispatcher(init)
-    this.#streams = new SubscriptionStreams(init)
+    this.#streams = new SubscriptionStreamManager(init)
     this.#requestQuota = new CallerQuota('open requests', limits.requestsMax)
     this.#memoryQuota = new CallerQuota('bodies in memory', limits.memoryBytesMax)
     const server = (this.#server = createServer({

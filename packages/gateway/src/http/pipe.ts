@@ -1,12 +1,12 @@
 import type { ClientRequest, IncomingMessage } from 'node:http'
 import type { Socket } from 'node:net'
 import { CallError, errorCodeOf } from '@instar/core'
-import { waitForNextBatch } from './batch.js'
+import { waitForNextIoBatch } from './batch.js'
 import type { AdmittedHttpExchange } from './exchange.js'
 import { findHeaderValue, neverForwardedHeaders, omitHeaders } from './headers.js'
 import type { HttpLimits } from './limits.js'
 import type { BufferedResponse } from './problem.js'
-import { copyIfInReadBuffer, freeSentChunk, type ProgramConnectionPool } from './program-connection-pool.js'
+import { copyChunkIfInSharedBuffer, freeSentChunk, type ProgramConnectionPool } from './program-connection-pool.js'
 
 export interface HttpPipeInit {
   readonly exchange: AdmittedHttpExchange
@@ -132,7 +132,7 @@ export class HttpPipe {
     }
     let bytes = 0
     upstreamResponse.on('data', (received: Buffer) => {
-      const chunk = copyIfInReadBuffer(received)
+      const chunk = copyChunkIfInSharedBuffer(received)
       bytes += chunk.byteLength
       if (bytes > (this.#init.keeping?.keptBytesMax ?? 0)) this.#storedChunks = undefined
       this.#storedChunks?.push(chunk)
@@ -155,7 +155,7 @@ export class HttpPipe {
         true
       )
     })
-    void waitForNextBatch().then(() => upstreamResponse.resume())
+    void waitForNextIoBatch().then(() => upstreamResponse.resume())
   }
 
   /**

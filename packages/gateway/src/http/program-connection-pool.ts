@@ -89,7 +89,7 @@ export class ProgramConnectionPool {
  * Copies a response chunk if it lies in the shared read buffer, which the next read overwrites. Node's parser already makes such a copy,
  * but does not guarantee it.
  */
-export function copyIfInReadBuffer(chunk: Buffer): Buffer {
+export function copyChunkIfInSharedBuffer(chunk: Buffer): Buffer {
   return chunk.buffer === readBuffer.buffer ? Buffer.from(chunk) : chunk
 }
 

@@ -53,7 +53,7 @@ export function routeRequest(
 }
 
 /** Returns a target at the running version, for a request that no contract describes. @throws CallError if the running version is not served */
-export function resolveRunningTarget(served: ServedVersionsSnapshot): RequestTarget {
+export function resolveTargetAtRunningVersion(served: ServedVersionsSnapshot): RequestTarget {
   return {
     ...resolveServedVersion(served, Math.max(served.running, 1)),
     contract: ContractRoutes.none,

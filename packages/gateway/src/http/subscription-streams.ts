@@ -4,7 +4,7 @@ import { encodeCallArguments } from '@instar/simulator-runtime/codec'
 import type { WatchedQuery } from '@instar/simulator-runtime/web'
 import type { CallerAuthenticator } from '../access/access.js'
 import type { WatchRequest } from '../rpc/watch/subscription.js'
-import { findRequestedVersion, resolveContractVersion, servedContractId } from './contract-version.js'
+import { findRequestedVersion, getServedContractId, resolveVersionServingSameContract } from './contract-version.js'
 import { deliverWithRetries, resolveRequestTarget, type DispatcherInit } from './delivery.js'
 import { SubscriptionStream } from './subscription-stream.js'
 import type { AdmittedHttpExchange } from './exchange.js'
@@ -20,7 +20,7 @@ const acceptsEvents = /^text\/event-stream\s*($|[,;])/i
 const tickMsMax = 1000
 
 /** Turns the server-sent event requests of one listener into subscriptions, and manages their open streams. */
-export class SubscriptionStreams {
+export class SubscriptionStreamManager {
   readonly #init: Init
   readonly #open = new Map<AdmittedHttpExchange, { readonly stream: SubscriptionStream; stalledBytes: number }>()
   /** Streams have a separate memory quota, so that they cannot starve commands. */
@@ -96,9 +96,9 @@ export class SubscriptionStreams {
       exchange,
       requests,
       version: at.version,
-      contractId: head.contract && servedContractId(served(), at.version),
+      contractId: head.contract && getServedContractId(served(), at.version),
       subscribe: (request, onReady) => rpc.subscribe(request, onReady),
-      follow: version => (isPinned ? version : resolveContractVersion(served(), version))
+      follow: version => (isPinned ? version : resolveVersionServingSameContract(served(), version))
     })
     const open = { stream, stalledBytes: 0 }
     const requestBytes = requests.reduce((sum, each) => sum + each.args.byteLength, exchange.body?.byteLength ?? 0)

@@ -23,7 +23,7 @@ export interface MemberEndpoint {
   readonly endpoint: string
 }
 
-export interface MemberAddressesInit {
+export interface MemberLoopbackListenersInit {
   /** The file that records all addresses that were ever assigned. */
   readonly path: string
   readonly network: string
@@ -54,13 +54,13 @@ const openFilesShare = 0.75
 const socketOptions = { allowHalfOpen: true, noDelay: true, pauseOnConnect: true }
 
 /** Listens at the loopback addresses through which the local program reaches other members. Its methods must not be called concurrently. */
-export class MemberAddresses {
-  readonly #init: MemberAddressesInit
+export class MemberLoopbackListeners {
+  readonly #init: MemberLoopbackListenersInit
   readonly #open = new Map<string, { readonly server: Server; readonly at: ListenAddress }>()
   #assigned: AssignedAddresses | undefined
   #claim: Server | undefined
 
-  constructor(init: MemberAddressesInit) {
+  constructor(init: MemberLoopbackListenersInit) {
     this.#init = init
   }
 

@@ -14,7 +14,7 @@ const connectionLabelSchema = z.object({
 export type ConnectionLabel = Readonly<z.infer<typeof connectionLabelSchema>>
 
 /** The kinds of endpoint that the peer proxies. */
-export type ProxiedKind = Exclude<Endpoint['kind'], 'direct' | 'udp'>
+export type ProxiedEndpointKind = Exclude<Endpoint['kind'], 'direct' | 'udp'>
 
 export function encodeConnectionLabel(label: ConnectionLabel): Uint8Array {
   return Buffer.from(JSON.stringify(label))

@@ -14,16 +14,16 @@ import {
   type RoutingTable
 } from '@instar/core'
 import { Tunnel, type FrameTransport, type TunnelSocket, type TunnelSocketHandler } from '@instar/rpc'
-import type { MemberProtocol, MemberServer } from '../member-connection.js'
-import { parseConnectionLabel, type ConnectionLabel, type ProxiedKind } from './connection-label.js'
+import type { MemberConnectionServer, MemberProtocolHandler } from '../member-connection.js'
+import { parseConnectionLabel, type ConnectionLabel, type ProxiedEndpointKind } from './connection-label.js'
 
-export interface IncomingConnectionsInit {
+export interface IncomingMemberConnectionsInit {
   readonly self: string
   readonly state: () => Readonly<PeerState>
   readonly routes: () => RoutingTable
   /** Returns the class in a member's certificate, or undefined if the peer is not admitted. */
   readonly classOf: (peer: string) => string | undefined
-  readonly protocolOf: (kind: ProxiedKind) => Promise<MemberProtocol>
+  readonly protocolOf: (kind: ProxiedEndpointKind) => Promise<MemberProtocolHandler>
 }
 
 /** How often the peer checks for open connections whose caller is no longer authorized. */
@@ -31,14 +31,14 @@ const checkEveryMs = 1000
 const retryAfterMs = 250
 
 /** Accepts the connections of other members' programs, and gives each to the server of its endpoint. */
-export class IncomingConnections {
-  readonly #init: IncomingConnectionsInit
+export class IncomingMemberConnections {
+  readonly #init: IncomingMemberConnectionsInit
   readonly #tunnels = new Map<Tunnel, { readonly peer: string; readonly sockets: Map<TunnelSocket, ConnectionLabel> }>()
-  readonly #servers = new Map<string, Promise<MemberServer>>()
+  readonly #servers = new Map<string, Promise<MemberConnectionServer>>()
   #checkTimer: NodeJS.Timeout | undefined
   #isStopping = false
 
-  constructor(init: IncomingConnectionsInit) {
+  constructor(init: IncomingMemberConnectionsInit) {
     this.#init = init
   }
 
@@ -74,7 +74,8 @@ export class IncomingConnections {
     if (endpoint instanceof CallError) throw endpoint
     const { name, kind } = endpoint
     const key = `${kind} ${name}`
-    const starting = this.#servers.get(key) ?? this.#init.protocolOf(kind as ProxiedKind).then(each => each.serve(name))
+    const starting =
+      this.#servers.get(key) ?? this.#init.protocolOf(kind as ProxiedEndpointKind).then(each => each.serve(name))
     this.#servers.set(key, starting)
     const server = await starting
     return socket => {

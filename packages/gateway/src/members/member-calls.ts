@@ -20,26 +20,26 @@ import {
 import { withDiskErrors, type DataPaths } from '@instar/disk'
 import type { CallHealthMonitor } from '@instar/driver'
 import type { Overlay } from '@instar/network'
-import { hasPrivateNetwork, membersFileName, type MemberSource, type ProgramMember } from '@instar/program'
+import { hasPrivateNetwork, type MemberListProvider, membersFileName, type ProgramMember } from '@instar/program'
 import { resetSocket } from '@instar/program/sockets'
 import { createTransportPair, Libp2pTransport, tunnelProtocol, type FrameTransport } from '@instar/rpc'
 import pLimit from 'p-limit'
 import type { Logger } from 'pino'
 import type { ListenAddress } from '../http/listen-address.js'
 import type { AdmittedMember } from '../member-watch.js'
-import { MemberAddresses, type MemberEndpoint } from './addresses.js'
-import { IncomingConnections, type IncomingConnectionsInit } from './incoming.js'
-import { encodeConnectionLabel, type ProxiedKind } from './connection-label.js'
-import { OutgoingConnections, type MemberDestination } from './outgoing.js'
+import { type MemberEndpoint, MemberLoopbackListeners } from './addresses.js'
+import { IncomingMemberConnections, type IncomingMemberConnectionsInit } from './incoming.js'
+import { encodeConnectionLabel, type ProxiedEndpointKind } from './connection-label.js'
+import { OutgoingMemberConnections, type MemberDestination } from './outgoing.js'
 
-export interface MemberCallsInit extends Omit<IncomingConnectionsInit, 'self'> {
+export interface MemberCallProxyInit extends Omit<IncomingMemberConnectionsInit, 'self'> {
   readonly network: string
   readonly paths: Pick<DataPaths, 'members' | 'memberAddresses'>
   readonly overlay: Pick<Overlay, 'peerId' | 'openStream' | 'handle' | 'privacy'>
   /** Returns the admitted members. Call `membersChanged` when the result changes. */
   readonly members: () => readonly AdmittedMember[]
   readonly health: Pick<CallHealthMonitor, 'recordOutgoingCalls'>
-  /** Runs when the error in `MemberCalls.problem` has changed. */
+  /** Runs when the error in `MemberCallProxy.problem` has changed. */
   readonly onChange: () => void
   readonly log: Pick<Logger, 'warn'>
 }
@@ -52,14 +52,14 @@ const retryMs = 5000
 const tunnelsPerConnectionMax = 4
 
 /** Proxies the incoming and outgoing calls between the programs of members. */
-export class MemberCalls implements MemberSource {
+export class MemberCallProxy implements MemberListProvider {
   readonly folder: string
   /** The current error, if any, that prevents the peer from opening a member's loopback address or from writing the members file. */
   problem: string | undefined
-  readonly #init: MemberCallsInit
-  readonly #addresses: MemberAddresses
-  readonly #incoming: IncomingConnections
-  readonly #outgoing: OutgoingConnections
+  readonly #init: MemberCallProxyInit
+  readonly #addresses: MemberLoopbackListeners
+  readonly #incoming: IncomingMemberConnections
+  readonly #outgoing: OutgoingMemberConnections
   readonly #serialize = pLimit(1)
   /** The version that this peer has started last. The program of that version makes the outgoing calls. */
   #version: number | undefined
@@ -68,13 +68,13 @@ export class MemberCalls implements MemberSource {
   #writtenText: string | undefined
   #retry: NodeJS.Timeout | undefined
 
-  constructor(init: MemberCallsInit) {
+  constructor(init: MemberCallProxyInit) {
     const { paths, overlay, network, log, protocolOf } = init
     this.#init = init
     this.folder = paths.members
-    this.#incoming = new IncomingConnections({ ...init, self: overlay.peerId })
-    this.#outgoing = new OutgoingConnections({ dial: peer => this.#dial(peer), protocolOf })
-    this.#addresses = new MemberAddresses({
+    this.#incoming = new IncomingMemberConnections({ ...init, self: overlay.peerId })
+    this.#outgoing = new OutgoingMemberConnections({ dial: peer => this.#dial(peer), protocolOf })
+    this.#addresses = new MemberLoopbackListeners({
       path: paths.memberAddresses,
       network,
       self: overlay.peerId,
@@ -243,7 +243,7 @@ export class MemberCalls implements MemberSource {
     }
     const label = encodeConnectionLabel({ endpoint, className, contractId })
     const { isReachable } = to.member
-    this.#outgoing.connect(socket, { peer, kind: kind as ProxiedKind, label, isReachable, onOutcome })
+    this.#outgoing.connect(socket, { peer, kind: kind as ProxiedEndpointKind, label, isReachable, onOutcome })
   }
 
   async #dial(peer: string): Promise<FrameTransport> {

@@ -3,19 +3,19 @@ import { CallError, messageOf, shortenPeerId } from '@instar/core'
 import { joinSockets, resetSocket } from '@instar/program/sockets'
 import { Tunnel, TunnelSocket, type FrameTransport } from '@instar/rpc'
 import { limitConnections } from '../http/connection-limiter.js'
-import type { MemberProtocol } from '../member-connection.js'
-import type { ProxiedKind } from './connection-label.js'
+import type { MemberProtocolHandler } from '../member-connection.js'
+import type { ProxiedEndpointKind } from './connection-label.js'
 
-export interface OutgoingConnectionsInit {
+export interface OutgoingMemberConnectionsInit {
   /** Opens a stream to a member, which may be this peer. */
   readonly dial: (peer: string) => Promise<FrameTransport>
-  readonly protocolOf: (kind: ProxiedKind) => Promise<MemberProtocol>
+  readonly protocolOf: (kind: ProxiedEndpointKind) => Promise<MemberProtocolHandler>
 }
 
 /** The target of a connection that the local program has opened to a member. */
 export interface MemberDestination {
   readonly peer: string
-  readonly kind: ProxiedKind
+  readonly kind: ProxiedEndpointKind
   readonly label: Uint8Array
   /** False if the member is known to be silent: it has announced its stop, or a search of the network has not found it. */
   readonly isReachable: boolean
@@ -38,8 +38,8 @@ interface MemberLink {
 }
 
 /** Forwards the connections of this peer's program to members as raw bytes. Only the receiving peer parses the protocol. */
-export class OutgoingConnections {
-  readonly #init: OutgoingConnectionsInit
+export class OutgoingMemberConnections {
+  readonly #init: OutgoingMemberConnectionsInit
   readonly #links = new Map<string, MemberLink>()
   readonly #sockets = new Set<Socket>()
   /** This server never listens. It only collects the connections of all addresses, so that one connection limit applies to them. */
@@ -47,7 +47,7 @@ export class OutgoingConnections {
   readonly #connectionLimiter = limitConnections(this.#limitServer, connectionsMax, resetSocket)
   #isStopped = false
 
-  constructor(init: OutgoingConnectionsInit) {
+  constructor(init: OutgoingMemberConnectionsInit) {
     this.#init = init
   }
 

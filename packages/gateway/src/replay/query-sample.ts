@@ -10,7 +10,7 @@ import { findHeaderValue, omitHeaders } from '../http/headers.js'
 import { toProblemResponse } from '../http/problem.js'
 import { toJsonText } from '../http/reply.js'
 import { createCallHeader } from '../http/route-request.js'
-import { sampleAgeMsMax, sampledRoutesMax, sampleRefreshMs } from './read-sample.js'
+import { sampleAgeMsMax, sampledRoutesMax, sampleRefreshIntervalMs } from './read-sample.js'
 import { credentialHeaderPattern, replayHostCallTimeoutMs } from './recorded-read.js'
 
 /**
@@ -22,7 +22,7 @@ const argumentBytesMax = 16 * 1024
 const noBytes = Buffer.alloc(0)
 
 /** Keeps the newest successful queries for up to 200 methods. For each method, it keeps up to four different calls. */
-export class QuerySample {
+export class RecentQuerySampler {
   readonly #methods = new RouteTable<RecordedQuery[]>(sampledRoutesMax)
   readonly #now: () => number
   #onFirst: (() => void) | undefined
@@ -46,7 +46,7 @@ export class QuerySample {
     const sampled = this.#methods.use(`${method}/${revision}`, () => [])
     const replaced = sampled.find(each => each.isSameCall(header, body)) ?? sampled[callsPerMethodMax - 1]
     const atMs = this.#now()
-    if (replaced !== undefined && atMs - replaced.atMs < sampleRefreshMs) return
+    if (replaced !== undefined && atMs - replaced.atMs < sampleRefreshIntervalMs) return
     if (replaced !== undefined) sampled.splice(sampled.indexOf(replaced), 1)
     const hasHeaders = isHttpCaller(header.caller) && facades.some(each => each.usesHeaders)
     sampled.unshift(new RecordedQuery(header, body, atMs, hasHeaders))

@@ -3,7 +3,7 @@
 import type { IncomingHttpHeaders } from 'node:http'
 import { RouteTable, type SampledRead } from '@instar/driver'
 import type { AdmittedRequest } from '../http/admitted-request.js'
-import type { SuccessfulRead } from '../http/delivery.js'
+import type { SuccessfulReadRequest } from '../http/delivery.js'
 import { neverForwardedHeaders } from '../http/headers.js'
 import { credentialHeaderPattern, RecordedRead } from './recorded-read.js'
 
@@ -16,7 +16,7 @@ interface SampleEntry {
 export const sampledRoutesMax = 200
 const callersPerRouteMax = 2
 /** A newer request replaces a sampled one only after this time, so that sampling stays cheap on a busy route. */
-export const sampleRefreshMs = 1000
+export const sampleRefreshIntervalMs = 1000
 export const sampleAgeMsMax = 7 * 86_400_000
 
 /**
@@ -43,7 +43,7 @@ const unsampledHeaders = new Set([
 ])
 
 /** Keeps the newest successful read requests for up to 200 routes. For each route, it keeps the requests of up to two callers. */
-export class ReadSample {
+export class RecentReadSampler {
   readonly #routes = new RouteTable<SampleEntry[]>(sampledRoutesMax)
   readonly #now: () => number
 
@@ -53,14 +53,14 @@ export class ReadSample {
   }
 
   /** Records a read that has succeeded. Ignores static assets and logout URLs. */
-  add(request: AdmittedRequest, successfulRead: SuccessfulRead): void {
+  add(request: AdmittedRequest, successfulRead: SuccessfulReadRequest): void {
     const { verb, url, path, headers } = request.head
     if (assetPath.test(path) || assetDestination.test(headers['sec-fetch-dest'] ?? '') || logoutUrl.test(url)) return
     const entries = this.#routes.use(successfulRead.route, createList)
     const credentials = request.caller + joinCredentialHeaders(headers)
     const replaced = entries.find(each => each.credentials === credentials) ?? entries[callersPerRouteMax - 1]
     const atMs = this.#now()
-    if (replaced !== undefined && atMs - replaced.atMs < sampleRefreshMs) return
+    if (replaced !== undefined && atMs - replaced.atMs < sampleRefreshIntervalMs) return
     if (replaced !== undefined) entries.splice(entries.indexOf(replaced), 1)
     const { caller } = request
     const sent = request.buildForwardedHeaders(selectDroppedHeaders(headers.authorization ?? url))

@@ -6,9 +6,9 @@ import { type IsolatedHost, type ReadAnswer, type ReplayTarget, type SampledRead
 import { httpStatusByGrpcStatus } from '@instar/simulator-runtime/codec'
 import { callGrpcUnary, startGrpcSession } from '@instar/simulator-runtime/host'
 import { ContractRoutes, type RoutedMethod } from '../access/contract-routes.js'
-import type { SuccessfulRead } from '../http/delivery.js'
+import type { SuccessfulReadRequest } from '../http/delivery.js'
 import { bodyHeaders, findHeaderValue, omitHeaders } from '../http/headers.js'
-import { awaitHttpResponse, callInEnvelope, extractMethodArguments } from '../http/host-calls.js'
+import { awaitHttpResponse, callWithHttpEnvelope, extractMethodArguments } from '../http/host-calls.js'
 import { toProblemResponse } from '../http/problem.js'
 import { parseRequestHead } from '../http/request-head.js'
 import { createCallHeader } from '../http/route-request.js'
@@ -16,7 +16,7 @@ import { createCallHeader } from '../http/route-request.js'
 /** Matches the lower-case names of the headers in which services expect credentials. */
 export const credentialHeaderPattern = /cookie|auth(?!ority)|token|session|key/
 
-interface RecordedRequest extends SuccessfulRead {
+interface RecordedRequest extends SuccessfulReadRequest {
   readonly caller: string
   /** A key that is equal for all reads of one user. */
   readonly credentials: string
@@ -163,7 +163,7 @@ async function sendToTranslator(
   const { className } = host.facades.find(each => each.revision === revision) ?? host.plan
   const header = createCallHeader({ version: revision, className }, method.name, replayHostCallTimeoutMs)
   const call = (verb: string, args: readonly unknown[]) =>
-    callInEnvelope(
+    callWithHttpEnvelope(
       { method: method.name, args, verb, headers: omitHeaders(read.headers, droppedTranslatorHeaders) },
       envelope => host.call({ ...header, revision, caller }, envelope, signal)
     )

@@ -17,7 +17,7 @@ import {
   type RpcCall,
   type RpcCallerInit
 } from '@instar/rpc'
-import { committedMethodName, openSession, openSessionMethodName } from '@instar/simulator-runtime/codec'
+import { commitCheckMethodName, openSession, openSessionMethodName } from '@instar/simulator-runtime/codec'
 import { type OutgoingCall } from '@instar/simulator-runtime/host'
 import type { Subscribe } from './watch/subscription.js'
 import { ChannelSubscriptions } from './channel-subscriptions.js'
@@ -84,7 +84,7 @@ export class OutgoingRpc {
    */
   async call({ peer, request, contractId, ...call }: OutgoingRpcCall): Promise<Uint8Array> {
     const isQueued =
-      request !== undefined || call.method === openSessionMethodName || call.method === committedMethodName
+      request !== undefined || call.method === openSessionMethodName || call.method === commitCheckMethodName
     // If this peer's service makes the call, add this peer to the call's trail of visited peers. An operator's call starts here and has no
     // trail.
     const trail = call.hops === 0 ? call.trail : `${call.trail} at ${shortenPeerId(this.#init.self)}`

@@ -1,4 +1,5 @@
 import {
+  addRetryHintIfImplementationError,
   type CallerIdentity,
   CallError,
   type CallErrorDetail,
@@ -7,12 +8,11 @@ import {
   type RoutingTable,
   toCallError,
   type Token,
-  toProvisionalError,
   type VersionRoute
 } from '@instar/core'
-import type { CallPort } from '@instar/driver'
+import type { ServiceCallTarget } from '@instar/driver'
 import type { CallHeader, Cancellation } from '@instar/rpc'
-import { committedMethodName, contractMethodName, encodeValue } from '@instar/simulator-runtime/codec'
+import { commitCheckMethodName, contractMethodName, encodeValue } from '@instar/simulator-runtime/codec'
 import type { FacadeDescription } from '@instar/simulator-runtime/host'
 import { hopsMax, type CallStatistics } from './call-statistics.js'
 import { assertCallInScope } from '../access/scope.js'
@@ -20,7 +20,7 @@ import { assertCallInScope } from '../access/scope.js'
 export interface RouterInit {
   /** Returns the routing table for all versions. Runs on every call, so it must be fast. */
   readonly routes: () => RoutingTable
-  readonly host: Pick<CallPort, 'call'>
+  readonly host: Pick<ServiceCallTarget, 'call'>
   /** Returns the description of the methods of a revision (contract version). The router needs it to check a token's scope. */
   readonly facadeOf?: (revision: number) => FacadeDescription | undefined
   /** Receives the outcome of every call, even if the router has refused the call. */
@@ -77,7 +77,7 @@ export function createRouter(init: RouterInit): Router {
     const isFromObject = (header.hops ?? 0) > 0
     // The built-in method `$committed` checks whether committed code serves a version. Send a trivial call through the host first, so that
     // the response waits until any running switch has ended.
-    const asksIfCommitted = isFromObject && header.method === committedMethodName
+    const asksIfCommitted = isFromObject && header.method === commitCheckMethodName
     const method = asksIfCommitted ? contractMethodName : header.method
     try {
       // The caller named in the header can be forged. Replace it with the connection's authenticated identity.
@@ -91,7 +91,7 @@ export function createRouter(init: RouterInit): Router {
       // Check again whether the route is provisional (other code may serve this version soon), because a switch may have begun since the
       // call arrived.
       const mayEnd = isFromObject && (routing.isProvisional ?? isProvisional(version))
-      throw recordFailure(caller, header, mayEnd ? toProvisionalError(error) : error)
+      throw recordFailure(caller, header, mayEnd ? addRetryHintIfImplementationError(error) : error)
     }
   }
 }

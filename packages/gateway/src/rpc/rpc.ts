@@ -22,7 +22,7 @@ import type { Stream } from '@libp2p/interface'
 import type { Logger } from 'pino'
 import type { CallerAuthenticator } from '../access/access.js'
 import type { Subscribe } from './watch/subscription.js'
-import { Subscriptions, type SubscriptionsInit } from './watch/subscriptions.js'
+import { SubscriptionManager, type SubscriptionManagerInit } from './watch/subscriptions.js'
 import { CallStatistics, type CallStatisticsInit } from './call-statistics.js'
 import { ChannelSubscriptions, isSubscriptionMethod } from './channel-subscriptions.js'
 import { OutgoingRpc, type OutgoingRpcCall, type OutgoingRpcInit } from './outgoing.js'
@@ -34,9 +34,9 @@ import { createRouter, type Router, type RouterInit } from './router.js'
  */
 export type HelloFilter = (own: RpcHello, peer: string, theirs: RpcHello | undefined) => RpcHello | undefined
 
-export interface RpcInit
+export interface PeerRpcServiceInit
   extends
-    Omit<RouterInit & SubscriptionsInit, 'record'>,
+    Omit<RouterInit & SubscriptionManagerInit, 'record'>,
     Omit<OutgoingRpcInit, 'self' | 'pool' | 'router' | 'subscribe'>,
     Pick<CallStatisticsInit, 'onUse'> {
   readonly overlay: Pick<Overlay, 'peerId' | 'openStream' | 'handle'>
@@ -63,14 +63,14 @@ const channelsMax = 4096
 const helloDebounceMs = 100
 
 /** Sends and receives calls. Two peers use one stream for the calls in both directions. */
-export class Rpc {
+export class PeerRpcService {
   readonly received: CallStatistics
   /** Handles a call that did not arrive over a libp2p stream, such as an HTTP call. */
   readonly router: Router
-  readonly subscriptions: Subscriptions
+  readonly subscriptions: SubscriptionManager
   readonly subscribe: Subscribe
   readonly counters: Readonly<RetryCounters>
-  readonly #init: RpcInit
+  readonly #init: PeerRpcServiceInit
   readonly #quotas: CallerQuotas
   readonly #pool: ChannelPool
   readonly #outgoing: OutgoingRpc
@@ -79,7 +79,7 @@ export class Rpc {
   #helloTimer: NodeJS.Timeout | undefined
   #sentHello = ''
 
-  constructor(init: RpcInit) {
+  constructor(init: PeerRpcServiceInit) {
     this.#init = init
     const { overlay } = init
     this.#quotas = new CallerQuotas({
@@ -93,7 +93,7 @@ export class Rpc {
       wallMs: () => Date.now()
     })
     this.router = createRouter({ ...init, record: this.received })
-    this.subscriptions = new Subscriptions({ ...init, record: this.received })
+    this.subscriptions = new SubscriptionManager({ ...init, record: this.received })
     this.subscribe = this.subscriptions.subscribe
     this.#pool = new ChannelPool({
       open: async (peer, signal) =>

@@ -2,7 +2,7 @@ import type { RequestListener } from 'node:http'
 import { connect, type AddressInfo } from 'node:net'
 import { text } from 'node:stream/consumers'
 import { expect, test } from 'vitest'
-import { ReadSample } from '../../src/replay/read-sample.js'
+import { RecentReadSampler } from '../../src/replay/read-sample.js'
 import { startListener } from '../http-listener.js'
 
 const program: RequestListener = (request, response) => {
@@ -16,7 +16,7 @@ test.for([
   ['REPORT', '<query/>', { 'transfer-encoding': 'chunked' }],
   ['QUERY', 'a=1', {}]
 ] as const)('a replay repeats %s with its headers and the body "%s"', async ([verb, body, headers], { signal }) => {
-  const sample = new ReadSample(() => 0)
+  const sample = new RecentReadSampler(() => 0)
   const { ask, server } = await startListener({ program, sample })
   await ask(`${verb} /calendar`, { depth: '1', ...headers }, body)
   const target = { connect: () => Promise.resolve(connect((server.address() as AddressInfo).port, '127.0.0.1')) }
@@ -25,7 +25,7 @@ test.for([
 })
 
 test('the sample has no write, and no body above 16 KiB', async () => {
-  const sample = new ReadSample(() => 0)
+  const sample = new RecentReadSampler(() => 0)
   const { ask } = await startListener({ program, sample })
   for (const verb of ['POST', 'PROPPATCH', 'PUT']) await ask(`${verb} /calendar`, {}, 'a')
   await ask('REPORT /small', {}, 'a'.repeat(16_384))

@@ -7,7 +7,7 @@ import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { expect, onTestFinished, test } from 'vitest'
 import { needs } from '../../../../test/fixtures/needs.js'
-import { MemberAddresses } from '../../src/members/addresses.js'
+import { MemberLoopbackListeners } from '../../src/members/addresses.js'
 import { parseListenAddress } from '../../src/http/listen-address.js'
 
 /** Returns a function that starts a peer of one network on this machine. Each address answers with its peer and its target. */
@@ -15,7 +15,7 @@ function createMachine(network: string = randomUUID(), hasManyHosts = true) {
   const folder = mkdtempSync(join(tmpdir(), 'instar-addresses-'))
   onTestFinished(() => rmSync(folder, { recursive: true }))
   return (self: string, openFilesMax = Infinity) => {
-    const addresses = new MemberAddresses({
+    const addresses = new MemberLoopbackListeners({
       path: join(folder, self),
       network,
       self,

@@ -1,6 +1,6 @@
 import {
   findCalledContractId,
-  findLineage,
+  findClassLineage,
   type PeerState,
   type Phase,
   type Program,
@@ -16,7 +16,7 @@ import {
   createVersionLog as versionsOf
 } from '../../../core/test/descriptors.js'
 import type { MemberConnection } from '../../src/member-connection.js'
-import { IncomingConnections } from '../../src/members/incoming.js'
+import { IncomingMemberConnections } from '../../src/members/incoming.js'
 import { encodeConnectionLabel } from '../../src/members/connection-label.js'
 import { Simulation } from '../../../core/test/simulation.js'
 
@@ -39,12 +39,12 @@ function createReceiver(over: Partial<PeerState> = {}, second = 'notYet') {
     { version: 2, state: second }
   ]
   const accepted: MemberConnection[] = []
-  const incoming = new IncomingConnections({
+  const incoming = new IncomingMemberConnections({
     self: 'self',
     state: () => ({
       ...blank,
       log,
-      lineage: findLineage(log, 'Counter1'),
+      lineage: findClassLineage(log, 'Counter1'),
       running: 1,
       versions: versions as never,
       ...over

@@ -4,7 +4,7 @@ import { Failed, type ObjectContext } from '@instar/simulator-runtime'
 import { encodeValue } from '@instar/simulator-runtime/codec'
 import { expect, it } from 'vitest'
 import { createCallHeader } from '../../src/http/route-request.js'
-import { QuerySample } from '../../src/replay/query-sample.js'
+import { RecentQuerySampler } from '../../src/replay/query-sample.js'
 import { startWebClass } from '../web-class.js'
 
 type Page = (ctx: ObjectContext) => unknown
@@ -27,7 +27,7 @@ async function replay(running: Page, next: Page, credential = 'cookie') {
   const [before, after] = [await startWebClass(running), await startWebClass(next)]
   const toTarget = (host: typeof before) =>
     ({ host: { ...host, plan: { object: { revision: 1 } } } }) as unknown as ReplayTarget
-  const sample = new QuerySample(
+  const sample = new RecentQuerySampler(
     () => 0,
     () => undefined
   )

@@ -2,7 +2,7 @@ import type { HostCallHeader } from '@instar/driver'
 import { encodeValue } from '@instar/simulator-runtime/codec'
 import type { FacadeDescription } from '@instar/simulator-runtime/host'
 import { expect, it } from 'vitest'
-import { QuerySample } from '../../src/replay/query-sample.js'
+import { RecentQuerySampler } from '../../src/replay/query-sample.js'
 
 const facade: FacadeDescription = {
   revision: 1,
@@ -19,7 +19,7 @@ const facade: FacadeDescription = {
 
 function start() {
   const world = { nowMs: 0, notices: 0 }
-  const sample = new QuerySample(
+  const sample = new RecentQuerySampler(
     () => world.nowMs,
     () => world.notices++
   )

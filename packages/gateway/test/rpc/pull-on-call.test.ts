@@ -3,7 +3,7 @@ import { pino } from 'pino'
 import { afterEach, expect, test } from 'vitest'
 import { makeNetwork } from '../../../network/test/authors.js'
 import { startPeer, stopPeers, until, type TestPeer } from '../../../network/test/peers.js'
-import { Rpc } from '../../src/rpc/rpc.js'
+import { PeerRpcService } from '../../src/rpc/rpc.js'
 
 const pulls: { readonly at: string; readonly from: string; readonly done: Promise<void> }[] = []
 const ended: (() => Promise<void>)[] = []
@@ -13,7 +13,7 @@ afterEach(async () => {
 })
 
 /** Starts a peer that serves every version that it trusts. It answers each call with the call's version number. */
-async function startRpc(peer: TestPeer, network: string): Promise<Rpc> {
+async function startRpc(peer: TestPeer, network: string): Promise<PeerRpcService> {
   const log = pino({ level: 'silent' })
   const routes = (): RoutingTable => {
     const { version: newest } = peer.trust.newest()
@@ -30,7 +30,7 @@ async function startRpc(peer: TestPeer, network: string): Promise<Rpc> {
       newest
     }
   }
-  const rpc = new Rpc({
+  const rpc = new PeerRpcService({
     access: { createChannelGuard: caller => () => ({ caller, kind: 'member' }) },
     versionLog: () => [],
     overlay: peer.overlay,

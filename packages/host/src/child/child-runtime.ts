@@ -6,12 +6,12 @@ import {
   createDamagedStateFileError,
   HostRuntime,
   type HostRuntimeInit,
-  type StateOpenProgress
+  type HostStartupProgress
 } from '@instar/simulator-runtime/host'
 import { readLevelManifest } from '@instar/disk/level'
 import {
   debugCallTimeoutMs,
-  moduleKey,
+  toModuleKey,
   type HostEvents,
   type HostLoadRequest,
   type SwitchStageReport
@@ -42,12 +42,12 @@ export function buildRuntimeOptions(
     peer,
     stateDirectory,
     load: async (ref: CodeRef): Promise<unknown> => {
-      const path = modules[moduleKey(ref)]
-      if (path === undefined) throw new Error(`the peer gave no path for the module ${moduleKey(ref)}`)
+      const path = modules[toModuleKey(ref)]
+      if (path === undefined) throw new Error(`the peer gave no path for the module ${toModuleKey(ref)}`)
       return ((await import(pathToFileURL(path).href)) as { default?: unknown }).default
     },
     random: Math.random,
-    onProgress: (progress: StateOpenProgress) => {
+    onProgress: (progress: HostStartupProgress) => {
       const { stage } = progress
       if (!isDue(stage === 'opened' ? stage : `${stage} ${progress.to}`)) return
       onStage({ stage, detail: stage === 'opened' ? {} : { transform: progress } })

@@ -5,7 +5,7 @@ import {
   invariant,
   isHttpCaller,
   messageOf,
-  type OldState,
+  type OldStateBackup,
   omitUndefined,
   parseTraceparent,
   type StateMeta
@@ -24,7 +24,7 @@ import {
   TransformRehearsal
 } from '@instar/simulator-runtime/host'
 import { serveEnvelopedCall } from '../protocol/envelope.js'
-import { createRedactor, killHostAndHelpers, type Redact } from '@instar/sandbox'
+import { createRedactor, killHostAndHelpers, type Redactor } from '@instar/sandbox'
 import {
   buildRuntimeOptions,
   createHostRuntime,
@@ -63,7 +63,7 @@ let simulationFailed: SimulationObjectFailure | undefined
 let commands = 0
 let closeDebugger: (() => void) | undefined
 /** Removes configuration values from text. Undefined if the operator has set no values. */
-let redact: Redact | undefined
+let redact: Redactor | undefined
 
 const crashExitCode = 70
 
@@ -260,7 +260,7 @@ async function close(): Promise<void> {
   runtime = undefined
 }
 
-async function keepStates(stay: readonly number[] | 'all'): Promise<readonly OldState[] | undefined> {
+async function keepStates(stay: readonly number[] | 'all'): Promise<readonly OldStateBackup[] | undefined> {
   try {
     return await runtime?.keepStates(stay)
   } catch (thrown) {

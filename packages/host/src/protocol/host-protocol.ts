@@ -1,4 +1,4 @@
-import type { DataCountRequest, ErrorDetail, HostPlan, OldState, StateMeta, SwitchStage } from '@instar/core'
+import type { DataCountRequest, ErrorDetail, HostPlan, OldStateBackup, StateMeta, SwitchStage } from '@instar/core'
 import type { ChannelLimits } from '@instar/rpc'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import type {
@@ -15,7 +15,7 @@ import type {
   InPlaceSwitchResult,
   OutboxStats,
   QueuedCall,
-  QueuedCallQuery,
+  QueuedCallListOptions,
   QueuedCallSelection,
   SimulationObjectFailure,
   StateCopyProgress,
@@ -73,7 +73,7 @@ export interface HostRequests {
    * Deletes the old states (backups from before earlier upgrades), except those whose `generation` id is listed. Returns the remaining old
    * states. Returns undefined if no state is open or the deletion failed.
    */
-  keepStates: Request<readonly number[] | 'all', readonly OldState[] | undefined>
+  keepStates: Request<readonly number[] | 'all', readonly OldStateBackup[] | undefined>
   /** Replaces the list that `ctx.members` returns. The argument comes from `encodeMembers`. The state need not be open. */
   setMembers: Request<string, void>
   /** Stops tracking the given runs of watched queries. The host then no longer reports when their results become stale. */
@@ -82,9 +82,9 @@ export interface HostRequests {
   takeDueTimers: Request<Parameters<TimerControl['takeDue']>, DueTimers>
   listTimers: Request<number, readonly TimerInfo[]>
   clearTimers: Request<TimerSelection, number>
-  listOutbox: Request<QueuedCallQuery, readonly QueuedCall[]>
+  listOutbox: Request<QueuedCallListOptions, readonly QueuedCall[]>
   clearOutbox: Request<QueuedCallSelection, readonly QueuedCall[]>
-  listDeadLetters: Request<QueuedCallQuery, readonly DeadLetter[]>
+  listDeadLetters: Request<QueuedCallListOptions, readonly DeadLetter[]>
   retryDeadLetters: Request<DeadLetterRetryRequest, DeadLetterRetryResult>
   dropDeadLetters: Request<DeadLetterSelection, readonly DeadLetter[]>
   stats: Request<void, HostMetrics>
@@ -119,7 +119,7 @@ export interface HostEvents {
 
 export interface HostLoadRequest extends Pick<HostRuntimeInit, 'plan' | 'network' | 'peer' | 'stateDirectory'> {
   readonly config: ConfigValues
-  /** The path of each module. The key is the result of {@link moduleKey}. */
+  /** The path of each module. The key is the result of {@link toModuleKey}. */
   readonly modules: Readonly<Record<string, string>>
   /**
    * Whether this host is a rehearsal, and of which kind:
@@ -199,7 +199,7 @@ export const hostChannelLimits: Partial<ChannelLimits> = Object.freeze({
   stallMs: 0
 })
 
-export function moduleKey(ref: { readonly bundle: string; readonly entry: string }): string {
+export function toModuleKey(ref: { readonly bundle: string; readonly entry: string }): string {
   return `${ref.bundle}/${ref.entry}`
 }
 

@@ -46,15 +46,15 @@ export interface WatchdogInit extends WatchdogLimits {
 }
 
 /** Indexes into the array that the main thread shares with the watchdog thread. */
-export const watchdogArrayIndex = { beats: 0, serving: 1, length: 2 } as const
+export const watchdogSharedArrayLayout = { beats: 0, serving: 1, length: 2 } as const
 
 /** How often the watchdog checks a busy host. */
-export const busyCheckIntervalMs = 100
+export const busyHostCheckIntervalMs = 100
 
 /** The file descriptor of the pipe for reports. The watchdog thread can write to it even if the main thread is blocked. */
 export const reportPipeFd = 5
 
-/** The name of the global function that returns `currentServedCall`. The watchdog thread calls it while the main thread is paused. */
+/** The name of the global function that returns `getCurrentServedCall`. The watchdog thread calls it while the main thread is paused. */
 export const servedCallGlobalName = 'instar.servedCall'
 
 export function writeWatchdogReport(report: WatchdogReport): void {
@@ -131,7 +131,7 @@ export interface ServedCall extends FailedCall {
 const calls = new AsyncLocalStorage<ServedCall>()
 
 /**
- * Runs the given function in the async context of a call. Within that context, `currentServedCall` returns the call, even after an `await` or in a
+ * Runs the given function in the async context of a call. Within that context, `getCurrentServedCall` returns the call, even after an `await` or in a
  * timer.
  */
 export function runInCallContext<T>(call: ServedCall, handle: () => Promise<T>): Promise<T> {
@@ -144,7 +144,7 @@ export function runInCallContext<T>(call: ServedCall, handle: () => Promise<T>):
 }
 
 /** Returns the call that the current code is serving. Returns null outside any call, for example in a timer started at import time. */
-export function currentServedCall(): ServedCall | null {
+export function getCurrentServedCall(): ServedCall | null {
   return calls.getStore() ?? null
 }
 
@@ -162,6 +162,6 @@ export function describeHostExit(exit: HostProcessExit): string {
 }
 
 /** Whether V8 has ended the process because its heap was full. */
-export function isHeapFull({ lastStderr }: ProcessExit): boolean {
+export function didExitWithFullHeap({ lastStderr }: ProcessExit): boolean {
   return /heap out of memory|Reached heap limit/.test(lastStderr)
 }

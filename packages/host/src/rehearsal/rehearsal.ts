@@ -6,15 +6,15 @@ import {
   messageOf,
   omitUndefined,
   type ReplayResult,
-  sampleRehearsalDefaults,
-  stripFullStop
+  stripFullStop,
+  unmeasuredRehearsalDefaults
 } from '@instar/core'
-import { measureFolderBytes, type ScratchFolder } from '@instar/disk'
+import { measureFolderBytes, type ScratchFolderManager } from '@instar/disk'
 import {
   type IsolatedHost,
   isUpgradeAtFault,
   RehearsalNotRunError,
-  rehearseOnCopy,
+  rehearseInScratchFolder,
   type StateRehearsalRequest,
   type StateRehearsalResult
 } from '@instar/driver'
@@ -27,11 +27,11 @@ import type {
 } from '@instar/simulator-runtime/host'
 import { buildNodePermissionArguments } from '../supervisor/confinement.js'
 import type { HostProcessInit } from '../supervisor/host-child.js'
-import { moduleKey } from '../protocol/host-protocol.js'
+import { toModuleKey } from '../protocol/host-protocol.js'
 import { HostProcess } from '../supervisor/host-process.js'
 
 export type HostRehearsalInit = Omit<HostProcessInit, 'plan' | 'stateDirectory' | 'scratch' | 'reach'> & {
-  readonly scratch: ScratchFolder
+  readonly scratch: ScratchFolderManager
   readonly signal: AbortSignal
 }
 
@@ -91,11 +91,11 @@ async function startRehearsalHost(
 ): Promise<HostProcess> {
   const modules = new Map<string, string>()
   const plans = [init.plan, kind.back, kind.running].filter(each => each !== undefined)
-  for (const ref of plans.flatMap(listPlanModules)) modules.set(moduleKey(ref), await init.modulePath(ref))
+  for (const ref of plans.flatMap(listPlanModules)) modules.set(toModuleKey(ref), await init.modulePath(ref))
   const readable = [...modules.values()].map(path => dirname(path))
   return new HostProcess({
     ...init,
-    modulePath: ref => modules.get(moduleKey(ref)) ?? init.modulePath(ref),
+    modulePath: ref => modules.get(toModuleKey(ref)) ?? init.modulePath(ref),
     stateDirectory: join(folder, 'state'),
     // Guard against a symlink attack: the code of the serving class could replace the folder with a symbolic link. A mount in the form `{
     // from, to }` does not follow links.
@@ -128,7 +128,7 @@ export interface StateRehearsalInit extends HostRehearsalInit, StateRehearsalReq
 export function rehearseOnStateCopy(init: StateRehearsalInit): Promise<StateRehearsalResult> {
   const { scratch, stateDirectory, log, now, onProgress } = init
   const place = { scratch: () => scratch, measure: () => measureFolderBytes(stateDirectory), log }
-  return rehearseOnCopy(place, init, async (folder, signal) => {
+  return rehearseInScratchFolder(place, init, async (folder, signal) => {
     const begun = now()
     const copied = await copyStateToFolder(folder, { ...init, signal })
     const copyMs = now() - begun
@@ -136,7 +136,7 @@ export function rehearseOnStateCopy(init: StateRehearsalInit): Promise<StateRehe
     const report = (done?: number): void =>
       onProgress({ stage: 'rehearsing', ...omitUndefined({ done }), total: copied.entries })
     report()
-    const result = await withHostOnCopy({ ...init, signal }, folder, host =>
+    const result = await withHostOnStateCopy({ ...init, signal }, folder, host =>
       host.rehearse({ signal, onStage: (_, { transform }) => report(transform?.done) }, init.counts)
     )
     const { entries: entriesAfter, bytes: bytesAfter, replayed, ...run } = result
@@ -159,12 +159,12 @@ const sampleLimits: StateSampleLimits = { entriesMax: 20_000, bytesMax: 16 * 102
  */
 export function replaySampledEntries(init: StateRehearsalInit): Promise<StateRehearsalResult> {
   const { scratch, log, now, onProgress } = init
-  return rehearseOnCopy({ scratch: () => scratch, log }, init, async (folder, signal) => {
+  return rehearseInScratchFolder({ scratch: () => scratch, log }, init, async (folder, signal) => {
     const begun = now()
     const { entries, meta } = await copyStateToFolder(folder, { ...init, signal }, sampleLimits)
     const copyMs = now() - begun
     onProgress({ stage: 'rehearsing' })
-    const replay = await withHostOnCopy({ ...init, signal }, folder, async host =>
+    const replay = await withHostOnStateCopy({ ...init, signal }, folder, async host =>
       toReplay(await host.replayEntries(sampleLimits.durationMsMax, signal), init)
     ).catch((thrown: unknown): ReplayResult => {
       if (!isUpgradeAtFault(thrown, signal)) throw thrown
@@ -178,7 +178,7 @@ export function replaySampledEntries(init: StateRehearsalInit): Promise<StateReh
       }
     })
     return {
-      ...sampleRehearsalDefaults,
+      ...unmeasuredRehearsalDefaults,
       stateVersion: meta.current,
       entries,
       entriesAfter: entries,
@@ -215,7 +215,7 @@ export function copyStateToFolder(
 }
 
 /** Runs `work` with a loaded process that can access only the copy in `folder`. @throws InstarError, RehearsalNotRunError */
-export async function withHostOnCopy<T>(
+export async function withHostOnStateCopy<T>(
   init: StateRehearsalInit,
   folder: string,
   work: (host: HostProcess) => Promise<T>,

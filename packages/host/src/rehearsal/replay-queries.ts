@@ -10,11 +10,11 @@ import { join } from 'node:path'
 import { findReplayBlocker, type HostPlan, type ReplayResult, type RouteOmissionCause } from '@instar/core'
 import { measureFolderBytes } from '@instar/disk'
 import {
-  addLeftOutRoutes,
+  addOmittedRoutesToResult,
   createSkippedReplay,
   defaultReplayTiming,
   recordReplayBaselines,
-  rehearseOnCopy,
+  rehearseInScratchFolder,
   replayReads,
   type ReplayTarget,
   type SampledRead,
@@ -27,7 +27,7 @@ import {
   copyStateToFolder,
   toCallableHost,
   wasKilledFromOutside,
-  withHostOnCopy,
+  withHostOnStateCopy,
   type StateRehearsalInit
 } from './rehearsal.js'
 
@@ -63,7 +63,7 @@ export function isQueryOffered(facades: readonly FacadeDescription[], revision: 
  * Replays the sampled queries after a rehearsal, and adds the result to the rehearsal's report. It never marks the version as failed, and
  * its promise never rejects.
  */
-export async function addQueryReplay(
+export async function replayQueriesAndExtendReport(
   init: QueryReplayInit,
   report: StateRehearsalReport
 ): Promise<StateRehearsalResult> {
@@ -78,7 +78,7 @@ export async function addQueryReplay(
     if (init.isSample && bytes > copyLimits.bytesMax) throw new ReplaySkippedError(stateTooLargeReason)
     return bytes
   }
-  const result = await rehearseOnCopy({ scratch: () => scratch, measure, log }, init, async (folder, signal) =>
+  const result = await rehearseInScratchFolder({ scratch: () => scratch, measure, log }, init, async (folder, signal) =>
     withReplay(await replayOnCopy({ ...init, signal }, folder))
   )
   if (result.ok)
@@ -115,7 +115,7 @@ async function replayOnCopy(init: QueryReplayInit, folder: string): Promise<Repl
       pace,
       plan.object.revision !== serving.object.revision
     )
-    return addLeftOutRoutes(replay, queries, causes)
+    return addOmittedRoutesToResult(replay, queries, causes)
   })
 }
 
@@ -145,7 +145,7 @@ async function withMutedHost<T>(
     await host.open({ signal })
     return { result: await work(host), wasKilled: await wasKilledFromOutside(host) }
   }
-  const { result, wasKilled } = await withHostOnCopy(muted, folder, openAndWork, { replayAtMs }).catch(() => {
+  const { result, wasKilled } = await withHostOnStateCopy(muted, folder, openAndWork, { replayAtMs }).catch(() => {
     signal.throwIfAborted()
     throw new ReplaySkippedError(`${subject} does not start on the copy`)
   })

@@ -23,7 +23,7 @@ export interface MethodFault {
 const faultsMax = 50
 
 /** Records the failures since the peer started. The record survives restarts of the host process. */
-export class FaultRecord {
+export class MethodFaultLog {
   readonly #wallMs: () => number
   readonly #faults = new Map<string, MethodFault>()
 

@@ -25,7 +25,7 @@ import {
   type WatchdogLimits,
   type WatchdogReport
 } from '../protocol/watchdog-report.js'
-import type { HostRecord } from './host-record.js'
+import type { HostPidRegistry } from './host-record.js'
 
 /** The options that a `HostManager` and its host processes have in common. */
 export interface SharedHostInit extends Pick<
@@ -52,7 +52,7 @@ export interface SharedHostInit extends Pick<
   readonly openMs?: number
   readonly sandbox?: SandboxConfig | undefined
   /** Records the host process on disk, so that the peer can find and kill an orphaned host after a crash. */
-  readonly record?: HostRecord
+  readonly record?: HostPidRegistry
   /** For tests: kills one host after this many commands; see `parseFaults`. */
   readonly dieAfterCommand?: number | undefined
 }
@@ -77,7 +77,7 @@ export interface HostProcessInit
   }
 }
 
-interface HostChildInit extends HostProcessInit {
+interface HostChildProcessInit extends HostProcessInit {
   readonly name: string
   /** Removes secrets from the output of the process. */
   readonly redact: (text: string) => string
@@ -91,7 +91,7 @@ export const hostCloseTimeoutMs = 5_000
 const lastOutputTimeoutMs = 100
 
 /** Manages the operating-system process of a `HostProcess`: its start, its pipes and output, and its exit. */
-export class HostChild {
+export class HostChildProcess {
   /** The process id of the host. Until the host has started, it is the process id of the sandbox. */
   pid: number
   readonly channel: Channel
@@ -106,7 +106,7 @@ export class HostChild {
   #watchReport: WatchdogReport | undefined
 
   /** @throws InstarError ProcessNotStarted */
-  constructor(init: HostChildInit) {
+  constructor(init: HostChildProcessInit) {
     const { plan } = init
     const startedAt = init.now()
     this.#started = startHost(init)
@@ -158,7 +158,7 @@ export class HostChild {
     await this.exited
   }
 
-  async #waitForExit(init: HostChildInit, startedAt: number): Promise<HostProcessExit> {
+  async #waitForExit(init: HostChildProcessInit, startedAt: number): Promise<HostProcessExit> {
     const { child, ended } = this.#started
     const { pid = 0 } = child
     const closed = new Promise(resolve => child.once('close', resolve))
@@ -207,7 +207,7 @@ function startHost({
   scratch,
   reach,
   sandbox
-}: HostChildInit): ServiceProcess {
+}: HostChildProcessInit): ServiceProcess {
   const { heapMiB } = plan.limits
   // Do not pass on the peer's arguments and environment, which can contain secrets. The host receives all that it needs in messages.
   const node = [process.execPath, `--max-old-space-size=${heapMiB}`, ...(scratch?.execArgv ?? [])]

@@ -1,8 +1,8 @@
 import { extractErrorLine, formatRaiseTimeoutHint, type HostPlan } from '@instar/core'
 import type { FacadeDescription } from '@instar/simulator-runtime/host'
 import {
+  didExitWithFullHeap,
   type HostProcessExit,
-  isHeapFull,
   type RunningMethod,
   type ServedCall,
   type StackFrame,
@@ -105,13 +105,13 @@ function wasIdle(
  * while serving a call. Any other crash must count as a failed upgrade attempt. Otherwise a transform that fills the memory would be
  * retried forever, and would crash the host each time.
  */
-export function isExitUnrelatedToBuild(diagnosis: HostExitDiagnosis | undefined): boolean {
+export function isExitUnrelatedToStateBuild(diagnosis: HostExitDiagnosis | undefined): boolean {
   if (diagnosis === undefined) return false
   return diagnosis.kind === undefined || (diagnosis.kind !== 'memory' && diagnosis.by !== undefined)
 }
 
 /** Whether this call crashed the host, and so must fail instead of being resent. */
-export function didCrashHost(
+export function didCallCrashHost(
   { kind, blame, by, culprit }: HostExitDiagnosis,
   call: Omit<RunningCall, 'className'>
 ): boolean {
@@ -159,7 +159,7 @@ function listDistinctMethods(calls: readonly RunningMethod[]): readonly RunningM
 
 function classifyExit(exit: HostProcessExit): HostExitDiagnosis['kind'] {
   if (exit.watch?.type === 'stalled') return 'stalled'
-  if (exit.watch?.type === 'memory' || isHeapFull(exit)) return 'memory'
+  if (exit.watch?.type === 'memory' || didExitWithFullHeap(exit)) return 'memory'
   // Only these signals, or a plain exit, are blamed on the host's code. Other signals come from outside, such as from an operator.
   return exit.signal === null || exit.signal === 'SIGABRT' || exit.signal === 'SIGSEGV' ? 'crashed' : undefined
 }
@@ -169,7 +169,7 @@ function classifyExit(exit: HostProcessExit): HostExitDiagnosis['kind'] {
  * report is relevant only if the process later ran out of memory.
  */
 function findRelevantSnapshot(exit: HostProcessExit): StackSnapshot | undefined {
-  return exit.watch?.type === 'seen' && !isHeapFull(exit) ? undefined : exit.watch
+  return exit.watch?.type === 'seen' && !didExitWithFullHeap(exit) ? undefined : exit.watch
 }
 
 function findBlameInStack(
@@ -263,7 +263,7 @@ function describeExitCause(exit: HostProcessExit, { limits }: HostPlan): [words:
     ]
   if (watch?.type === 'memory')
     return [`it used ${watch.usedMiB} MiB of memory, more than its limit of ${watch.limitMiB} MiB, so it was killed`]
-  if (isHeapFull(exit)) return [`it ran out of memory (a heap of ${limits.heapMiB} MiB)`]
+  if (didExitWithFullHeap(exit)) return [`it ran out of memory (a heap of ${limits.heapMiB} MiB)`]
   const how = signal === null ? `it exited with code ${code ?? 'unknown'}` : `it was ended by ${signal}`
   return [how, exit.reported?.split('\n')[0] ?? extractErrorLine(exit.lastStderr)]
 }

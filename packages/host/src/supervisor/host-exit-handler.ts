@@ -4,14 +4,14 @@ import {
   type FailedCall,
   type HostPlan,
   isAnonymousCaller,
-  originalCaller,
-  setAndEvictOldest
+  setAndEvictOldest,
+  stripTimerCallerPrefix
 } from '@instar/core'
 import type { CallGate } from './call-gate.js'
 import type { FaultReporter } from './fault-record.js'
-import { diagnoseHostExit, didCrashHost, type HostExitDiagnosis } from './host-exit-diagnosis.js'
+import { diagnoseHostExit, didCallCrashHost, type HostExitDiagnosis } from './host-exit-diagnosis.js'
 import type { HostProcess } from './host-process.js'
-import { moduleKey } from '../protocol/host-protocol.js'
+import { toModuleKey } from '../protocol/host-protocol.js'
 import type { HostProcessExit } from '../protocol/watchdog-report.js'
 import type { HostCallHeader } from '@instar/driver'
 
@@ -31,7 +31,7 @@ export class HostExitHandler {
 
   /** Lifts the bans if the new host runs different code, because the methods were banned for bugs in the old code. */
   recordServingPlan({ object, past, future }: HostPlan): void {
-    const code = [object, ...past, ...future].map(moduleKey).join(' ')
+    const code = [object, ...past, ...future].map(toModuleKey).join(' ')
     if (code !== this.#servingCode) this.bans.clear()
     this.#servingCode = code
   }
@@ -52,7 +52,7 @@ export class HostExitHandler {
       this.#faults.reportHostExit(diagnosis, host)
       if (diagnosis.culprit !== undefined) this.bans.add(diagnosis.culprit, diagnosis.words)
     }
-    this.#gate.handleHostExit(channel, call => didCrashHost(diagnosis, call), diagnosis.words)
+    this.#gate.handleHostExit(channel, call => didCallCrashHost(diagnosis, call), diagnosis.words)
     this.#diagnoses.set(host, diagnosis)
     return diagnosis
   }
@@ -104,7 +104,7 @@ export class MethodBans {
 
   /** Records a call that has crashed the host. */
   add(call: FailedCall, cause: string): void {
-    if (!this.#init.isCommitted(call.revision) || isAnonymousCaller(originalCaller(call.caller))) return
+    if (!this.#init.isCommitted(call.revision) || isAnonymousCaller(stripTimerCallerPrefix(call.caller))) return
     const count = (this.#bans.get(keyOf(call))?.count ?? 0) + 1
     const until = this.#init.now() + computeBackoffMs({ retryMinMs: firstBanMs, retryMaxMs: banMsMax }, count)
     setAndEvictOldest(this.#bans, keyOf(call), { cause, count, until }, bansMax)

@@ -6,9 +6,9 @@ import {
   messageOf,
   type CallError,
   type HostPlan,
-  type OldState
+  type OldStateBackup
 } from '@instar/core'
-import type { HostCallHeader, ServedPlan, SwitchOptions, SwitchResult } from '@instar/driver'
+import type { HostCallHeader, ServedHostPlan, SwitchOptions, SwitchResult } from '@instar/driver'
 import type { Cancellation } from '@instar/rpc'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import {
@@ -27,7 +27,7 @@ import { toRequestEnvelope } from '../protocol/envelope.js'
 import { CallGate } from './call-gate.js'
 import { defaultCallQueueLimits } from './call-queue.js'
 import { FaultReporter } from './fault-record.js'
-import { isExitUnrelatedToBuild } from './host-exit-diagnosis.js'
+import { isExitUnrelatedToStateBuild } from './host-exit-diagnosis.js'
 import { HostExitHandler, MethodBans } from './host-exit-handler.js'
 import { HostProcess } from './host-process.js'
 import { drainAndCloseHost, runHostSwitch, type ServingHost } from './run-switch.js'
@@ -182,7 +182,7 @@ export class HostManager {
         start: plan => this.#start(plan),
         checkTables: async restFactor => this.#init.checkTables?.(signal, restFactor),
         dataProblem: this.#init.dataProblem,
-        endedByCall: host => isExitUnrelatedToBuild(this.#exits.diagnosisOf(host)),
+        endedByCall: host => isExitUnrelatedToStateBuild(this.#exits.diagnosisOf(host)),
         gate: this.#gate,
         now,
         log,
@@ -225,7 +225,7 @@ export class HostManager {
     return this.#serving.host.copyState(to, options)
   }
 
-  lastServed(): ServedPlan | undefined {
+  lastServed(): ServedHostPlan | undefined {
     const last = this.#lastServed
     return last && { plan: last.host.plan, facades: last.host.facades, meta: last.meta }
   }
@@ -306,7 +306,7 @@ export class HostManager {
     }
   }
 
-  async keepStates(stay: readonly number[] | 'all'): Promise<readonly OldState[] | undefined> {
+  async keepStates(stay: readonly number[] | 'all'): Promise<readonly OldStateBackup[] | undefined> {
     return this.#serving?.host.keepStates(stay)
   }
 

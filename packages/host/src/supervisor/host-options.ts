@@ -1,5 +1,5 @@
 import { omitUndefined, type CallError, type HostPlan } from '@instar/core'
-import type { ScratchFolder } from '@instar/disk'
+import type { ScratchFolderManager } from '@instar/disk'
 import type { CallHealthMonitor, HostCallHeader, SampledRead, ServiceExit } from '@instar/driver'
 import type { CallHeader } from '@instar/rpc'
 import type { ConfigValues } from '@instar/simulator-runtime'
@@ -57,7 +57,7 @@ export interface HostManagerInit extends SharedHostInit {
   /** Returns the folders, other than the state's folder, that a host running this plan may access in the sandbox. */
   readonly folders?: (plan: HostPlan) => HostFolders
   /** Where rehearsals keep their states. */
-  readonly scratch: ScratchFolder
+  readonly scratch: ScratchFolderManager
 }
 
 /**

@@ -4,7 +4,7 @@ import {
   InstarError,
   listPlanModules,
   messageOf,
-  type OldState,
+  type OldStateBackup,
   omitUndefined,
   type StateMeta
 } from '@instar/core'
@@ -17,16 +17,16 @@ import type {
   EntryReplayResult,
   FacadeDescription,
   InPlaceSwitchResult,
-  QueuedCallQuery,
+  QueuedCallListOptions,
   QueuedCallSelection,
   StateCopyOptions,
   TimerControl,
   TransformRehearsalResult,
   TwinBuildProgress
 } from '@instar/simulator-runtime/host'
-import { createRedactor, type Redact } from '@instar/sandbox'
-import { HostChild, hostCloseTimeoutMs, type HostProcessInit } from './host-child.js'
-import { moduleKey, type HostMetrics } from '../protocol/host-protocol.js'
+import { createRedactor, type Redactor } from '@instar/sandbox'
+import { HostChildProcess, hostCloseTimeoutMs, type HostProcessInit } from './host-child.js'
+import { toModuleKey, type HostMetrics } from '../protocol/host-protocol.js'
 import { fromHostFailure, HostRequestClient } from '../protocol/host-requests.js'
 import { describeHostExit, type HostProcessExit } from '../protocol/watchdog-report.js'
 import type { SwitchOptions } from '@instar/driver'
@@ -71,14 +71,14 @@ export class HostProcess {
   }
   /** The outbox of the object. All methods can throw InstarError Stopped or HostFailed. */
   readonly outbox = {
-    list: (query: QueuedCallQuery) =>
+    list: (query: QueuedCallListOptions) =>
       this.#control.request('listOutbox', query, { task: 'list its queued calls', timeoutMs: noTimeoutMs }),
     clear: (selection: QueuedCallSelection) =>
       this.#control.request('clearOutbox', selection, { task: 'remove queued calls', timeoutMs: noTimeoutMs })
   }
   /** The queued calls that the outbox has stopped retrying. All methods can throw InstarError Stopped or HostFailed. */
   readonly deadLetters = {
-    list: (query: QueuedCallQuery) =>
+    list: (query: QueuedCallListOptions) =>
       this.#control.request('listDeadLetters', query, { task: 'list its dead letters', timeoutMs: noTimeoutMs }),
     retry: (request: DeadLetterRetryRequest) =>
       this.#control.request('retryDeadLetters', request, { task: 'retry dead letters', timeoutMs: noTimeoutMs }),
@@ -89,9 +89,9 @@ export class HostProcess {
   readonly #name: string
   readonly #openMs: number
   readonly #config: ConfigValues
-  readonly #redact: Redact
+  readonly #redact: Redactor
   readonly #plans: readonly HostPlan[]
-  readonly #child: HostChild
+  readonly #child: HostChildProcess
   #plan: HostPlan
   #sentMembers: string | undefined
   #hasStarted = false
@@ -113,7 +113,7 @@ export class HostProcess {
     this.#plan = plan
     this.#plans = [plan, scratch?.back, scratch?.running].filter(each => each !== undefined)
     this.#redact = createRedactor(config)
-    this.#child = new HostChild({
+    this.#child = new HostChildProcess({
       ...init,
       name: this.#name,
       redact: this.#redact,
@@ -149,7 +149,8 @@ export class HostProcess {
   async load(signal?: AbortSignal): Promise<void> {
     const { network, peer, stateDirectory, scratch, sandbox, dieAfterCommand } = this.#init
     const modules: Record<string, string> = {}
-    for (const ref of this.#plans.flatMap(listPlanModules)) modules[moduleKey(ref)] ??= await this.#init.modulePath(ref)
+    for (const ref of this.#plans.flatMap(listPlanModules))
+      modules[toModuleKey(ref)] ??= await this.#init.modulePath(ref)
     const request = {
       plan: this.#plan,
       network,
@@ -353,7 +354,7 @@ export class HostProcess {
   }
 
   /** Deletes old states; see `HostRuntime.keepStates`. Resolves with undefined if the host does not respond. */
-  keepStates(stay: readonly number[] | 'all'): Promise<readonly OldState[] | undefined> {
+  keepStates(stay: readonly number[] | 'all'): Promise<readonly OldStateBackup[] | undefined> {
     // Ignore errors, because the next cleanup deletes any remaining old states.
     return this.#control
       .request('keepStates', stay, { task: 'delete old states', timeoutMs: keepStatesTimeoutMs })

@@ -19,7 +19,7 @@ interface ProcessIdentity {
  * Process ids are reused, so a process is killed only if its id, its start time and the machine's boot id all match the record. Its command
  * line must also be that of a host. On systems without /proc, nothing is recorded or killed.
  */
-export class HostRecord {
+export class HostPidRegistry {
   readonly #directory: string
   readonly #log: Logger
 

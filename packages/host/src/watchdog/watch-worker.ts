@@ -4,12 +4,12 @@ import { parentPort, workerData } from 'node:worker_threads'
 import { killHostAndHelpers } from '@instar/sandbox'
 import { measureOwnMemoryBytes } from './own-memory.js'
 import {
-  busyCheckIntervalMs,
+  busyHostCheckIntervalMs,
   servedCallGlobalName,
   stackFramesMax,
   toServedCall,
   toStackFrames,
-  watchdogArrayIndex,
+  watchdogSharedArrayLayout,
   writeWatchdogReport,
   type StackSnapshot,
   type WatchdogInit,
@@ -38,7 +38,7 @@ const seenStepMiB = 32
 const bytesPerMiB = 1024 * 1024
 
 let beats = -1
-let checkEveryMs = busyCheckIntervalMs
+let checkEveryMs = busyHostCheckIntervalMs
 let silentMs = 0
 let seenMiB = heapMiB - seenStepMiB
 let busy = false
@@ -74,8 +74,8 @@ function check(): void {
 }
 
 function isEventLoopStalled(): boolean {
-  const now = Atomics.load(shared, watchdogArrayIndex.beats)
-  const isServing = Atomics.load(shared, watchdogArrayIndex.serving) === 1
+  const now = Atomics.load(shared, watchdogSharedArrayLayout.beats)
+  const isServing = Atomics.load(shared, watchdogSharedArrayLayout.serving) === 1
   // Add up timer intervals instead of reading a clock. A clock keeps running while the machine is suspended, which would make the host look
   // blocked.
   silentMs = isServing && now === beats ? silentMs + checkEveryMs : 0

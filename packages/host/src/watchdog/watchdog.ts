@@ -1,11 +1,11 @@
 import { Worker } from 'node:worker_threads'
 import {
-  busyCheckIntervalMs,
-  currentServedCall,
+  busyHostCheckIntervalMs,
+  getCurrentServedCall,
   servedCallGlobalName,
-  watchdogArrayIndex,
   type WatchdogInit,
   type WatchdogLimits,
+  watchdogSharedArrayLayout,
   writeWatchdogReport
 } from '../protocol/watchdog-report.js'
 
@@ -16,7 +16,9 @@ const idleCheckMsMax = 1000
 /** The main thread's handle on the watchdog thread, which enforces the limits of the process. */
 export class Watchdog {
   readonly #hasWork: () => boolean
-  readonly #shared = new Int32Array(new SharedArrayBuffer(watchdogArrayIndex.length * Int32Array.BYTES_PER_ELEMENT))
+  readonly #shared = new Int32Array(
+    new SharedArrayBuffer(watchdogSharedArrayLayout.length * Int32Array.BYTES_PER_ELEMENT)
+  )
   #isEnding = false
   readonly #worker: Worker
   readonly #idleCheckMs: number
@@ -31,7 +33,7 @@ export class Watchdog {
   constructor(limits: WatchdogLimits & { readonly heapMiB: number }, hasWork: () => boolean) {
     this.#hasWork = hasWork
     const workerData: WatchdogInit = { ...limits, parent: process.ppid, shared: this.#shared }
-    Object.defineProperty(globalThis, Symbol.for(servedCallGlobalName), { value: currentServedCall })
+    Object.defineProperty(globalThis, Symbol.for(servedCallGlobalName), { value: getCurrentServedCall })
     // The service's code can end the process with `exit` or `abort`. Node emits no event for `abort`, so replace that function.
     process.on('exit', () => this.reportExit())
     const abort = process.abort.bind(process)
@@ -42,8 +44,8 @@ export class Watchdog {
     this.#worker = new Worker(new URL('../bundled/watch-worker.js', import.meta.url), { workerData })
     this.#worker.unref()
     // Check even an idle host ten times per `stallMs`, so that one late heartbeat never looks like a blocked event loop.
-    this.#idleCheckMs = Math.min(idleCheckMsMax, Math.max(busyCheckIntervalMs, limits.stallMs / 10))
-    this.#timer = setInterval(() => this.#sendHeartbeat(), busyCheckIntervalMs).unref()
+    this.#idleCheckMs = Math.min(idleCheckMsMax, Math.max(busyHostCheckIntervalMs, limits.stallMs / 10))
+    this.#timer = setInterval(() => this.#sendHeartbeat(), busyHostCheckIntervalMs).unref()
   }
 
   /**
@@ -51,24 +53,24 @@ export class Watchdog {
    * own time limit.
    */
   setServing(isServing: boolean): void {
-    Atomics.store(this.#shared, watchdogArrayIndex.serving, isServing ? 1 : 0)
+    Atomics.store(this.#shared, watchdogSharedArrayLayout.serving, isServing ? 1 : 0)
   }
 
   /** Restores the watchdog's full checking rate, which drops while the host is idle. Call this before work begins. */
   wake(): void {
-    if (this.#idleBeats >= idleAfterChecks) this.#setHeartbeatInterval(busyCheckIntervalMs)
+    if (this.#idleBeats >= idleAfterChecks) this.#setHeartbeatInterval(busyHostCheckIntervalMs)
     this.#idleBeats = 0
   }
 
   /** Reports which call the current code is serving. Call it before the process exits because of an uncaught error. */
   reportExit(): void {
-    if (!this.#isEnding) writeWatchdogReport({ type: 'ending', frames: [], call: currentServedCall() })
+    if (!this.#isEnding) writeWatchdogReport({ type: 'ending', frames: [], call: getCurrentServedCall() })
     this.#isEnding = true
   }
 
   #sendHeartbeat(): void {
-    Atomics.add(this.#shared, watchdogArrayIndex.beats, 1)
-    if (Atomics.load(this.#shared, watchdogArrayIndex.serving) === 0 || this.#hasWork()) this.wake()
+    Atomics.add(this.#shared, watchdogSharedArrayLayout.beats, 1)
+    if (Atomics.load(this.#shared, watchdogSharedArrayLayout.serving) === 0 || this.#hasWork()) this.wake()
     else if (++this.#idleBeats === idleAfterChecks) this.#setHeartbeatInterval(this.#idleCheckMs)
   }
 

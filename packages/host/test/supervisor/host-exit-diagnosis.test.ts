@@ -1,7 +1,11 @@
 import type { HostPlan, SimulationPlan } from '@instar/core'
 import type { FacadeDescription } from '@instar/simulator-runtime/host'
 import { describe, expect, it } from 'vitest'
-import { diagnoseHostExit, didCrashHost, isExitUnrelatedToBuild } from '../../src/supervisor/host-exit-diagnosis.js'
+import {
+  diagnoseHostExit,
+  didCallCrashHost,
+  isExitUnrelatedToStateBuild
+} from '../../src/supervisor/host-exit-diagnosis.js'
 import type { HostProcessExit, ServedCall, StackSnapshot } from '../../src/protocol/watchdog-report.js'
 
 const code = { bundle: 'b'.repeat(64), entry: 'code.mjs' }
@@ -55,14 +59,14 @@ describe('a process that exited and reported which call it was running', () => {
       by: { caller: 'me', revision: 1 },
       culprit: { caller: 'me', revision: 1, method: 'add' }
     })
-    expect([...running(1), ...others].map(call => didCrashHost(ending, call))).toEqual([true, false, false])
+    expect([...running(1), ...others].map(call => didCallCrashHost(ending, call))).toEqual([true, false, false])
   })
 
   it('blames a newer simulation object that has a shadow, and bans no call of the older version (P2)', () => {
     const plan = planOf(1, { future: [{ ...simulation(2), model: 'shadowed' }] })
     const ending = diagnoseHostExit(endedFor(served(1)), plan, both, [...running(1), ...others])
     expect(ending).toMatchObject({ blame: { revision: 2, role: 'future' }, by: { revision: 1 }, culprit: undefined })
-    expect(didCrashHost(ending, running(1)[0]!)).toBe(false)
+    expect(didCallCrashHost(ending, running(1)[0]!)).toBe(false)
   })
 
   it('names no caller if the code ran outside any call', () => {
@@ -92,14 +96,14 @@ it('fails no waiting call if an answered call of the same caller has started the
     [facade(1, 'object')],
     running(1)
   )
-  expect(didCrashHost(ending, running(1)[0]!)).toBe(false)
+  expect(didCallCrashHost(ending, running(1)[0]!)).toBe(false)
 })
 
 it('does not fail a queued call with its host, so that its sender keeps it', () => {
   const queued = { ...running(1)[0]!, hops: 1, session: 's' }
-  expect(didCrashHost(diagnoseHostExit(endedFor(served(1)), planOf(1), [facade(1, 'object')], [queued]), queued)).toBe(
-    false
-  )
+  expect(
+    didCallCrashHost(diagnoseHostExit(endedFor(served(1)), planOf(1), [facade(1, 'object')], [queued]), queued)
+  ).toBe(false)
 })
 
 describe('a process that exited without a report', () => {
@@ -117,7 +121,7 @@ describe('a process that exited without a report', () => {
   it('has an unknown cause if several callers had running calls', () => {
     const ending = diagnoseHostExit(exited, planOf(1), before, [...running(1), ...running(1, 'other')])
     expect(ending).toMatchObject({ by: undefined, culprit: undefined })
-    expect(didCrashHost(ending, running(1)[0]!)).toBe(false)
+    expect(didCallCrashHost(ending, running(1)[0]!)).toBe(false)
   })
 
   it('is blamed on the call in an earlier memory report only if it ran out of memory', () => {
@@ -145,7 +149,7 @@ it('a blocked event loop is blamed on the only method that was running', () => {
 
 describe('the end of a host that builds a new state', () => {
   const isUnrelated = (exit: HostProcessExit) =>
-    isExitUnrelatedToBuild(diagnoseHostExit(exit, planOf(1), [facade(1, 'object')], running(1)))
+    isExitUnrelatedToStateBuild(diagnoseHostExit(exit, planOf(1), [facade(1, 'object')], running(1)))
 
   it('counts against the upgrade if the memory filled up outside any call', () => {
     const watch = { type: 'seen', frames: [], call: null } as const

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { pino } from 'pino'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { HostRecord, killOrphanedHosts } from '../../src/supervisor/host-record.js'
+import { HostPidRegistry, killOrphanedHosts } from '../../src/supervisor/host-record.js'
 import { needs } from '../../../../test/fixtures/needs.js'
 
 const log = pino({ enabled: false })
@@ -30,7 +30,7 @@ describe('a host process that outlives its peer', needs('Linux'), () => {
   it('is killed at the next start, even if it is suspended', async () => {
     child.kill('SIGSTOP')
     const exited = once(child, 'exit')
-    new HostRecord(directory, log).recordStart(child.pid!)
+    new HostPidRegistry(directory, log).recordStart(child.pid!)
     expect(await killOrphanedHosts(directory, isSleep, log)).toEqual([child.pid])
     expect(await exited).toEqual([null, 'SIGKILL'])
     expect(await readdir(directory)).toEqual([])
@@ -40,7 +40,7 @@ describe('a host process that outlives its peer', needs('Linux'), () => {
     ['was started at another time', { startTicks: '1' }],
     ['is of another boot', { boot: 'd0a7ab1e-0000-4000-8000-000000000000' }]
   ])('is not confused with a process that %s, which keeps running', async (_, other) => {
-    new HostRecord(directory, log).recordStart(child.pid!)
+    new HostPidRegistry(directory, log).recordStart(child.pid!)
     const path = join(directory, String(child.pid))
     await writeFile(path, JSON.stringify({ ...(JSON.parse(await readFile(path, 'utf8')) as object), ...other }))
     expect(await killOrphanedHosts(directory, isSleep, log)).toEqual([])
@@ -48,13 +48,13 @@ describe('a host process that outlives its peer', needs('Linux'), () => {
   })
 
   it('is not killed if it is not a host', async () => {
-    new HostRecord(directory, log).recordStart(child.pid!)
+    new HostPidRegistry(directory, log).recordStart(child.pid!)
     expect(await killOrphanedHosts(directory, () => false, log)).toEqual([])
     expect(child.exitCode ?? child.signalCode).toBeNull()
   })
 
   it('is removed from the records once the peer has seen it exit; other files are ignored', async () => {
-    const record = new HostRecord(directory, log)
+    const record = new HostPidRegistry(directory, log)
     record.recordStart(child.pid!)
     record.recordExit(child.pid!)
     await writeFile(join(directory, 'notes'), '1')

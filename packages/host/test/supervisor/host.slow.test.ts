@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { CallError, type CodeRef, type HostPlan, type SwitchStage } from '@instar/core'
-import { ScratchFolder } from '@instar/disk'
+import { ScratchFolderManager } from '@instar/disk'
 import { type Channel, RpcCaller } from '@instar/rpc'
 import { encodeValue, openSession } from '@instar/simulator-runtime/codec'
 import { pino } from 'pino'
@@ -53,7 +53,7 @@ const upgradePlan = (entry: string): HostPlan =>
 function managerOf(change: Partial<HostManagerInit> = {}): HostManager {
   return new HostManager({
     stateDirectory: join(folder, 'state'),
-    scratch: new ScratchFolder(folder),
+    scratch: new ScratchFolderManager(folder),
     modulePath,
     network,
     outgoing: () => Promise.reject(new CallError('Unreachable', { message: 'no other peer runs' })),
@@ -491,7 +491,7 @@ describe('a rehearsal', () => {
       {
         modulePath,
         network,
-        scratch: new ScratchFolder(folder),
+        scratch: new ScratchFolderManager(folder),
         log: pino({ level: 'silent' }),
         now: () => performance.now(),
         signal: never

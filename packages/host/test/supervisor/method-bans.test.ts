@@ -1,4 +1,4 @@
-import { toCallerName, toTimerCaller } from '@instar/core'
+import { toCallerName, toTimerCallerName } from '@instar/core'
 import { expect, it } from 'vitest'
 import { MethodBans } from '../../src/supervisor/host-exit-handler.js'
 
@@ -40,7 +40,7 @@ it('doubles each ban, up to four minutes', () => {
 
 it.each([
   [toCallerName({ kind: 'http', listener: 'local' }), false],
-  [toTimerCaller(toCallerName({ kind: 'http', listener: 'local' })), false],
+  [toTimerCallerName(toCallerName({ kind: 'http', listener: 'local' })), false],
   [toCallerName({ kind: 'http', token: 'shop' }), true]
 ])('bans %s: %s', (caller, isBanned) => {
   const { bans } = createBans()

@@ -21,11 +21,11 @@ export interface AdmissionSubject extends Pick<Announcement, 'peer' | 'epoch'> {
    */
   readonly certificate?: string | (() => string | undefined) | undefined
   /** Where to cache the result of verifying this certificate. If omitted, the checker uses its own cache. */
-  readonly verification?: CachedVerification | undefined
+  readonly verification?: CachedCertificateVerification | undefined
 }
 
 /** The cached result of verifying one certificate of one peer. It depends on neither revocations nor time. Only the checker changes it. */
-export class CachedVerification {
+export class CachedCertificateVerification {
   /** The fingerprint of the admission keys with which the cached result was computed. */
   keys: string | undefined
   admission: PeerAdmission | undefined
@@ -55,7 +55,7 @@ const cachedVerificationsMax = 10_000
 /** Checks a peer against the network's admission documents (R21). Only announcements from admitted peers influence decisions. */
 export class AdmissionChecker {
   readonly #trusted: () => TrustState
-  readonly #cached = new Map<string, CachedVerification>()
+  readonly #cached = new Map<string, CachedCertificateVerification>()
   #last: { readonly state: TrustState; readonly keys: string } | undefined
 
   constructor(trusted: () => TrustState) {
@@ -80,18 +80,18 @@ export class AdmissionChecker {
     return { ...provisional, untilMs: verification.provisionalUntilMs ?? 0 }
   }
 
-  #findVerification(announcer: AdmissionSubject): CachedVerification {
+  #findVerification(announcer: AdmissionSubject): CachedCertificateVerification {
     const text = certificateOf(announcer)
-    if (text === undefined) return new CachedVerification()
+    if (text === undefined) return new CachedCertificateVerification()
     const digest = hash('sha256', `${announcer.peer} ${text}`, 'base64')
-    const verification = this.#cached.get(digest) ?? new CachedVerification()
+    const verification = this.#cached.get(digest) ?? new CachedCertificateVerification()
     if (this.#cached.size >= cachedVerificationsMax) this.#cached.clear()
     this.#cached.set(digest, verification)
     return verification
   }
 
   /** Brings `verification` up to date, and returns its result. */
-  #verify(state: TrustState, announcer: AdmissionSubject, verification: CachedVerification): PeerAdmission {
+  #verify(state: TrustState, announcer: AdmissionSubject, verification: CachedCertificateVerification): PeerAdmission {
     if (this.#last?.state !== state) this.#last = { state, keys: fingerprintKeys(state) }
     const { keys } = this.#last
     const isCurrent = verification.keys === keys
@@ -106,7 +106,7 @@ export class AdmissionChecker {
       return keep(notAdmitted(verdict.code, `its certificate is not valid: ${verdict.detail}`))
     if (verdict.value.peer !== announcer.peer)
       return keep(notAdmitted('NotAdmitted', 'its certificate is for another peer'))
-    return keep(toAdmission(verdict.value), verdict.value.confirmed?.provisional.expiresMs)
+    return keep(toPeerAdmission(verdict.value), verdict.value.confirmed?.provisional.expiresMs)
   }
 }
 
@@ -134,7 +134,7 @@ function notAdmitted(code: string, reason: string): PeerAdmission {
 }
 
 /** Converts a verified certificate to the form that the core uses. */
-export function toAdmission(certificate: Certificate): Extract<PeerAdmission, { by: 'certificate' }> {
+export function toPeerAdmission(certificate: Certificate): Extract<PeerAdmission, { by: 'certificate' }> {
   const { notBeforeMs, expiresMs, class: className, groups, serial, invitation, memberMs, confirmed } = certificate
   return {
     by: 'certificate',

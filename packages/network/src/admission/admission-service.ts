@@ -8,8 +8,9 @@ import {
   type Verdict
 } from '@instar/core'
 import {
-  acceptInvitation,
   confirmCertificate,
+  createCertificateFromInvitation,
+  dropConfirmationByRevokedWitness,
   effectiveAdmissionRules,
   hasSameAdmissionRules,
   isPeerRevoked,
@@ -17,19 +18,18 @@ import {
   parseCertificate,
   parseInvitation,
   verifyCertificate,
-  withoutRevokedWitness,
-  type BearerInvitation,
   type Certificate,
+  type InvitationWithKey,
   type TrustState
 } from '@instar/signer'
 import type { PrivateKey } from '@libp2p/interface'
 import pLimit from 'p-limit'
 import type { TrustService } from '../trust/trust-service.js'
 import { CertificateQueue } from './certificate-queue.js'
-import { OwnCertificates, type OwnCertificate, type OwnCertificatesInit } from './own-certificates.js'
+import { OwnCertificateStore, type OwnCertificate, type OwnCertificateStoreInit } from './own-certificates.js'
 import { AdmissionChecker, type AdmissionSubject } from './admission-checker.js'
 
-export interface AdmissionServiceInit extends Omit<OwnCertificatesInit, 'trusted'> {
+export interface AdmissionServiceInit extends Omit<OwnCertificateStoreInit, 'trusted'> {
   readonly trust: Pick<TrustService, 'state' | 'onChange'>
   /** The key of this peer, with which it confirms the certificates of invited peers. */
   readonly identity: PrivateKey
@@ -78,7 +78,7 @@ const checkEveryMs = 60_000
 export class AdmissionService {
   readonly #init: AdmissionServiceInit
   readonly #checker: AdmissionChecker
-  readonly #certificates: OwnCertificates
+  readonly #certificates: OwnCertificateStore
   readonly #deliveryQueue: CertificateQueue
   #callbacks: AdmissionCallbacks | undefined
   #trusted: TrustState
@@ -94,7 +94,7 @@ export class AdmissionService {
     const trusted = (): TrustState => init.trust.state()
     this.#trusted = trusted()
     this.#checker = new AdmissionChecker(trusted)
-    this.#certificates = new OwnCertificates({ ...init, trusted })
+    this.#certificates = new OwnCertificateStore({ ...init, trusted })
     this.#deliveryQueue = new CertificateQueue({ ...init, trusted })
   }
 
@@ -147,7 +147,7 @@ export class AdmissionService {
    * is ignored.
    * @throws InstarError BadTicket
    */
-  async redeemInvitation(invitation: BearerInvitation): Promise<void> {
+  async redeemInvitation(invitation: InvitationWithKey): Promise<void> {
     const { network, peer, now, log } = this.#init
     const has = this.ownCertificate()
     const parsed = parseInvitation(invitation.document, network)
@@ -156,7 +156,7 @@ export class AdmissionService {
       now() < parsed.value.expiresMs &&
       !this.#certificates.hasUsedInvitation(parsed.value.serial)
     if (has !== undefined && !isNew) return
-    await this.#certificates.adopt(await acceptInvitation(invitation, { network, peer, nowMs: now() }))
+    await this.#certificates.adopt(await createCertificateFromInvitation(invitation, { network, peer, nowMs: now() }))
     log.info({ invitation: parsed.verdict === 'accept' ? parsed.value.serial : undefined }, 'admitted by an invitation')
     this.#checkOwnCertificate()
   }
@@ -233,7 +233,7 @@ export class AdmissionService {
     if (certificate === undefined || this.#deliveryQueue.findCertificate(peer) === undefined) return
     const verified = verifyCertificate(this.#init.trust.state(), new Uint8Array(Buffer.from(certificate, 'base64')))
     if (verified.verdict === 'accept' && verified.value.peer === peer)
-      this.#deliveryQueue.removeIfDelivered(withoutRevokedWitness(this.#init.trust.state(), verified.value))
+      this.#deliveryQueue.removeIfDelivered(dropConfirmationByRevokedWitness(this.#init.trust.state(), verified.value))
   }
 
   get #requiredCallbacks(): AdmissionCallbacks {

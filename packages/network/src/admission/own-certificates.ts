@@ -1,10 +1,10 @@
 import { InstarError, ignore, messageOf, reject, type Verdict } from '@instar/core'
 import {
   compareCertificates,
+  dropConfirmationByRevokedWitness,
   isCertificateRevoked,
   parseCertificate,
   verifyCertificate,
-  withoutRevokedWitness,
   type Certificate,
   type TrustState
 } from '@instar/signer'
@@ -21,7 +21,7 @@ export interface OwnCertificate {
   readonly counts: boolean
 }
 
-export interface OwnCertificatesInit extends CertificateQueueInit {
+export interface OwnCertificateStoreInit extends CertificateQueueInit {
   readonly peer: string
   readonly network: string
 }
@@ -30,8 +30,8 @@ export interface OwnCertificatesInit extends CertificateQueueInit {
 const storedCertificatesMax = 4
 
 /** Stores this peer's certificates, and selects which certificate to announce. */
-export class OwnCertificates {
-  readonly #init: OwnCertificatesInit
+export class OwnCertificateStore {
+  readonly #init: OwnCertificateStoreInit
   #stored: readonly Uint8Array[] = []
   /**
    * Certificates that cannot be verified yet. They stay in memory, because on disk they could displace valid certificates. After a restart,
@@ -45,7 +45,7 @@ export class OwnCertificates {
     texts: new Map()
   }
 
-  constructor(init: OwnCertificatesInit) {
+  constructor(init: OwnCertificateStoreInit) {
     this.#init = init
   }
 
@@ -147,7 +147,7 @@ export class OwnCertificates {
     try {
       const parsed = this.#parsed.get(bytes) ?? parseCertificate(bytes, network)
       this.#parsed.set(bytes, parsed)
-      const certificate = withoutRevokedWitness(trusted(), parsed)
+      const certificate = dropConfirmationByRevokedWitness(trusted(), parsed)
       const text = Buffer.from(bytes).toString('base64')
       const counts =
         this.#isVerifiable(text, bytes) &&

@@ -39,7 +39,7 @@ export type FileRange = Pick<ChunkRef, 'path' | 'offset' | 'bytes'>
 type FileFingerprint = Pick<Stats, 'ctimeMs' | 'mtimeMs' | 'ino' | 'nlink'>
 
 /** Caches the metadata of each file at the time of its verification, so that an unchanged file need not be read again. */
-export class VerifiedFiles {
+export class VerifiedFileCache {
   readonly #fingerprints = new Map<string, FileFingerprint>()
 
   add(path: string, { ctimeMs, mtimeMs, ino, nlink }: FileFingerprint): void {
@@ -187,7 +187,7 @@ export function validateBundleFolder(folder: string, manifest: BundleManifest): 
 export async function validateProgramFolder(
   folder: string,
   manifest: BundleManifest,
-  verified: VerifiedFiles
+  verified: VerifiedFileCache
 ): Promise<string | undefined> {
   for (const path of manifest.folders ?? [])
     if ((await lstatOrUndefined(resolveBundleFilePath(folder, path)))?.isDirectory() !== true)

@@ -13,7 +13,7 @@ import {
 } from './bundle-messages.js'
 import type { BundleStore } from './bundle-store.js'
 import type { ServableBundle } from './deltas.js'
-import { OfferSelector } from './offer-selector.js'
+import { ChunkOfferSelector } from './offer-selector.js'
 import { bundleMessageBytesMax, compressZstd, decodeBundleMessage, encodeChunkRuns } from './piece.js'
 
 export interface BundleServerInit {
@@ -49,7 +49,7 @@ interface Receiver {
 /** Serves complete and unfinished bundles to other peers. If a peer opens more streams than its limit allows, its oldest stream is closed. */
 export class BundleServer {
   readonly #init: BundleServerInit
-  readonly #offers = new WeakMap<ServableBundle, OfferSelector>()
+  readonly #offers = new WeakMap<ServableBundle, ChunkOfferSelector>()
   /** Runs compressions sequentially, so that they use one thread of Node's pool and leave the others to the service and the journal. */
   readonly #serialize = pLimit(1)
   /** The queue of pieces that wait to be compressed, oldest first. Each entry is the id of the requesting peer. */
@@ -164,9 +164,9 @@ export class BundleServer {
     return undefined
   }
 
-  async #findOfferSelector(bundle: string): Promise<OfferSelector | undefined> {
+  async #findOfferSelector(bundle: string): Promise<ChunkOfferSelector | undefined> {
     const held = await this.#init.store.findServableBundle(bundle)
-    if (held !== undefined && !this.#offers.has(held)) this.#offers.set(held, new OfferSelector(held))
+    if (held !== undefined && !this.#offers.has(held)) this.#offers.set(held, new ChunkOfferSelector(held))
     return held && this.#offers.get(held)
   }
 }

@@ -13,7 +13,7 @@ import {
 import { syncPath, withDiskErrors } from '@instar/disk'
 import { hashBundleBytes, readFileRange, resolveBundleFilePath } from './bundle-folder.js'
 import { createBundleDeltas, type ServableBundle } from './deltas.js'
-import { findSimilarFiles, type LocalCopies, type LocalCopy } from './prepare-download.js'
+import { findFilesWithSamePathAndSize, type ReusableLocalFile, type ReusableLocalFiles } from './prepare-download.js'
 import { PartialBundle } from './partial-bundle.js'
 import { readFileIfExists, StoredBundle } from './stored-bundle.js'
 
@@ -166,7 +166,7 @@ export class BundleStore {
    *
    * @throws InstarError BundleInvalid, DiskFull
    */
-  openPartial(manifestBytes: Uint8Array, copies?: LocalCopies): Promise<PartialBundle> {
+  openPartial(manifestBytes: Uint8Array, copies?: ReusableLocalFiles): Promise<PartialBundle> {
     const bundle = hashBundleBytes(manifestBytes)
     // A concurrent fetch and import of the same bundle must share one object, because they write the same files.
     const known = this.#opened.get(bundle)
@@ -249,7 +249,7 @@ export class BundleStore {
     await rm(partial, { recursive: true, force: true })
   }
 
-  async #openNew(manifestBytes: Uint8Array, copies?: LocalCopies): Promise<PartialBundle> {
+  async #openNew(manifestBytes: Uint8Array, copies?: ReusableLocalFiles): Promise<PartialBundle> {
     const { directory } = this.#init
     const parsed = parseBundleManifest(manifestBytes)
     if (parsed.verdict !== 'accept')
@@ -269,8 +269,8 @@ export class BundleStore {
   }
 
   /** Finds local copies of a program's files: first in the stored bundles, under any name, and then in the folder that `similarFolderOf` returns. */
-  async #findCopies({ format, files }: BundleManifest, bundle: string): Promise<LocalCopies> {
-    const copies = new Map<string, LocalCopy>()
+  async #findCopies({ format, files }: BundleManifest, bundle: string): Promise<ReusableLocalFiles> {
+    const copies = new Map<string, ReusableLocalFile>()
     if (format === 1) return copies
     const listMissingFiles = (): readonly ManifestFile[] => files.filter(file => !copies.has(file.path))
     // The newest bundle probably has most of the files.
@@ -282,7 +282,7 @@ export class BundleStore {
     const similar = this.#init.similarFolderOf?.(bundle)
     return similar === undefined
       ? copies
-      : new Map([...copies, ...(await findSimilarFiles(similar, listMissingFiles()))])
+      : new Map([...copies, ...(await findFilesWithSamePathAndSize(similar, listMissingFiles()))])
   }
 }
 

@@ -5,7 +5,13 @@ import { mkdir, readdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { bundleLimits } from '../overlay/limits.js'
 import { readFileRange, sumChunkBytes, type ChunkRef } from './bundle-folder.js'
-import { chunkRunsMax, decodePiece, packPiece, supportsZstdDictionaries, type ChunkSource } from './piece.js'
+import {
+  chunkRunsMax,
+  compressChunksIntoPiece,
+  decodePiece,
+  supportsZstdDictionaries,
+  type ChunkSource
+} from './piece.js'
 
 /** The metadata of a stored delta: the chunks that it produces, the base bundle that it needs, and its size in bytes. */
 export interface DeltaInfo {
@@ -145,7 +151,7 @@ async function maybePackDelta(
 ): Promise<Uint8Array | undefined> {
   const chunks = group.map(({ ref }) => ref.number)
   const pack = (similar: readonly number[]) =>
-    packPiece(target, chunks, { base: { source: base, chunks: similar }, isQuick })
+    compressChunksIntoPiece(target, chunks, { base: { source: base, chunks: similar }, isQuick })
   const [near, far] = [
     selectDictionaryChunks(group, searchRadiusChunks.near),
     selectDictionaryChunks(group, searchRadiusChunks.far)
@@ -153,7 +159,7 @@ async function maybePackDelta(
   let delta = await pack(near)
   if (delta === undefined || delta.byteLength < smallDeltaRatio * sumChunkBytes(group.map(({ ref }) => ref)))
     return delta
-  const ordinaryBytes = (await packPiece(target, chunks, { isQuick }))?.byteLength ?? 0
+  const ordinaryBytes = (await compressChunksIntoPiece(target, chunks, { isQuick }))?.byteLength ?? 0
   const wider =
     delta.byteLength > goodDeltaRatio * ordinaryBytes && far.length > near.length ? await pack(far) : undefined
   if (wider !== undefined && wider.byteLength < worthwhileDeltaRatio * delta.byteLength) delta = wider

@@ -10,7 +10,7 @@ import { hashBundleBytes, sumChunkBytes } from './bundle-folder.js'
 import type { BundleCopyStatus, PieceOffer } from './bundle-messages.js'
 import type { BundleStore } from './bundle-store.js'
 import type { PartialBundle } from './partial-bundle.js'
-import { decodePiece, freeLargeBuffer, supportsZstdDictionaries, unpackPiece } from './piece.js'
+import { decodePiece, decompressPieceIntoChunks, freeLargeBuffer, supportsZstdDictionaries } from './piece.js'
 import type { BundleProvider } from './provider.js'
 import type { ProviderRanking } from './provider-ranking.js'
 
@@ -342,7 +342,7 @@ export class BundleDownload {
     const piece = decodePiece(bytes)
     if (piece?.chunks.includes(first) !== true) return false
     const base = piece.base && (await this.#init.store.findServableBundle(piece.base.bundle).catch(() => undefined))
-    const chunks = await unpackPiece(piece, partial, base)
+    const chunks = await decompressPieceIntoChunks(piece, partial, base)
     if (chunks === undefined) return false
     // Store the delta before writing the chunks that it produced. Otherwise this peer could offer those chunks to others as an ordinary
     // piece, which is larger than the delta.

@@ -37,7 +37,7 @@ import {
   readBundleChunk,
   readFileRange,
   resolveBundleFilePath,
-  type VerifiedFiles
+  type VerifiedFileCache
 } from './bundle-folder.js'
 import { breakHardLinks } from './prepare-download.js'
 import { freeLargeBuffer } from './piece.js'
@@ -55,7 +55,11 @@ export function imageRootPath(folder: string): string {
  * @param verified is updated with the new timestamps of the files
  * @throws InstarError BundleInvalid if the tree is not valid
  */
-export async function buildImageRoot(folder: string, manifest: BundleManifest, verified: VerifiedFiles): Promise<void> {
+export async function buildImageRoot(
+  folder: string,
+  manifest: BundleManifest,
+  verified: VerifiedFileCache
+): Promise<void> {
   const size = manifest.files.find(each => each.path === imageTreePath)?.bytes ?? 0
   const bytes =
     (await readFileRange(resolveBundleFilePath(folder, imageTreePath), 0, Math.min(size, imageTreeBytesMax + 1))) ??
@@ -83,7 +87,7 @@ async function applyModesAndTimes(
   folder: string,
   { files }: BundleManifest,
   tree: Iterable<ImageEntry>,
-  verified: VerifiedFiles
+  verified: VerifiedFileCache
 ): Promise<void> {
   const shared = new Map<string, FileEntry>()
   for (const entry of tree) {

@@ -2,7 +2,7 @@ import { bundleChunkBytes } from '@instar/core'
 import { bundleLimits } from '../overlay/limits.js'
 import type { PieceOffer } from './bundle-messages.js'
 import type { ServableBundle } from './deltas.js'
-import { chunkRunsMax, packPiece } from './piece.js'
+import { chunkRunsMax, compressChunksIntoPiece } from './piece.js'
 
 /** The intended size of a piece. Larger pieces compress better, and smaller ones can be passed on sooner. */
 const targetPieceBytes = bundleLimits.pieceBytesMax / 2
@@ -13,7 +13,7 @@ const targetUnpackedBytesMax = bundleLimits.unpackedBytesMax / 4
  * Selects and packs the chunks of one bundle that this peer sends to others. It prefers the chunks that it has offered least often. So its
  * neighbours get different chunks, and can fetch the rest from each other.
  */
-export class OfferSelector {
+export class ChunkOfferSelector {
   readonly #held: ServableBundle
   readonly #offerCounts: Uint32Array
   /** The compression ratio of the last piece. */
@@ -34,7 +34,7 @@ export class OfferSelector {
   /** Packs these chunks, or only the first ones if the piece would be too large. */
   async pack(chunks: readonly number[], isQuick: boolean): Promise<Uint8Array | undefined> {
     const piece = chunks.every(chunk => this.#held.hasChunk(chunk))
-      ? await packPiece(this.#held, chunks, { isQuick })
+      ? await compressChunksIntoPiece(this.#held, chunks, { isQuick })
       : undefined
     if (piece === undefined) return undefined
     this.#compressionRatio = Math.max(1, this.sumChunkBytes(chunks) / piece.byteLength)

@@ -10,15 +10,15 @@ import {
   listFileChunks,
   sumChunkBytes,
   validateProgramFolder,
-  type VerifiedFiles,
+  type VerifiedFileCache,
   writeBundleChunk
 } from './bundle-folder.js'
 import { DeltaStore, type ServableBundle } from './deltas.js'
 import {
   assertDiskSpaceForBundle,
   prepareDownloadFolder,
-  type DownloadLayout,
-  type LocalCopies
+  type DownloadDiskState,
+  type ReusableLocalFiles
 } from './prepare-download.js'
 
 export interface PartialBundleInit {
@@ -26,12 +26,12 @@ export interface PartialBundleInit {
   readonly manifestBytes: Uint8Array
   readonly partials: string
   readonly directory: string
-  readonly copies: LocalCopies
+  readonly copies: ReusableLocalFiles
   /**
    * Runs when the download ends. If `verified` is given, the bundle is in its final folder. If not, the bundle was invalid and has been
    * deleted.
    */
-  readonly onFinished: (bundle: string, verified?: VerifiedFiles) => void
+  readonly onFinished: (bundle: string, verified?: VerifiedFileCache) => void
 }
 
 /**
@@ -50,7 +50,7 @@ export class PartialBundle implements ServableBundle {
   readonly #init: PartialBundleInit
   /** Each file by its path, with the number of its first chunk. */
   readonly #files = new Map<string, { readonly file: ManifestFile; readonly first: number }>()
-  readonly #layout: DownloadLayout
+  readonly #layout: DownloadDiskState
   #missingBytes: number
   #unsyncedBytes = 0
   /**
@@ -60,7 +60,7 @@ export class PartialBundle implements ServableBundle {
   #earlySync: Promise<void> | undefined
   #finishing: Promise<void> | undefined
 
-  private constructor(init: PartialBundleInit, bundle: string, layout: DownloadLayout) {
+  private constructor(init: PartialBundleInit, bundle: string, layout: DownloadDiskState) {
     this.bundle = bundle
     this.bytesTotal = totalBundleBytes(init.manifest)
     this.#init = init

@@ -63,7 +63,7 @@ const headerSchema = z.object({
 })
 
 /** A received batch of chunks that is still compressed. Only a delta has a `base`. */
-export type PackedPiece = z.output<typeof headerSchema> & { readonly frame: Uint8Array }
+export type CompressedPiece = z.output<typeof headerSchema> & { readonly frame: Uint8Array }
 
 /** The chunks of a bundle on this peer's disk. A chunk's number is its index in `chunks`. */
 export interface ChunkSource {
@@ -79,7 +79,7 @@ export function decodeBundleMessage<T>(schema: z.ZodType<T>, bytes: Uint8Array):
 }
 
 /** Reads a piece without unpacking it. Returns undefined if it is malformed or too large. */
-export function decodePiece(bytes: Uint8Array): PackedPiece | undefined {
+export function decodePiece(bytes: Uint8Array): CompressedPiece | undefined {
   const end = bytes.indexOf(0x0a)
   if (end < 0 || bytes.byteLength > bundleLimits.pieceBytesMax) return undefined
   const header = decodeBundleMessage(headerSchema, bytes.subarray(0, end))
@@ -97,7 +97,7 @@ interface PackOptions {
  * Compresses chunks into one batch (a piece). If a base bundle is given, the piece is a delta against that bundle. Returns undefined if a
  * chunk is missing, or if the chunks exceed the size limit.
  */
-export async function packPiece(
+export async function compressChunksIntoPiece(
   source: ChunkSource,
   chunks: readonly number[],
   { base, isQuick }: PackOptions = {}
@@ -116,8 +116,8 @@ export async function packPiece(
 }
 
 /** Unpacks a piece, and verifies its chunks. Returns undefined unless all of them match the manifest. The chunks share one buffer. */
-export async function unpackPiece(
-  piece: PackedPiece,
+export async function decompressPieceIntoChunks(
+  piece: CompressedPiece,
   target: Pick<ChunkSource, 'chunks'>,
   base?: ChunkSource
 ): Promise<ReadonlyMap<ChunkRef, Uint8Array> | undefined> {

@@ -36,11 +36,11 @@ import {
   resolveBundleFilePath,
   syncIoBytesMax,
   toRelativeLinkTarget,
-  VerifiedFiles
+  VerifiedFileCache
 } from './bundle-folder.js'
 
 /** A local file that a new bundle can use instead of downloading it. */
-export interface LocalCopy {
+export interface ReusableLocalFile {
   readonly path: string
   /** Whether both bundles may share the file through a hard link. A program that can write to a shared file would damage both. */
   readonly mayShare?: () => boolean
@@ -49,14 +49,17 @@ export interface LocalCopy {
 }
 
 /** Local files, by the path that they get in the new bundle. */
-export type LocalCopies = ReadonlyMap<string, LocalCopy>
+export type ReusableLocalFiles = ReadonlyMap<string, ReusableLocalFile>
 
 /**
  * Finds the files in a folder that have the same path and size as a wanted file. Their content may still differ, so {@link prepareDownloadFolder}
  * copies and then verifies them. They are never hard-linked, because the folder's owner may overwrite them.
  */
-export async function findSimilarFiles(folder: string, wanted: readonly ManifestFile[]): Promise<LocalCopies> {
-  const copies = new Map<string, LocalCopy>()
+export async function findFilesWithSamePathAndSize(
+  folder: string,
+  wanted: readonly ManifestFile[]
+): Promise<ReusableLocalFiles> {
+  const copies = new Map<string, ReusableLocalFile>()
   for (const file of wanted) {
     const path = join(folder, file.path)
     const found = await lstatOrUndefined(path)
@@ -66,10 +69,10 @@ export async function findSimilarFiles(folder: string, wanted: readonly Manifest
 }
 
 /** The state of a download's files on disk. When the download ends, a file in `verified` is read again only if it has changed. */
-export interface DownloadLayout {
+export interface DownloadDiskState {
   /** One byte for each chunk, which is 1 if the chunk is on disk. */
   readonly held: Uint8Array
-  readonly verified: VerifiedFiles
+  readonly verified: VerifiedFileCache
   /**
    * Paths that differ from another path only in case or Unicode normalisation. Some file systems treat two such paths as one file, so
    * writing the second overwrites the first. The file's ctime may be too coarse to reveal that overwrite.
@@ -103,8 +106,8 @@ export async function assertDiskSpaceForBundle(folder: string, manifest: BundleM
 export async function prepareDownloadFolder(
   folder: string,
   manifest: BundleManifest,
-  copies: LocalCopies
-): Promise<DownloadLayout> {
+  copies: ReusableLocalFiles
+): Promise<DownloadDiskState> {
   const { files, links = [], folders = [] } = manifest
   const isContinued = existsSync(join(folder, 'files'))
   const isImage = files.some(({ path }) => path === imageTreePath)
@@ -117,7 +120,7 @@ export async function prepareDownloadFolder(
     })
   }
   const held = new Uint8Array(files.reduce((sum, file) => sum + file.chunks.length, 0))
-  const layout = { held, verified: new VerifiedFiles(), ambiguous: findAmbiguousPaths(files) }
+  const layout = { held, verified: new VerifiedFileCache(), ambiguous: findAmbiguousPaths(files) }
   const buffer = Buffer.allocUnsafe(bundleChunkBytes)
   let next = 0
   for (const file of files) {
@@ -214,7 +217,7 @@ async function keepResumableFile(path: string, file: ManifestFile, isImage: bool
  * file mode, except in a container image, whose modes are set when its root file system is built.
  */
 async function maybeHardLink(
-  copy: LocalCopy,
+  copy: ReusableLocalFile,
   to: string,
   file: ManifestFile,
   isImage: boolean
@@ -236,7 +239,7 @@ async function maybeHardLink(
  * Creates the file if it is empty or if a local copy exists, and returns whether it was created. Any other file is created later, when its
  * first downloaded chunk is written.
  */
-async function maybeCreateFile(copy: LocalCopy | undefined, to: string, file: ManifestFile): Promise<boolean> {
+async function maybeCreateFile(copy: ReusableLocalFile | undefined, to: string, file: ManifestFile): Promise<boolean> {
   if (file.bytes === 0) {
     await maybeYieldToEventLoop()
     writeFileSync(to, '', { mode: fileModeOf(file) })

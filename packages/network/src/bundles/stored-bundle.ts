@@ -9,11 +9,11 @@ import {
   resolveBundleFilePath,
   validateBundleFolder,
   validateProgramFolder,
-  VerifiedFiles
+  VerifiedFileCache
 } from './bundle-folder.js'
 import { DeltaStore, type ServableBundle } from './deltas.js'
 import { buildImageRoot, imageRootPath } from './image-root.js'
-import { breakHardLinks, type LocalCopy } from './prepare-download.js'
+import { breakHardLinks, type ReusableLocalFile } from './prepare-download.js'
 
 interface ManifestIndex {
   readonly manifest: BundleManifest
@@ -24,14 +24,14 @@ interface ManifestIndex {
 export class StoredBundle {
   readonly folder: string
   readonly #id: string
-  readonly #verified: VerifiedFiles
+  readonly #verified: VerifiedFileCache
   #index: Promise<ManifestIndex | undefined> | undefined
   #held: ServableBundle | undefined
   #isUnshared = false
   #hasRoot = false
   readonly #serialize = pLimit(1)
 
-  constructor(directory: string, id: string, verified = new VerifiedFiles()) {
+  constructor(directory: string, id: string, verified = new VerifiedFileCache()) {
     this.folder = join(directory, id)
     this.#id = id
     this.#verified = verified
@@ -49,7 +49,7 @@ export class StoredBundle {
    */
   async findCopies(
     wanted: readonly ManifestFile[],
-    copies: Map<string, LocalCopy>,
+    copies: Map<string, ReusableLocalFile>,
     isAllowed: () => boolean
   ): Promise<void> {
     // Do not cache a manifest that is loaded only for this search. Ignore an unreadable bundle: the files are then downloaded instead.

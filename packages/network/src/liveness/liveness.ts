@@ -1,12 +1,12 @@
 import type { Logger } from 'pino'
-import type { Announcements } from '../overlay/announcements.js'
+import type { AnnouncementService } from '../overlay/announcements.js'
 import type { Overlay } from '../overlay/overlay.js'
 import { RollCallStreams } from './roll-call-streams.js'
 import { RollCall, rollCallTicks } from './roll-call.js'
 
 export interface LivenessTrackerInit {
   readonly overlay: Overlay
-  readonly announcements: Announcements
+  readonly announcements: AnnouncementService
   /** The time from the loss of a connection until the roll call (the search for reachable members) that it triggers has ended. */
   readonly lostAfterMs: number
   readonly log: Logger

@@ -4,7 +4,7 @@ import { lpStream } from '@libp2p/utils'
 import type { Logger } from 'pino'
 import type { AdmissionService } from '../admission/admission-service.js'
 import { peerIdOfAddress } from '../overlay/address-book.js'
-import type { Announcements } from '../overlay/announcements.js'
+import type { AnnouncementService } from '../overlay/announcements.js'
 import { lookupLimits } from '../overlay/limits.js'
 import type { Overlay } from '../overlay/overlay.js'
 import { AddressLookup, type LookupRequest } from './address-lookup.js'
@@ -19,7 +19,7 @@ import {
 export interface LookupServiceInit {
   readonly overlay: Overlay
   readonly roster: () => Pick<Roster, 'get' | 'size'>
-  readonly announcements: Pick<Announcements, 'isAdmitted' | 'isLive' | 'onReceived'>
+  readonly announcements: Pick<AnnouncementService, 'isAdmitted' | 'isLive' | 'onReceived'>
   readonly certificates: Pick<AdmissionService, 'listCertificatesToSend'>
   readonly log: Logger
 }

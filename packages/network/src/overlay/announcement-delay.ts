@@ -6,8 +6,8 @@
 import {
   comparePhases,
   isSwitchingOrOnTrial,
-  listFailedOrInconclusive,
-  selectDecisionFields,
+  listFailedOrInconclusiveVersions,
+  selectDecisionRelevantFields,
   type AnnouncementContent,
   type Phase
 } from '@instar/core'
@@ -22,7 +22,7 @@ const fieldsByChangeKind = {
    */
   urgent: content => [
     [content.floor, content.updates?.committed, content.served === undefined, content.slot],
-    listFailedOrInconclusive(content).map(({ version, phase, afterResume, isExcused }) => [
+    listFailedOrInconclusiveVersions(content).map(({ version, phase, afterResume, isExcused }) => [
       version,
       phase,
       afterResume,
@@ -40,7 +40,7 @@ const fieldsByChangeKind = {
    * The member makes progress on a version that is not ready yet. Becoming blocked at this stage is such a change too, because a slow
    * download blocks many peers at the same time, and usually ends soon.
    */
-  step: content => listProgress(content).flatMap(each => (isReady(each) ? [] : [selectDecisionFields(each)])),
+  step: content => listProgress(content).flatMap(each => (isReady(each) ? [] : [selectDecisionRelevantFields(each)])),
   /** A field has changed that no other kind of change covers, such as the labels. */
   slow: ({ versions, updates: _, ...content }) => [
     Object.entries(content).filter(([key]) => !detailFields.has(key)),
@@ -90,7 +90,7 @@ export function classifyAnnouncementChange(
  */
 export function isGateRelevantChange(before: AnnouncementContent | undefined, after: AnnouncementContent): boolean {
   return differsIn(
-    each => [each.running, each.served, each.channel, listProgress(each).map(selectDecisionFields)],
+    each => [each.running, each.served, each.channel, listProgress(each).map(selectDecisionRelevantFields)],
     before,
     after
   )
@@ -156,7 +156,7 @@ const equivalentPhases: Partial<Record<Phase, Phase>> = {
 function listCoarseStatuses(content: AnnouncementContent, isSelected: (progress: Progress) => boolean): unknown[] {
   return listProgress(content)
     .filter(each => isReady(each) && isSelected(each))
-    .map(each => selectDecisionFields({ ...each, phase: equivalentPhases[each.phase] ?? each.phase }))
+    .map(each => selectDecisionRelevantFields({ ...each, phase: equivalentPhases[each.phase] ?? each.phase }))
 }
 
 function listProgress({ versions, updates }: AnnouncementContent): Progress[] {

@@ -163,7 +163,10 @@ export function parseAnnouncementEnvelope(bytes: Uint8Array, network: string): V
 }
 
 /** Whether an envelope contains its credentials, or can take them from `known`, the newest envelope of the same signer. */
-export function canCompleteEnvelope(unverified: UnverifiedEnvelope, known: CompactEnvelope | undefined): boolean {
+export function areEnvelopeCredentialsAvailable(
+  unverified: UnverifiedEnvelope,
+  known: CompactEnvelope | undefined
+): boolean {
   return !isShort(unverified.bytes) || known?.hasCredentialsOf(unverified) === true
 }
 

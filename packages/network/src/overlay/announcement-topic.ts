@@ -2,14 +2,14 @@ import {
   accept,
   ignore,
   isSameJson,
-  listFailedOrInconclusive,
+  listFailedOrInconclusiveVersions,
   messageOf,
   setAndEvictOldest,
   type Verdict
 } from '@instar/core'
 import type { Logger } from 'pino'
 import {
-  canCompleteEnvelope,
+  areEnvelopeCredentialsAvailable,
   CompactEnvelope,
   envelopeBytesMax,
   parseAnnouncementEnvelope,
@@ -103,7 +103,7 @@ export class AnnouncementTopic {
     if (parsed.verdict !== 'accept') return { priority: 'routine', validate: () => parsed }
     const unverified = parsed.value
     if (!this.#init.mayGossip(unverified.signer, from)) return undefined
-    if (!canCompleteEnvelope(unverified, this.#findEnvelope(unverified.signer))) {
+    if (!areEnvelopeCredentialsAvailable(unverified, this.#findEnvelope(unverified.signer))) {
       this.#recordMissed(unverified, from)
       return undefined
     }
@@ -116,7 +116,7 @@ export class AnnouncementTopic {
 
   #validate(unverified: UnverifiedEnvelope, from: string): Verdict<unknown> {
     const known = this.#findEnvelope(unverified.signer)
-    if (!canCompleteEnvelope(unverified, known)) {
+    if (!areEnvelopeCredentialsAvailable(unverified, known)) {
       this.#recordMissed(unverified, from)
       return ignore('UnknownCertificate', 'its certificate has just changed')
     }
@@ -144,7 +144,7 @@ export class AnnouncementTopic {
  * time, and must not raise the priority of each one.
  */
 function choosePriority({ statement }: UnverifiedEnvelope, before: ReceivedAnnouncement | undefined): GossipPriority {
-  const problems = statement.verdict === 'accept' ? listFailedOrInconclusive(statement.value) : []
-  const known = before === undefined || problems.length === 0 ? [] : listFailedOrInconclusive(before.statement)
+  const problems = statement.verdict === 'accept' ? listFailedOrInconclusiveVersions(statement.value) : []
+  const known = before === undefined || problems.length === 0 ? [] : listFailedOrInconclusiveVersions(before.statement)
   return problems.some(each => !known.some(other => isSameJson(each, other))) ? 'report' : 'routine'
 }

@@ -10,17 +10,17 @@ import {
   isLive,
   isNewerAnnouncement,
   messageOf,
+  needsSyncWithTicketPeer,
   omitUndefined,
   type PeerAdmission,
   type PeerState,
   type RosterEntry,
   runsStandalone,
   shortenPeerId,
-  type Verdict,
-  waitsForTicketPeer
+  type Verdict
 } from '@instar/core'
 import {
-  CachedVerification,
+  CachedCertificateVerification,
   isAdmissionValid,
   rejectBackdatedAdmission,
   type AdmissionSubject
@@ -44,7 +44,7 @@ import { loadStoredRoster } from './stored-roster.js'
 
 type AnnouncementListener = (statement: Announcement, from: string, admission: PeerAdmission) => void
 
-export interface AnnouncementsInit extends Pick<
+export interface AnnouncementServiceInit extends Pick<
   AnnouncementPublisherInit,
   'identity' | 'network' | 'bootEpoch' | 'keepEpoch' | 'run' | 'log' | 'ownCertificate'
 > {
@@ -86,7 +86,7 @@ const acceptedRates: AnnouncementRates = { ...defaultRates, urgentPerMinute: 30 
 /** Extra data about an announcement. It is kept here because the core does not need it. */
 interface AnnouncementMetadata extends Pick<ReceivedAnnouncement, 'kept' | 'receivedAtMs'> {
   /** The cached result of verifying the certificate of this announcement, whose signed envelope is in the field `kept`. */
-  readonly verification: CachedVerification
+  readonly verification: CachedCertificateVerification
   readonly paces: RateLimiters
 }
 
@@ -101,8 +101,8 @@ type RateLimiters = Partial<Record<'direct' | 'hearsay', AnnouncementRateLimiter
  * Publishes this peer's announcements, and keeps the signed originals of other peers' announcements. An announcement is a signed message
  * with which a peer describes its own state (§13).
  */
-export class Announcements {
-  readonly #init: AnnouncementsInit
+export class AnnouncementService {
+  readonly #init: AnnouncementServiceInit
   /**
    * The signed envelope and other metadata of each announcement in the core's roster. The map is weak, so an entry is freed when the core
    * drops the announcement.
@@ -116,7 +116,7 @@ export class Announcements {
   /** The peers whose newest announcement or liveness status has not been written to disk yet. */
   readonly #unstored = new WriteBehindQueue(peers => this.#store(peers))
 
-  constructor(init: AnnouncementsInit) {
+  constructor(init: AnnouncementServiceInit) {
     this.#init = init
     this.#now = init.now ?? Date.now
     this.#topic = new AnnouncementTopic({
@@ -339,7 +339,7 @@ export class Announcements {
     limiter.recordSent(true, nowMs)
     const same = signed?.kept.hasCredentialsOf(unverified) === true ? signed : undefined
     const kept = new CompactEnvelope(unverified.bytes, same?.kept)
-    const verification = same?.verification ?? new CachedVerification()
+    const verification = same?.verification ?? new CachedCertificateVerification()
     const { peer, epoch, certificate = () => extractCertificate(kept) } = statement
     const admission = rejectBackdatedAdmission(
       this.#init.judge({ peer, epoch, certificate, verification }),
@@ -391,7 +391,7 @@ export class Announcements {
    */
   #acceptsAnnouncementsFrom(neighbour: string): boolean {
     const { state } = this.#init.engine
-    return hasJoined(state) || !waitsForTicketPeer(state) || state.config.namedPeers.has(neighbour)
+    return hasJoined(state) || !needsSyncWithTicketPeer(state) || state.config.namedPeers.has(neighbour)
   }
 
   /** Whether this peer accepts what a neighbour reports about other peers. */
@@ -403,7 +403,8 @@ export class Announcements {
     const { engine, overlay } = this.#init
     // A new peer first waits for a random sample of announcements from a peer in its ticket. Until then it ignores relayed gossip, even
     // from that peer, because gossip is biased towards the peers that announce most often.
-    const needsSample = !hasJoined(engine.state) && !runsStandalone(engine.state) && waitsForTicketPeer(engine.state)
+    const needsSample =
+      !hasJoined(engine.state) && !runsStandalone(engine.state) && needsSyncWithTicketPeer(engine.state)
     if (!needsSample && this.isAdmitted(from)) return true
     return about === overlay.peerId || (about === from && this.#acceptsAnnouncementsFrom(from))
   }

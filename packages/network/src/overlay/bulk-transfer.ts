@@ -2,7 +2,7 @@
 // megabyte in that queue delays every call by 30 s at 256 kbit/s. So a sender of bulk data sends one portion, and then pings over the same
 // connection. The response proves that the portion has arrived. The size of the portions adapts, so that each takes one or two seconds.
 
-import { awaitRoundTrip, Libp2pTransport, type TransportEvents } from '@instar/rpc'
+import { Libp2pTransport, pingAndAwaitResponse, type TransportEvents } from '@instar/rpc'
 import type { Connection, Stream, StreamMessageEvent } from '@libp2p/interface'
 
 const portionMs = 1000
@@ -113,7 +113,7 @@ export class BulkTransport extends Libp2pTransport {
 
   async #awaitArrival(): Promise<void> {
     const sentMs = performance.now()
-    await awaitRoundTrip(this.#connection, roundTripMsMax)
+    await pingAndAwaitResponse(this.#connection, roundTripMsMax)
     const tookMs = performance.now() - sentMs
     this.#delayMs = Math.min(this.#delayMs, tookMs)
     const fitting = Math.round(this.#portion * Math.min(2, (portionMs + this.#delayMs) / tookMs))

@@ -1,5 +1,5 @@
 import { messageOf } from '@instar/core'
-import { awaitRoundTrip, type Connector } from '@instar/rpc'
+import { type Connector, pingAndAwaitResponse } from '@instar/rpc'
 import type { Connection, Stream } from '@libp2p/interface'
 import type { Logger } from 'pino'
 import type { PeerAddressBook } from './address-book.js'
@@ -86,6 +86,6 @@ export class DirectConnectionUpgrader {
     const { connector, book } = this.#init
     const direct = await connector.connectDirectly(peer, book.addressesOf(peer))
     // Ping the direct connection before closing the relayed one, because it may be an old connection that has died unnoticed.
-    if (await awaitRoundTrip(direct, pingTimeoutMs)) await relayed.close()
+    if (await pingAndAwaitResponse(direct, pingTimeoutMs)) await relayed.close()
   }
 }

@@ -1,13 +1,13 @@
 import {
-  type AnnouncedRun,
+  type AnnouncedPeerRun,
   CallError,
-  type DuplicateStatus,
-  handleDuplicateRun,
-  type LocalRunState,
-  markRunAsChosen,
+  type DuplicateDetectionState,
+  type DuplicatePeerStatus,
+  handleDuplicatePeerAnnouncement,
+  markAsChosenDuplicate,
   messageOf,
   omitUndefined,
-  refusesCommands
+  refusesCommandsAsDuplicate
 } from '@instar/core'
 import pLimit from 'p-limit'
 import type { Logger } from 'pino'
@@ -15,7 +15,7 @@ import type { PeerDatabase } from '../store/store.js'
 
 export interface DuplicatePeerGuardInit {
   readonly store: Pick<PeerDatabase, 'readValue' | 'writeValue'>
-  /** The start time of this process; see {@link AnnouncedRun}. The value changes if the clock is corrected later. */
+  /** The start time of this process; see {@link AnnouncedPeerRun}. The value changes if the clock is corrected later. */
   readonly startedMs: () => number
   /** 16 random hexadecimal digits, new at each start. */
   readonly id: string
@@ -27,7 +27,7 @@ export interface DuplicatePeerGuardInit {
 const storeKey = 'run'
 const retryAfterMs = 10_000
 
-type StoredRunStatus = Pick<LocalRunState, 'chosen' | 'standing'>
+type StoredRunStatus = Pick<DuplicateDetectionState, 'chosen' | 'standing'>
 
 /**
  * Handles duplicates of this peer: processes that share its identity because its data directory was copied. Only one copy accepts commands,
@@ -35,11 +35,11 @@ type StoredRunStatus = Pick<LocalRunState, 'chosen' | 'standing'>
  */
 export class DuplicatePeerGuard {
   readonly #init: DuplicatePeerGuardInit
-  #own: LocalRunState
+  #own: DuplicateDetectionState
   readonly #acknowledgedRuns = new Set<string>()
   readonly #serialize = pLimit(1)
 
-  private constructor(init: DuplicatePeerGuardInit, own: LocalRunState) {
+  private constructor(init: DuplicatePeerGuardInit, own: DuplicateDetectionState) {
     this.#init = init
     this.#own = own
   }
@@ -54,26 +54,26 @@ export class DuplicatePeerGuard {
     return this.#own.id
   }
 
-  get standing(): DuplicateStatus {
+  get standing(): DuplicatePeerStatus {
     return this.#own.standing
   }
 
-  describe(): AnnouncedRun {
+  describe(): AnnouncedPeerRun {
     const { id, chosen, other } = this.#own
     if (other !== undefined) this.#acknowledgedRuns.add(other)
     return {
       id,
       startedMs: this.#startedMs(),
       chosen,
-      refusesCommands: refusesCommands(this.#own),
+      refusesCommands: refusesCommandsAsDuplicate(this.#own),
       ...omitUndefined({ other })
     }
   }
 
   /** Handles an announcement from a duplicate of this peer. @returns whether this process must reply with its own announcement */
-  handleDuplicate(run: AnnouncedRun): boolean {
+  handleDuplicate(run: AnnouncedPeerRun): boolean {
     const before = this.#own
-    this.#own = handleDuplicateRun(before, run, this.#startedMs())
+    this.#own = handleDuplicatePeerAnnouncement(before, run, this.#startedMs())
     const { standing } = this.#own
     if (standing !== before.standing) {
       this.#init.log.warn({ standing, before: before.standing, copy: run.id }, 'a copy of this peer runs')
@@ -93,7 +93,7 @@ export class DuplicatePeerGuard {
    */
   async chooseThisCopy(): Promise<boolean> {
     if (this.#own.standing === 'alone') return false
-    this.#own = markRunAsChosen(this.#own)
+    this.#own = markAsChosenDuplicate(this.#own)
     await this.#persist()
     this.#init.log.info({ chosen: this.#own.chosen }, 'the operator has chosen this copy of the peer')
     this.#init.onChange?.(this.describeProblem())
@@ -102,7 +102,7 @@ export class DuplicatePeerGuard {
 
   /** Returns the error with which this process refuses commands, or undefined if it accepts them. */
   findCommandRejection(): CallError | undefined {
-    if (!refusesCommands(this.#own)) return undefined
+    if (!refusesCommandsAsDuplicate(this.#own)) return undefined
     const message =
       'this peer is a copy of another running peer, so it takes no commands until the operator chooses one of the two'
     return new CallError('Copied', { message, retryAfterMs })
@@ -123,7 +123,7 @@ export class DuplicatePeerGuard {
       const { chosen, standing } = this.#own
       // If a peer runs twice, only the copy that refuses commands must remember its status across a restart. The copy that accepts commands
       // stores the status `alone`, and looks for other copies again after a restart.
-      const kept: StoredRunStatus = { chosen, standing: refusesCommands(this.#own) ? standing : 'alone' }
+      const kept: StoredRunStatus = { chosen, standing: refusesCommandsAsDuplicate(this.#own) ? standing : 'alone' }
       return this.#init.store.writeValue(storeKey, Buffer.from(JSON.stringify(kept)))
     })
   }
@@ -131,7 +131,7 @@ export class DuplicatePeerGuard {
 
 const remedy = 'Stop one of the two permanently, then run `instar resume --local` at the other one.'
 
-const problems: Readonly<Record<DuplicateStatus, string | undefined>> = {
+const problems: Readonly<Record<DuplicatePeerStatus, string | undefined>> = {
   alone: undefined,
   first: `A copy of this peer runs, with the same identity and its own state. This peer started first, so it accepts calls that change the state; the copy refuses them. ${remedy}`,
   second: `This peer is a copy of another running peer, with the same identity and its own state. It started later, so it takes no commands. ${remedy}`,

@@ -11,7 +11,7 @@ import {
 import { isMembersOnlyDocument } from '../trust/members-only.js'
 import { encodeMessageContainer, type MessageContainer } from './container.js'
 
-export const headMessageBytesMax = 16 * 1024
+export const trustUpdateMessageBytesMax = 16 * 1024
 /** The bytes reserved in each message for signed halt orders and evidence of forks. */
 const urgentBytesMax = 4 * 1024
 
@@ -19,7 +19,7 @@ const urgentBytesMax = 4 * 1024
  * A gossip message about new trust documents. It lists the versions and hashes of the sender's newest documents. It also includes the most
  * important documents themselves, as far as space allows.
  */
-export interface HeadMessage {
+export interface TrustUpdateMessage {
   readonly heads: TrustHeads
   /** The documents in the order in which they can be verified. */
   readonly documents: readonly Uint8Array[]
@@ -40,7 +40,7 @@ export interface HeadMessage {
  *
  * The message also names all documents that did not fit, so that receivers can fetch them.
  */
-export function buildHeadMessage(state: TrustState): Uint8Array {
+export function buildTrustUpdateMessage(state: TrustState): Uint8Array {
   const heads = JSON.parse(JSON.stringify(summariseTrustHeads(state))) as Json
   const newest = state.named.run.at(-1)?.hash
   const documents = listDocumentsToStore(state)
@@ -56,9 +56,9 @@ export function buildHeadMessage(state: TrustState): Uint8Array {
   for (const chosen of tries) {
     // Filter `documents` instead of concatenating the two selections, so that the documents stay in the order in which they can be verified.
     const parts = documents.filter(each => urgent.has(each) || chosen.includes(each)).map(({ bytes }) => bytes)
-    if (parts.reduce((sum, { length }) => sum + length, 0) > headMessageBytesMax) continue
+    if (parts.reduce((sum, { length }) => sum + length, 0) > trustUpdateMessageBytesMax) continue
     const message = encodeMessageContainer({ format: 1, heads }, parts)
-    if (message.length <= headMessageBytesMax) return message
+    if (message.length <= trustUpdateMessageBytesMax) return message
   }
   return encodeMessageContainer(
     { format: 1, heads },
@@ -86,7 +86,7 @@ function selectUrgentDocuments(documents: readonly TrustedDocument[]): readonly 
   return documents.filter(each => chosen.includes(each))
 }
 
-export function readHeadMessage({ header, parts }: MessageContainer): Verdict<HeadMessage> {
+export function readTrustUpdateMessage({ header, parts }: MessageContainer): Verdict<TrustUpdateMessage> {
   if (typeof header['format'] !== 'number') return reject('UnknownFormat', 'the message names no format')
   if (header['format'] !== 1) return ignore('NeedsNewerInstar', 'this release cannot read the format of the message')
   if (parts.length > 16) return reject('TooManyDocuments', `${parts.length} documents in one message`)

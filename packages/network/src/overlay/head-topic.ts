@@ -3,13 +3,18 @@ import type { Logger } from 'pino'
 import { waitAtMost } from '@instar/rpc'
 import type { TrustService } from '../trust/trust-service.js'
 import { decodeMessageContainer } from './container.js'
-import { buildHeadMessage, headMessageBytesMax, readHeadMessage, type HeadMessage } from './head-message.js'
+import {
+  buildTrustUpdateMessage,
+  readTrustUpdateMessage,
+  trustUpdateMessageBytesMax,
+  type TrustUpdateMessage
+} from './head-message.js'
 import type { GossipTopic } from './gossip.js'
 import { gossipLimits } from './limits.js'
 import type { Overlay } from './overlay.js'
-import { headTopicName } from './topics.js'
+import { trustHeadsTopicName } from './topics.js'
 
-export interface HeadTopicInit {
+export interface TrustUpdateTopicInit {
   readonly overlay: Pick<Overlay, 'topic' | 'neighbours'>
   readonly network: string
   readonly trust: TrustService
@@ -25,8 +30,8 @@ const batchMaxMs = 250
 const catchUpSyncIntervalMs = 5000
 
 /** The gossip topic on which peers notify each other of new trust documents. Create it before the overlay starts. */
-export class HeadTopic {
-  readonly #init: HeadTopicInit
+export class TrustUpdateTopic {
+  readonly #init: TrustUpdateTopicInit
   readonly #topic: GossipTopic
   readonly #unsubscribe: () => void
   #planned: NodeJS.Timeout | undefined
@@ -38,11 +43,11 @@ export class HeadTopic {
     keysMax: 1000
   })
 
-  constructor(init: HeadTopicInit) {
+  constructor(init: TrustUpdateTopicInit) {
     this.#init = init
     this.#topic = init.overlay.topic({
-      topic: headTopicName(init.network),
-      bytesMax: headMessageBytesMax,
+      topic: trustHeadsTopicName(init.network),
+      bytesMax: trustUpdateMessageBytesMax,
       receive: (data, from) => ({ priority: 'immediate', validate: () => this.#validate(data, from) })
     })
     this.#unsubscribe = init.trust.onChange(() => this.#schedulePublish())
@@ -50,7 +55,7 @@ export class HeadTopic {
 
   /** Publishes the version numbers and hashes of the newest trusted documents. This also happens automatically after each change. */
   async publish(): Promise<number> {
-    return this.#topic.publish(buildHeadMessage(this.#init.trust.state()), 'immediate')
+    return this.#topic.publish(buildTrustUpdateMessage(this.#init.trust.state()), 'immediate')
   }
 
   listSubscribers(): readonly string[] {
@@ -82,7 +87,7 @@ export class HeadTopic {
   async #validate(data: Uint8Array, from: string): Promise<Verdict<unknown>> {
     const container = decodeMessageContainer(data)
     if (container.verdict !== 'accept') return container
-    const message = readHeadMessage(container.value)
+    const message = readTrustUpdateMessage(container.value)
     if (message.verdict !== 'accept') return message
     let verdict = await this.#submit(message.value, from)
     const { trust, overlay } = this.#init
@@ -105,7 +110,7 @@ export class HeadTopic {
   }
 
   /** Handles a message that cannot be verified without further documents. Fetches them from the sender first (§5). */
-  async #fetchMissingAndSubmit(message: HeadMessage, bytes: number, from: string): Promise<Verdict<unknown>> {
+  async #fetchMissingAndSubmit(message: TrustUpdateMessage, bytes: number, from: string): Promise<Verdict<unknown>> {
     if (!this.#canHoldMessage(bytes, from)) return ignore('TooManyHeld', 'too many messages wait for documents already')
     const held = { from, bytes }
     this.#held.push(held)
@@ -133,7 +138,7 @@ export class HeadTopic {
   }
 
   /** Accepts a message if at least one of its documents is new and valid. Rejects it if any document is rejected. */
-  async #submit(message: HeadMessage, from: string): Promise<Verdict<unknown>> {
+  async #submit(message: TrustUpdateMessage, from: string): Promise<Verdict<unknown>> {
     let outcome: Verdict<unknown> = ignore('Known', 'nothing in it is new')
     for (const document of message.documents) {
       const verdict = await this.#init.trust.submit(document, from)
@@ -149,7 +154,7 @@ export class HeadTopic {
    * peer.
    */
   #equalsOwnMessage(data: Uint8Array): boolean {
-    return sha256Hex(data) === sha256Hex(buildHeadMessage(this.#init.trust.state()))
+    return sha256Hex(data) === sha256Hex(buildTrustUpdateMessage(this.#init.trust.state()))
   }
 
   /** Syncs with a neighbour whose documents are outdated, to bring that neighbour up to date. */

@@ -8,7 +8,7 @@ import {
   disableGossipDeliveryRecords,
   evictSeenGossipMessage,
   restrictGossipRecipients,
-  throttleGossipOffers,
+  throttleIHaveMessages,
   waitAtMost
 } from '@instar/rpc'
 import { identify, type Identify } from '@libp2p/identify'
@@ -225,7 +225,7 @@ const offersPerHeartbeat = 3
  */
 function withFewerOffers(pubsub: GossipSub): GossipSub {
   let heartbeats = 0
-  throttleGossipOffers(pubsub, () => {
+  throttleIHaveMessages(pubsub, () => {
     const isDue = ++heartbeats >= Math.min(heartbeatsPerOfferMax, pubsub.getPeers().length / offersPerHeartbeat)
     if (isDue) heartbeats = 0
     return isDue

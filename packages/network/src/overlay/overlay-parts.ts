@@ -6,7 +6,7 @@ import { ConnectionLimiter } from './connection-limiter.js'
 import { createNode, type Libp2pNode, type Libp2pNodeInit } from './libp2p-node.js'
 import type { connectionLimits, pingLimits, relayLimits } from './limits.js'
 import { RejectionCounter } from './rejection-counter.js'
-import { announcementTopicName, headTopicName } from './topics.js'
+import { announcementTopicName, trustHeadsTopicName } from './topics.js'
 
 export interface OverlayInit {
   readonly identity: PrivateKey
@@ -80,7 +80,7 @@ export async function createOverlayParts(
     ...own,
     isAdmitted: init.isAdmitted,
     links: true,
-    topics: [headTopicName(init.network), announcementTopicName(init.network)],
+    topics: [trustHeadsTopicName(init.network), announcementTopicName(init.network)],
     sameMachine,
     connectionGater: limiter.gater,
     connections: limiter.limits,

@@ -1,10 +1,10 @@
 import { EventEmitter } from 'node:events'
 import { messageOf, omitUndefined, shortenPeerId, unlessAborted } from '@instar/core'
 import {
-  awaitRoundTrip,
   classifyAddressScope,
   Connector,
   gossipScoreOf,
+  pingAndAwaitResponse,
   relayAddressOf,
   signalWithTimeout,
   sortByReachability,
@@ -28,7 +28,7 @@ import { DirectConnectionUpgrader } from './direct-connections.js'
 import type { LanDiscovery } from './lan-discovery.js'
 import { PeerDialler } from './peer-dialler.js'
 import { type MembershipPrivacy, openNetworkPrivacy } from './privacy.js'
-import { Reachability, type ReachabilityStatus } from './reachability.js'
+import { ReachabilityManager, type ReachabilityStatus } from './reachability.js'
 import type { BannedPeer } from './ban-list.js'
 
 type StreamHandler = (stream: Stream, peer: string, connection: Connection) => void | Promise<void>
@@ -88,7 +88,7 @@ export class Overlay {
   readonly #monitor: ConnectionMonitor
   readonly #events = new EventEmitter<Record<keyof OverlayEvents, [peer: string]>>().setMaxListeners(0)
   readonly #connector: Connector
-  readonly #reachability: Reachability
+  readonly #reachability: ReachabilityManager
   readonly #directUpgrader: DirectConnectionUpgrader
   #lan: LanDiscovery | undefined
   readonly #started = Promise.withResolvers<undefined>()
@@ -141,7 +141,7 @@ export class Overlay {
       dial: ({ peer }) => this.dialler.dialKnown(peer)
     })
     this.#connector = new Connector(node)
-    this.#reachability = new Reachability({
+    this.#reachability = new ReachabilityManager({
       ...init,
       node,
       refusals,
@@ -193,7 +193,7 @@ export class Overlay {
     return byPeer.slice(0, ticketLimits.peers).flatMap(addresses => addresses.slice(0, ticketLimits.addresses))
   }
 
-  /** See {@link Reachability.status}. */
+  /** See {@link ReachabilityManager.status}. */
   reachabilityStatus(): ReachabilityStatus | undefined {
     return this.#reachability.status()
   }
@@ -273,7 +273,7 @@ export class Overlay {
   /** Waits up to a second until the neighbours have received all that was sent. Closing a connection can discard unsent data. */
   async flush(): Promise<void> {
     const connections = this.#node.getConnections().filter(each => this.#neighbourIds.has(each.remotePeer.toString()))
-    await Promise.all(connections.map(each => awaitRoundTrip(each, flushTimeoutMs)))
+    await Promise.all(connections.map(each => pingAndAwaitResponse(each, flushTimeoutMs)))
   }
 
   /** Disconnects from all peers. This takes at most a few seconds. */

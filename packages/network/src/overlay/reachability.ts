@@ -1,8 +1,8 @@
 import { omitUndefined } from '@instar/core'
 import {
   buildRelayedAddress,
+  circuitsPerRelayConnectionMax,
   classifyAddressScope,
-  relayedPerConnectionMax,
   relayProtocols,
   sortByReachability
 } from '@instar/rpc'
@@ -29,7 +29,7 @@ export interface ReachabilityStatus {
   readonly upnpError?: string
 }
 
-export interface ReachabilityInit
+export interface ReachabilityManagerInit
   extends Pick<OverlayInit, 'announce' | 'relay' | 'upnp' | 'log'>, Pick<OverlayParts, 'node' | 'refusals' | 'now'> {
   readonly isAdmitted: (peer: string) => boolean
   /** Returns one direct connection to each admitted neighbour that might offer a relay. */
@@ -38,16 +38,16 @@ export interface ReachabilityInit
 }
 
 /** Makes this peer reachable, and keeps the list of its addresses. A peer that other networks reach directly also runs a relay. */
-export class Reachability {
+export class ReachabilityManager {
   readonly reservations: RelayReservations
-  readonly #init: ReachabilityInit
+  readonly #init: ReachabilityManagerInit
   readonly #relay: Relay | undefined
   #mapping: PortMapping | undefined
   #addresses: readonly string[] = []
   #direct: readonly string[] = []
   #isConfirmed = false
 
-  constructor(init: ReachabilityInit) {
+  constructor(init: ReachabilityManagerInit) {
     this.#init = init
     this.reservations = new RelayReservations({ ...init, onChange: () => this.#update() })
     const limits = { ...relayLimits, ...(init.relay || {}) }
@@ -61,7 +61,10 @@ export class Reachability {
     this.#update()
     node.addEventListener('connection:open', ({ detail }) => void (this.#isConfirmed ||= this.#isFromOutside(detail)))
     const relay = this.#relay
-    const streams = { maxInboundStreams: relayedPerConnectionMax, maxOutboundStreams: relayedPerConnectionMax }
+    const streams = {
+      maxInboundStreams: circuitsPerRelayConnectionMax,
+      maxOutboundStreams: circuitsPerRelayConnectionMax
+    }
     if (relay !== undefined) await node.handle(relayProtocols.hop, (...request) => relay.serve(...request), streams)
     if (upnp !== true) return
     const { PortMapping } = await import('./port-mapping.js')

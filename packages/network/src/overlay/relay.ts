@@ -7,9 +7,9 @@
 
 import { TokenBucket } from '@instar/core'
 import {
+  circuitsPerRelayConnectionMax,
   Libp2pTransport,
   limitStreamWindow,
-  relayedPerConnectionMax,
   relayProtocols,
   type FrameTransport
 } from '@instar/rpc'
@@ -187,7 +187,7 @@ export class Relay {
     }
     const all = [...this.#circuits]
     const toTarget = all.filter(each => each.target === target)
-    return fits(all, this.#init.limits.connections) && fits(toTarget, relayedPerConnectionMax)
+    return fits(all, this.#init.limits.connections) && fits(toTarget, circuitsPerRelayConnectionMax)
   }
 
   #join(near: Stream, far: Stream): void {

@@ -1,6 +1,6 @@
 import { messageOf, omitUndefined, type Announcement, type PeerAdmission } from '@instar/core'
 import type { Logger } from 'pino'
-import { CachedVerification, type AdmissionSubject } from '../admission/admission-checker.js'
+import { CachedCertificateVerification, type AdmissionSubject } from '../admission/admission-checker.js'
 import type { PeerDatabase, StoredAnnouncement } from '../store/store.js'
 import { readStoredAnnouncement } from './announcement-envelope.js'
 
@@ -15,7 +15,7 @@ interface StoredRosterInit {
 interface RestoredAnnouncement extends StoredAnnouncement {
   readonly statement: Announcement
   readonly admission: PeerAdmission
-  readonly verification: CachedVerification
+  readonly verification: CachedCertificateVerification
 }
 
 /**
@@ -33,7 +33,7 @@ export async function loadStoredRoster(
     const changed = slice.flatMap(record => {
       const statement = readStoredAnnouncement(record.envelope)
       if (statement === undefined) return []
-      const verification = new CachedVerification(record.verifiedUnder)
+      const verification = new CachedCertificateVerification(record.verifiedUnder)
       restore({ ...record, statement, verification, admission: judge({ ...statement, verification }) })
       const { verifiedUnder = record.verifiedUnder } = verification
       return verifiedUnder === record.verifiedUnder ? [] : { ...record, ...omitUndefined({ verifiedUnder }) }

@@ -52,12 +52,12 @@ export interface AuditEntry {
 }
 
 /** The sequence number and hash of the audit log's newest line. The hash covers all lines before it. */
-export interface AuditHead {
+export interface AuditLogHead {
   readonly seq: number
   readonly hash: string
 }
 
-export interface AuditLine extends AuditHead {
+export interface AuditLine extends AuditLogHead {
   readonly entry: AuditEntry
 }
 
@@ -92,7 +92,7 @@ export function encodeAuditLine(
  * @returns the line, or a text that says what is wrong with it
  */
 export function parseAuditLine(
-  before: Pick<AuditHead, 'hash'> & Partial<AuditHead>,
+  before: Pick<AuditLogHead, 'hash'> & Partial<AuditLogHead>,
   bytes: Buffer
 ): AuditLine | string {
   if (bytes.length > lineBytesMax) return 'it is longer than any line that a peer writes'

@@ -3,7 +3,7 @@ import { basename, join } from 'node:path'
 import { omitUndefined } from '@instar/core'
 import { AppendOnlyFile, replaceFileAtomically, syncPath, withDiskErrors } from '@instar/disk'
 import { auditFileName, listAuditFiles, readAuditFile, type AuditFile } from './audit-files.js'
-import { encodeAuditLine, initialAuditHash, type AuditEntry, type AuditHead } from './audit-line.js'
+import { encodeAuditLine, initialAuditHash, type AuditEntry, type AuditLogHead } from './audit-line.js'
 import { AuditRejectionLimiter } from './audit-rejection-limiter.js'
 import type { PeerDatabase } from './store.js'
 
@@ -21,14 +21,14 @@ interface AuditLogStartState {
   readonly file: AuditFile | undefined
   /** The size of the valid part of the file. All bytes after it are cut off. */
   readonly bytes: number
-  readonly head: AuditHead
+  readonly head: AuditLogHead
   readonly set: number
   /** The entry to write first after opening the log, if any. It records that the log is new, had an incomplete last line, or was damaged. */
   readonly mark: AuditEntry | undefined
   readonly problem: string | undefined
 }
 
-async function inspectNewestFile(directory: string, known: AuditHead | undefined): Promise<AuditLogStartState> {
+async function inspectNewestFile(directory: string, known: AuditLogHead | undefined): Promise<AuditLogStartState> {
   const files = await listAuditFiles(directory)
   for (const { path } of files) await rm(`${path}.new`, { force: true })
   const file = files.at(-1)
@@ -63,7 +63,7 @@ async function inspectNewestFile(directory: string, known: AuditHead | undefined
 }
 
 function buildDamageReport(
-  head: AuditHead,
+  head: AuditLogHead,
   what: string,
   text: string
 ): Pick<AuditLogStartState, 'head' | 'mark' | 'problem'> {
@@ -87,7 +87,7 @@ export class AuditLog {
   readonly setAtStart: number
   /** Describes, for the operator, any damage found when the log was opened. After damage, logging continues in a new file. */
   readonly problem: string | undefined
-  #newest: AuditHead
+  #newest: AuditLogHead
   readonly #file = new AppendOnlyFile('The audit log')
   #set: number
   readonly #rejections: AuditRejectionLimiter
@@ -133,7 +133,7 @@ export class AuditLog {
     else await this.#storeHead()
   }
 
-  head(): AuditHead {
+  head(): AuditLogHead {
     return this.#newest
   }
 
@@ -177,7 +177,7 @@ export class AuditLog {
     await this.#storeHead()
   }
 
-  #encode(entries: readonly AuditEntry[]): { readonly text: string; readonly head: AuditHead } {
+  #encode(entries: readonly AuditEntry[]): { readonly text: string; readonly head: AuditLogHead } {
     const at = new Date(this.#init.now()).toISOString()
     let { seq, hash } = this.#newest
     let text = ''

@@ -2,7 +2,7 @@ import { basename } from 'node:path'
 import { InstarError, useAndClose } from '@instar/core'
 import { dataPaths, isDatabaseLockedError, pathExists, toDiskError, withDiskErrors } from '@instar/disk'
 import { listAuditFiles, readAuditFile } from './audit-files.js'
-import type { AuditHead, AuditLine } from './audit-line.js'
+import type { AuditLine, AuditLogHead } from './audit-line.js'
 
 /**
  * Checks the audit log of a data directory. The peer can be running or stopped.
@@ -10,7 +10,7 @@ import type { AuditHead, AuditLine } from './audit-line.js'
  * @param running - the newest line, as reported by the running peer. If omitted, the peer must be stopped so that its store can be read.
  * @throws InstarError BadInput if there is no log, DataDirectoryInUse
  */
-export async function checkPeerAuditLog(dataDirectory: string, running?: AuditHead): Promise<AuditCheckResult> {
+export async function checkPeerAuditLog(dataDirectory: string, running?: AuditLogHead): Promise<AuditCheckResult> {
   const { audit, store } = dataPaths(dataDirectory)
   const known = running ?? (await loadStoredAuditHead(store))
   if (known === undefined && (await listAuditFiles(audit)).length === 0)
@@ -33,7 +33,7 @@ export async function loadAuditLogTail(dataDirectory: string, linesMax: number):
   return found
 }
 
-async function loadStoredAuditHead(path: string): Promise<AuditHead | undefined> {
+async function loadStoredAuditHead(path: string): Promise<AuditLogHead | undefined> {
   if (!(await pathExists(path))) return undefined
   // Import the database lazily. Commands for a running peer do not need it, and start faster without it.
   const { PeerDatabase } = await import('./store.js')
@@ -51,7 +51,7 @@ interface AuditCheckResult {
   readonly lines: number
   /** The number of the first line that was found. It is above 1 if older files were moved elsewhere. */
   readonly first: number | undefined
-  readonly head: AuditHead | undefined
+  readonly head: AuditLogHead | undefined
   /** The length of an incomplete last line. Such a line is not damage: its write was interrupted by a crash or is still in progress. */
   readonly tornBytes: number
   /** The first damage that was found. Line 0 means the whole file. */
@@ -64,7 +64,10 @@ interface AuditCheckResult {
  * @param known - the newest line according to the store or the running peer. Without it, the check cannot notice that lines were removed
  *   from the end.
  */
-export async function verifyAuditHashChain(directory: string, known: AuditHead | undefined): Promise<AuditCheckResult> {
+export async function verifyAuditHashChain(
+  directory: string,
+  known: AuditLogHead | undefined
+): Promise<AuditCheckResult> {
   const files = await listAuditFiles(directory)
   let before: AuditLine | undefined
   let lines = 0

@@ -1,7 +1,7 @@
 import { omitUndefined, sha256Hex } from '@instar/core'
 import { withDiskErrors } from '@instar/disk'
-import { type KeyValueChange, ReopeningDatabase } from '@instar/disk/level'
-import type { AuditHead } from './audit-line.js'
+import { AutoReopeningDatabase, type KeyValueChange } from '@instar/disk/level'
+import type { AuditLogHead } from './audit-line.js'
 import {
   createDamagedFileError,
   createDamagedRecordError,
@@ -18,7 +18,7 @@ interface StoredDocument {
   readonly bytes: Uint8Array
 }
 
-/** The trust documents of a peer, in the form that `restoreTrust` of the signer package needs. */
+/** The trust documents of a peer, in the form that `restoreTrustState` of the signer package needs. */
 export interface StoredTrust {
   /** The verified documents, in the order in which they were stored. */
   readonly documents: readonly StoredDocument[]
@@ -80,9 +80,9 @@ const announcementsPerSlice = 64
 /** The database of a peer. Every record has a format number and a checksum. If a record is damaged, the error names it. */
 export class PeerDatabase {
   readonly #path: string
-  readonly #db: ReopeningDatabase
+  readonly #db: AutoReopeningDatabase
 
-  private constructor(path: string, db: ReopeningDatabase) {
+  private constructor(path: string, db: AutoReopeningDatabase) {
     this.#path = path
     this.#db = db
   }
@@ -93,7 +93,7 @@ export class PeerDatabase {
    * @throws InstarError DataDirectoryDamaged, DataDirectoryInUse; errors of Level pass through, and the data directory converts them
    */
   static async open(path: string): Promise<PeerDatabase> {
-    return new PeerDatabase(path, await ReopeningDatabase.open(path, createDamagedFileError))
+    return new PeerDatabase(path, await AutoReopeningDatabase.open(path, createDamagedFileError))
   }
 
   /** @throws InstarError DataDirectoryDamaged if a trust document is missing or damaged */
@@ -206,15 +206,15 @@ export class PeerDatabase {
   }
 
   /** Returns the number and hash of the audit log's newest line, as last stored by {@link writeAuditHead}. */
-  async readAuditHead(): Promise<AuditHead | undefined> {
-    return (await this.#get('values', auditHeadKey))?.fields as AuditHead | undefined
+  async readAuditHead(): Promise<AuditLogHead | undefined> {
+    return (await this.#get('values', auditHeadKey))?.fields as AuditLogHead | undefined
   }
 
   /**
    * Stores the number and hash of the audit log's newest line, without flushing. After a power cut, the stored value may lag behind the
    * log, but it is never ahead.
    */
-  async writeAuditHead({ seq, hash }: AuditHead): Promise<void> {
+  async writeAuditHead({ seq, hash }: AuditLogHead): Promise<void> {
     await this.#put('values', auditHeadKey, encodeStoredRecord(auditHeadKey, { seq, hash }, new Uint8Array()), false)
   }
 

@@ -1,16 +1,16 @@
-import { listFailedOrInconclusive, omitUndefined, type Announcement, type PeerAdmission } from '@instar/core'
+import { listFailedOrInconclusiveVersions, omitUndefined, type Announcement, type PeerAdmission } from '@instar/core'
 import { envelopeBytesMax, readStoredAnnouncement } from '../overlay/announcement-envelope.js'
-import type { Announcements } from '../overlay/announcements.js'
+import type { AnnouncementService } from '../overlay/announcements.js'
 import { computeRosterBucketIndex, hashRosterStamps, type RosterStamp } from './digest.js'
 import {
-  reportsPerRequestMax,
-  stampsPerMessageMax,
+  failureReportsPerRequestMax,
+  rosterStampsPerMessageMax,
   syncPageBytesMax,
   type RosterCompareRequest,
-  type RosterDifferences
+  type RosterCompareResponse
 } from './messages.js'
 
-type ReceivedAnnouncement = ReturnType<Announcements['passedOn']>[number]
+type ReceivedAnnouncement = ReturnType<AnnouncementService['passedOn']>[number]
 
 /** Returns the tuple that stands for an announcement when two rosters are compared. */
 export function toRosterStamp({
@@ -24,11 +24,11 @@ export function toRosterStamp({
  * Returns the stamps (short identifiers of announcements) that two members compare in a sync. There is one stamp for each admitted peer,
  * including this peer.
  */
-export function listRosterStamps(announcements: Announcements): RosterStamp[] {
+export function listRosterStamps(announcements: AnnouncementService): RosterStamp[] {
   return listOwnStamp(announcements).concat(announcements.passedOn().map(toRosterStamp))
 }
 
-function listOwnStamp(announcements: Announcements): RosterStamp[] {
+function listOwnStamp(announcements: AnnouncementService): RosterStamp[] {
   const own = announcements.ownEnvelope()
   const statement = own && readStoredAnnouncement(own)
   return statement === undefined ? [] : [toRosterStamp({ statement, silentMs: 0 })]
@@ -44,7 +44,10 @@ interface Comparison {
 }
 
 /** Builds a request for the roster buckets whose hashes differ from a neighbour's digest. Returns undefined if no bucket differs. */
-export function buildCompareRequest(announcements: Announcements, digest: readonly string[]): Comparison | undefined {
+export function buildRosterCompareRequest(
+  announcements: AnnouncementService,
+  digest: readonly string[]
+): Comparison | undefined {
   const bucketCount = digest.length
   if (bucketCount === 0) return undefined
   const heard = announcements.listAll()
@@ -67,9 +70,9 @@ export function buildCompareRequest(announcements: Announcements, digest: readon
     const stamps = (byBucket.get(index) ?? []).map(toRosterStamp)
     const passedOn = stamps.filter(([peer]) => announcements.isRelayable(peer))
     if (hashRosterStamps(passedOn.concat(own.get(index) ?? [])) !== digest[index]) {
-      if (buckets.length > 0 && known.length + stamps.length > stampsPerMessageMax) break
+      if (buckets.length > 0 && known.length + stamps.length > rosterStampsPerMessageMax) break
       buckets.push(index)
-      known.push(...stamps.slice(0, stampsPerMessageMax))
+      known.push(...stamps.slice(0, rosterStampsPerMessageMax))
     }
     coveredCount++
   }
@@ -79,7 +82,7 @@ export function buildCompareRequest(announcements: Announcements, digest: readon
       ...buildFailureReportsRequest(announcements, heard),
       bucketCount,
       buckets,
-      known: known.slice(0, stampsPerMessageMax)
+      known: known.slice(0, rosterStampsPerMessageMax)
     },
     share: coveredCount / bucketCount
   }
@@ -90,11 +93,12 @@ export function buildCompareRequest(announcements: Announcements, digest: readon
  * lacks. It lists no roster bucket, so the response contains no other announcements.
  */
 export function buildFailureReportsRequest(
-  announcements: Announcements,
+  announcements: AnnouncementService,
   heard: readonly ReceivedAnnouncement[] = announcements.listAll()
 ): RosterCompareRequest {
   const held = heard.filter(isFailureReport)
-  const reports = announcements.isJoining() || held.length > reportsPerRequestMax ? undefined : held.map(hashReport)
+  const reports =
+    announcements.isJoining() || held.length > failureReportsPerRequestMax ? undefined : held.map(hashReport)
   return { type: 'compare', bucketCount: 1, buckets: [], known: [], ...omitUndefined({ reports }) }
 }
 
@@ -103,7 +107,7 @@ function isKnownMember({ admission }: ReceivedAnnouncement): boolean {
 }
 
 function isFailureReport({ statement }: ReceivedAnnouncement): boolean {
-  return listFailedOrInconclusive(statement).length > 0
+  return listFailedOrInconclusiveVersions(statement).length > 0
 }
 
 function hashReport({ statement }: ReceivedAnnouncement): string {
@@ -119,12 +123,12 @@ function hashReport({ statement }: ReceivedAnnouncement): string {
  *   has. This function adds the reports that it sends. If `sent` and the request's list are both missing, failure reports get no priority,
  *   so that the response is a random sample.
  */
-export function buildDifferencesResponse(
-  announcements: Pick<Announcements, 'passedOn'>,
+export function buildRosterCompareResponse(
+  announcements: Pick<AnnouncementService, 'passedOn'>,
   request: RosterCompareRequest,
   requester: string,
   sent?: WeakSet<Announcement>
-): RosterDifferences {
+): RosterCompareResponse {
   const buckets = new Set(request.buckets)
   const known = new Map(request.known.map(stamp => [stamp[0], stamp]))
   const held = request.reports && new Set(request.reports)
@@ -153,7 +157,7 @@ export function buildDifferencesResponse(
     if (isDisputed && (lead === 0 || (lead > 0 && silentMs > 0))) disputed.push(toRosterStamp(heard))
     if (lead <= 0 || bytes > syncPageBytesMax) continue
     bytes += heard.envelope.length
-    if (bytes <= syncPageBytesMax && lacking.length < stampsPerMessageMax) lacking.push(heard)
+    if (bytes <= syncPageBytesMax && lacking.length < rosterStampsPerMessageMax) lacking.push(heard)
   }
   for (const { statement } of lacking.filter(isFailureReport)) sent?.add(statement)
   return {
@@ -165,9 +169,9 @@ export function buildDifferencesResponse(
 }
 
 /** Whether a response is so large that its sender may have left announcements out. */
-export function mayBeTruncatedResponse({ announcements }: RosterDifferences): boolean {
+export function isResponsePossiblyTruncated({ announcements }: RosterCompareResponse): boolean {
   const bytes = announcements.reduce((sum, { length }) => sum + length, 0)
-  return announcements.length >= stampsPerMessageMax || bytes + envelopeBytesMax > syncPageBytesMax
+  return announcements.length >= rosterStampsPerMessageMax || bytes + envelopeBytesMax > syncPageBytesMax
 }
 
 /**

@@ -5,7 +5,7 @@
 
 import { setAndEvictOldest } from '@instar/core'
 import { effectiveAdmissionRules, isPrivateNetwork, isValidAuthorPass, type TrustState } from '@instar/signer'
-import type { Announcements } from '../overlay/announcements.js'
+import type { AnnouncementService } from '../overlay/announcements.js'
 import type { MembershipPrivacy } from '../overlay/privacy.js'
 import { rejectBackdatedAdmission } from '../admission/admission-checker.js'
 import type { AdmissionService } from '../admission/admission-service.js'
@@ -19,11 +19,11 @@ export interface SyncCredential {
   readonly pass?: string | undefined
 }
 
-export interface SyncCredentialsInit {
+export interface SyncCredentialManagerInit {
   readonly self: string
   readonly trusted: () => TrustState
   readonly admission: Pick<AdmissionService, 'evaluateAdmission' | 'ownCertificate'>
-  readonly announcements: Pick<Announcements, 'isAdmitted' | 'findAnnouncement' | 'namedPeers'>
+  readonly announcements: Pick<AnnouncementService, 'isAdmitted' | 'findAnnouncement' | 'namedPeers'>
   /** If this peer is a temporary peer that an author runs, returns its pass: a signed permission that replaces a member's certificate. */
   readonly pass?: (() => string | undefined) | undefined
   readonly wallMs: () => number
@@ -42,14 +42,14 @@ interface PresentedCredential {
 const peersMax = 4096
 
 /** Selects the credential that this peer presents in a sync, and decides what the credentials of other peers allow. */
-export class SyncCredentials implements MembershipPrivacy {
-  readonly #init: SyncCredentialsInit
+export class SyncCredentialManager implements MembershipPrivacy {
+  readonly #init: SyncCredentialManagerInit
   /** The credential from the latest hello message of each connected peer. */
   readonly #presented = new Map<string, PresentedCredential>()
   /** For each connected peer that has seen this peer's credential: whether its last response treated this peer as a stranger. */
   readonly #treatsAsStranger = new Map<string, boolean>()
 
-  constructor(init: SyncCredentialsInit) {
+  constructor(init: SyncCredentialManagerInit) {
     this.#init = init
   }
 

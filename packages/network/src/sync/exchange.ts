@@ -1,18 +1,18 @@
 import { InstarError, omitUndefined } from '@instar/core'
 import type { TrustHeads } from '@instar/signer'
-import type { SyncCredentials } from './credentials.js'
+import type { SyncCredentialManager } from './credentials.js'
 import { readStoredAnnouncement } from '../overlay/announcement-envelope.js'
-import type { Announcements } from '../overlay/announcements.js'
+import type { AnnouncementService } from '../overlay/announcements.js'
 import { syncLimits } from '../overlay/limits.js'
 import type { Overlay } from '../overlay/overlay.js'
-import { filterHeadsForStrangers, isMembersOnlyDocument, isVisibleToStrangers } from '../trust/members-only.js'
+import { filterTrustHeadsForStrangers, isMembersOnlyDocument, isVisibleToStrangers } from '../trust/members-only.js'
 import type { TrustService } from '../trust/trust-service.js'
 import type { SharedAddressTracker } from './shared-address-tracker.js'
 import { toRosterStamp } from './compare-rosters.js'
 import { PeerLied, type SyncMessageStream } from './message-stream.js'
 import {
   peersPerHelloMax,
-  takeFirstDocumentPage,
+  takeFirstPageOfDocuments,
   type PeerSupportDetails,
   type PullDocumentsRequest,
   type RosterCompareRequest,
@@ -26,7 +26,7 @@ export interface SyncExchangeInit {
   readonly overlay: Overlay
   readonly network: string
   readonly trust: TrustService
-  readonly announcements: Announcements
+  readonly announcements: AnnouncementService
   readonly rosters: RosterExchange
   readonly addresses: SharedAddressTracker
   /** The most bytes to receive in one exchange. Default: the value in `syncLimits`. */
@@ -38,7 +38,7 @@ export interface SyncExchangeInit {
    * Decides which peers may receive sensitive data: the command lines of programs, this peer's name, and the output of its failures. If
    * omitted, no peer receives this data.
    */
-  readonly credentials?: SyncCredentials
+  readonly credentials?: SyncCredentialManager
   /**
    * Returns this peer's name and the output of its failures. They are sent only to authors and support members (members that may read other
    * peers' errors).
@@ -186,7 +186,7 @@ export async function serveSyncExchange(
     if (message.type === 'pull') {
       await frames.send({
         type: 'documents',
-        documents: takeFirstDocumentPage(selectDocumentsToSend(init, message, peer))
+        documents: takeFirstPageOfDocuments(selectDocumentsToSend(init, message, peer))
       })
       continue
     }
@@ -262,7 +262,7 @@ function buildHello(
       ...forAll,
       version: 0,
       chainId: network,
-      heads: filterHeadsForStrangers(trust.heads(), credentials?.isLapsed(peer) === true),
+      heads: filterTrustHeadsForStrangers(trust.heads(), credentials?.isLapsed(peer) === true),
       peers: [],
       digest: [],
       known: [],

@@ -23,9 +23,9 @@ export const syncProtocol = '/instar/sync/2'
 export const syncMessageBytesMax = 1024 * 1024
 /** The maximum bytes of documents or announcements in one message. The remaining space is for the header. */
 export const syncPageBytesMax = 640 * 1024
-export const stampsPerMessageMax = 1000
+export const rosterStampsPerMessageMax = 1000
 /** The maximum number of failure reports that a request lists. */
-export const reportsPerRequestMax = 4000
+export const failureReportsPerRequestMax = 4000
 export const peersPerHelloMax = 32
 const certificatesMax = 4
 
@@ -47,7 +47,7 @@ export interface SyncHello extends Omit<Header<'hello'>, 'formats' | 'certificat
 /** A request for the announcements that the sender lacks in the listed buckets of the roster. */
 export type RosterCompareRequest = Header<'compare'>
 
-export interface RosterDifferences extends Header<'differences'> {
+export interface RosterCompareResponse extends Header<'differences'> {
   readonly announcements: readonly Uint8Array[]
 }
 
@@ -73,7 +73,7 @@ interface DocumentsResponse extends Header<'documents'> {
 export type SyncMessage =
   | SyncHello
   | RosterCompareRequest
-  | RosterDifferences
+  | RosterCompareResponse
   | PullDocumentsRequest
   | DocumentsResponse
   | Header<'askOutput' | 'output'>
@@ -111,7 +111,7 @@ const peerSchema: z.ZodType<KnownPeerAddresses> = z.object({
 })
 
 const stampSchema: z.ZodType<RosterStamp> = z.tuple([z.string().max(128), z.int(), z.int(), z.boolean()])
-const stampsSchema = z.array(stampSchema).max(stampsPerMessageMax)
+const stampsSchema = z.array(stampSchema).max(rosterStampsPerMessageMax)
 
 const helloSchema = z.object({
   type: z.literal('hello'),
@@ -157,12 +157,12 @@ const headerSchema = z.discriminatedUnion('type', [
      * A hash of each failure report (an announcement of a failed or inconclusive version) that the sender already has, in any bucket. It is
      * left out if the sender is still joining and needs a random sample of announcements, or if the list would be too long.
      */
-    reports: z.array(z.string().max(64)).max(reportsPerRequestMax).optional()
+    reports: z.array(z.string().max(64)).max(failureReportsPerRequestMax).optional()
   }),
   z.object({
     type: z.literal('differences'),
     /** For each announcement: how many seconds its peer has been silent, or 0 if it is live. */
-    silences: z.array(z.int().min(0)).max(stampsPerMessageMax),
+    silences: z.array(z.int().min(0)).max(rosterStampsPerMessageMax),
     /**
      * The sender's stamps (short identifiers of announcements) for the peers whose liveness is disputed: one side considers them live, and
      * the other side considers them silent.
@@ -233,7 +233,7 @@ export function decodeSyncMessage(bytes: Uint8Array): Verdict<SyncMessage> {
 }
 
 /** Selects the first documents that fit into one message. Returns at least one, so that each exchange makes progress. */
-export function takeFirstDocumentPage(documents: readonly Uint8Array[]): readonly Uint8Array[] {
+export function takeFirstPageOfDocuments(documents: readonly Uint8Array[]): readonly Uint8Array[] {
   let bytes = 0
   const end = documents.findIndex((document, i) => (bytes += document.length) > syncPageBytesMax && i > 0)
   return documents.slice(0, Math.min(end === -1 ? documents.length : end, 1000))

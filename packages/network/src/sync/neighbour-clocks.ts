@@ -14,7 +14,7 @@ const toleranceMs = 5 * 60_000
 /** The maximum number of neighbours whose clocks are compared. The most recently synced neighbours are kept. */
 const neighboursMax = 64
 
-export interface NeighbourClocksInit {
+export interface ClockSkewDetectorInit {
   readonly wallMs: () => number
   readonly monoMs: () => number
   /**
@@ -25,15 +25,15 @@ export interface NeighbourClocksInit {
 }
 
 /** Compares this peer's wall clock with the times that its neighbours report in each sync exchange. */
-export class NeighbourClocks {
-  readonly #init: NeighbourClocksInit
+export class ClockSkewDetector {
+  readonly #init: ClockSkewDetectorInit
   /**
    * Each peer's wall clock, stored as an offset from the local monotonic clock. If the local wall clock is corrected, the comparison
    * reflects that immediately.
    */
   readonly #offsetsMs = new Map<string, number>()
 
-  constructor(init: NeighbourClocksInit) {
+  constructor(init: ClockSkewDetectorInit) {
     this.#init = init
   }
 

@@ -4,13 +4,13 @@ import type { Overlay } from '../overlay/overlay.js'
 import type { SyncService } from './sync.js'
 
 /** The versions and hashes of a neighbour's newest trust documents, or why they are unknown. */
-interface NeighbourHeads {
+interface NeighbourTrustHeads {
   readonly peer: string
   readonly heads?: Record<string, { readonly version: number; readonly hash: string }>
   readonly failure?: string
 }
 
-export interface PullFromNeighboursInit {
+export interface PullDocumentsFromNeighboursInit {
   readonly overlay: Pick<Overlay, 'neighbours' | 'privacy'>
   readonly sync: Pick<SyncService, 'pullFrom'>
 }
@@ -22,13 +22,13 @@ export interface PullFromNeighboursInit {
  * @param timeoutMs how long to wait for each neighbour, so that a frozen neighbour cannot block the publishing of a halt. The exchange
  *   continues after the timeout
  */
-export async function pullFromAllNeighbours(
-  { overlay, sync }: PullFromNeighboursInit,
+export async function pullDocumentsFromNeighbours(
+  { overlay, sync }: PullDocumentsFromNeighboursInit,
   signal: AbortSignal,
   timeoutMs = 10_000
-): Promise<readonly NeighbourHeads[]> {
+): Promise<readonly NeighbourTrustHeads[]> {
   signal.throwIfAborted()
-  const pulls = [...overlay.neighbours()].map(async (peer): Promise<NeighbourHeads> => {
+  const pulls = [...overlay.neighbours()].map(async (peer): Promise<NeighbourTrustHeads> => {
     try {
       const heads = await unlessAborted(sync.pullFrom(peer, 'documents'), AbortSignal.timeout(timeoutMs))
       return { peer, heads: headsByRole(heads) }
@@ -41,7 +41,7 @@ export async function pullFromAllNeighbours(
   return results.filter(({ peer }) => !overlay.privacy.isPrivate() || overlay.privacy.maySeeMembers(peer))
 }
 
-function headsByRole(heads: TrustHeads): NonNullable<NeighbourHeads['heads']> {
+function headsByRole(heads: TrustHeads): NonNullable<NeighbourTrustHeads['heads']> {
   const roles = Object.entries(heads).flatMap(([role, head]) =>
     typeof head === 'object' && 'version' in head ? [[role, head] as const] : []
   )

@@ -2,28 +2,28 @@ import { setImmediate as nextTurn } from 'node:timers/promises'
 import type { Announcement } from '@instar/core'
 import { waitAtMost } from '@instar/rpc'
 import type { LivenessTracker } from '../liveness/liveness.js'
-import type { Announcements } from '../overlay/announcements.js'
+import type { AnnouncementService } from '../overlay/announcements.js'
 import type { syncLimits } from '../overlay/limits.js'
 import {
-  buildCompareRequest,
-  buildDifferencesResponse,
   buildFailureReportsRequest,
-  listRosterStamps,
-  mayBeTruncatedResponse
+  buildRosterCompareRequest,
+  buildRosterCompareResponse,
+  isResponsePossiblyTruncated,
+  listRosterStamps
 } from './compare-rosters.js'
 import { computeRosterBucketCount, RosterDigests } from './digest.js'
 import type { SyncFollowUpScheduler } from './follow-up-scheduler.js'
 import { PeerLied } from './message-stream.js'
-import type { RosterCompareRequest, RosterDifferences } from './messages.js'
+import type { RosterCompareRequest, RosterCompareResponse } from './messages.js'
 
 interface RosterExchangeInit {
-  readonly announcements: Announcements
+  readonly announcements: AnnouncementService
   readonly liveness: Pick<LivenessTracker, 'handleDisagreement'>
   readonly followUps: Pick<SyncFollowUpScheduler, 'notePage' | 'countGossip'>
   readonly limits: typeof syncLimits
 }
 
-type SendCompareRequest = (request: RosterCompareRequest) => Promise<RosterDifferences>
+type SendCompareRequest = (request: RosterCompareRequest) => Promise<RosterCompareResponse>
 
 /**
  * How often the verification of a page of announcements yields to the event loop. The interval is short, because serving one call takes
@@ -72,9 +72,9 @@ export class RosterExchange {
    * Returns the response to a neighbour's request to compare rosters. A neighbour that has not joined the network yet receives a random
    * sample of announcements (§14).
    */
-  respond(peer: string, request: RosterCompareRequest, hasJoined: boolean): RosterDifferences {
+  respond(peer: string, request: RosterCompareRequest, hasJoined: boolean): RosterCompareResponse {
     if (hasJoined && !this.#sent.has(peer)) this.#sent.set(peer, new WeakSet())
-    return buildDifferencesResponse(
+    return buildRosterCompareResponse(
       this.#init.announcements,
       request,
       peer,
@@ -138,7 +138,7 @@ export class RosterExchange {
 
   async #compare(peer: string, digest: readonly string[], sendRequest: SendCompareRequest): Promise<void> {
     const { announcements, followUps } = this.#init
-    const comparison = buildCompareRequest(announcements, digest)
+    const comparison = buildRosterCompareRequest(announcements, digest)
     if (comparison === undefined) {
       followUps.notePage(peer, { members: [], gap: 0 })
       return
@@ -152,14 +152,14 @@ export class RosterExchange {
     // if most updates in this page are about unknown or silent members, the rosters do not differ merely because gossip is still in flight.
     const mayBeGossip = 2 * members.filter(each => live.has(each)).length >= members.length
     const gap = mayBeGossip ? members.length / share : Infinity
-    followUps.notePage(peer, { members, gap: share < 1 || mayBeTruncatedResponse(page) ? gap : 0 })
+    followUps.notePage(peer, { members, gap: share < 1 || isResponsePossiblyTruncated(page) ? gap : 0 })
   }
 
   /**
    * Reports to the liveness tracker the peers that the neighbour considers live, but this peer considers silent. Returns those of them that
    * this peer now considers live.
    */
-  #resolveLivenessDisputes({ disputed }: RosterDifferences): string[] {
+  #resolveLivenessDisputes({ disputed }: RosterCompareResponse): string[] {
     if (disputed.length === 0) return []
     const { announcements, liveness } = this.#init
     const liveThere = disputed.flatMap(([each, , , isLive]) => (isLive ? each : []))

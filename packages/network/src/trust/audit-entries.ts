@@ -8,7 +8,10 @@ const chainIdPrefixLength = 16
  * Returns the fields with which an audit entry names the network's newest version: its number, and a prefix of its chain id (the hash of
  * its history, R1). Returns an empty object before version 1 exists.
  */
-export function buildNewestVersionFields(state: TrustState): { readonly version?: number; readonly chainId?: string } {
+export function buildNewestVersionAuditFields(state: TrustState): {
+  readonly version?: number
+  readonly chainId?: string
+} {
   return buildVersionFields(state, listTrustedUpgrades(state).length)
 }
 

@@ -34,7 +34,7 @@ export function isVisibleToStrangers(
 }
 
 /** Reduces the list of this peer's newest trust documents to those that strangers may see ({@link isVisibleToStrangers}). */
-export function filterHeadsForStrangers(
+export function filterTrustHeadsForStrangers(
   { format, network, root, targets, halt }: TrustHeads,
   isLapsed: boolean
 ): TrustHeads {

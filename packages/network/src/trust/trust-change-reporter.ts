@@ -1,5 +1,5 @@
 import { isDeepStrictEqual } from 'node:util'
-import { parseDescriptorOrOutline, type CoreEvent, type Descriptor, type LimitedGroup } from '@instar/core'
+import { parseDescriptorOrOutline, type CoreEvent, type Descriptor, type DownLimitGroup } from '@instar/core'
 import {
   effectiveAdmissionRules,
   effectiveHaltOrders,
@@ -15,7 +15,7 @@ import type { Logger } from 'pino'
  * A change in trust, as reported to the engine. After the peer starts, each version is reported once, in order from version 1. If a fork
  * decision replaces a descriptor, that version and all later versions are reported again.
  */
-export type TrustChangeFact = Extract<
+export type TrustChangeEvent = Extract<
   CoreEvent,
   { fact: 'versionTrusted' | 'freshUntil' | 'forked' | 'unforked' | 'decided' | 'halt' | 'resume' | 'groups' }
 >
@@ -23,7 +23,7 @@ export type TrustChangeFact = Extract<
 interface TrustChangeReporterInit {
   readonly network: string
   readonly log: Logger
-  readonly onFact: (fact: TrustChangeFact) => void
+  readonly onFact: (fact: TrustChangeEvent) => void
 }
 
 /** Reports trusted versions, halts and forks to the engine: the full set at startup, then the changes that each new document causes. */
@@ -31,7 +31,7 @@ export class TrustChangeReporter {
   readonly #init: TrustChangeReporterInit
   #reported: { readonly version: number; readonly chainId: string }[] = []
   #freshUntil = 0
-  #groups: readonly LimitedGroup[] = []
+  #groups: readonly DownLimitGroup[] = []
 
   constructor(init: TrustChangeReporterInit) {
     this.#init = init
@@ -61,7 +61,7 @@ export class TrustChangeReporter {
   /** Reports the changes that one document causes, in this order: new halts, new versions, lifted halts. */
   report(facts: readonly SignerFact[], before: TrustState, state: TrustState): void {
     const init = this.#init
-    const late: TrustChangeFact[] = []
+    const late: TrustChangeEvent[] = []
     for (const fact of facts) {
       switch (fact.fact) {
         case 'forked':

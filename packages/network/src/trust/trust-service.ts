@@ -11,11 +11,11 @@ import {
 } from '@instar/core'
 import {
   createEmptyTrustState,
-  isTrustBehindPeer,
   listDocumentsPeerLacks,
   listDocumentsToStore,
   listMissingDescriptors,
-  restoreTrust,
+  mayPeerHaveNewTrustDocuments,
+  restoreTrustState,
   summariseTrustHeads,
   trustFreshUntilMs,
   verifyTrustDocument,
@@ -27,9 +27,9 @@ import {
 import pLimit from 'p-limit'
 import type { Logger } from 'pino'
 import type { AuditLog } from '../store/audit-log.js'
-import { buildNewestVersionFields, toAuditEntries } from './audit-entries.js'
+import { buildNewestVersionAuditFields, toAuditEntries } from './audit-entries.js'
 import type { PeerDatabase, StoredTrust } from '../store/store.js'
-import { type TrustChangeFact, TrustChangeReporter } from './trust-change-reporter.js'
+import { type TrustChangeEvent, TrustChangeReporter } from './trust-change-reporter.js'
 
 export interface TrustServiceInit {
   readonly network: string
@@ -39,7 +39,7 @@ export interface TrustServiceInit {
   readonly audit: Pick<AuditLog, 'append' | 'logRejection' | 'setAtStart'>
   readonly now?: () => number
   readonly log: Logger
-  onFact(fact: TrustChangeFact): void
+  onFact(fact: TrustChangeEvent): void
   /** Runs if this release of Instar cannot read a correctly signed document. */
   onUnreadable?(what: string): void
   /** While an update of Instar is on trial, returns the release of Instar to which the peer may roll back. */
@@ -150,7 +150,7 @@ export class TrustService {
 
   /** Whether another peer may have a document that this peer lacks. `theirs` identifies the other peer's newest documents. */
   isBehind(theirs: TrustHeads): boolean {
-    return isTrustBehindPeer(this.#trusted, theirs, this.#now())
+    return mayPeerHaveNewTrustDocuments(this.#trusted, theirs, this.#now())
   }
 
   /** Returns the documents that another peer does not have yet, in the order in which it can verify them. */
@@ -188,14 +188,14 @@ export class TrustService {
       event: 'recovered',
       set,
       ...Object.fromEntries(numbers),
-      ...buildNewestVersionFields(this.#trusted)
+      ...buildNewestVersionAuditFields(this.#trusted)
     })
   }
 
   #restore(stored: StoredTrust): void {
     // Verify all documents again, because the files may have been tampered with.
     const documents = stored.documents.map(each => each.bytes)
-    this.#trusted = restoreTrust(this.#init.network, documents)
+    this.#trusted = restoreTrustState(this.#init.network, documents)
     const kept = new Set(listDocumentsToStore(this.#trusted).map(({ info }) => info.hash))
     // A stored document that no longer verifies means damage, unless it is a page of the admission document. Instar 0.4.0 may have replaced
     // the admission document without deleting its old pages.
@@ -284,7 +284,7 @@ export class TrustService {
           as,
           from,
           set,
-          ...buildNewestVersionFields(state)
+          ...buildNewestVersionAuditFields(state)
         },
         ...facts.flatMap(fact => toAuditEntries(fact, state))
       ])

@@ -5,7 +5,7 @@ import { afterEach, expect, test } from 'vitest'
 import { encodeMessageContainer } from '../../src/overlay/container.js'
 import { sealAnnouncement } from '../../src/overlay/announcement-envelope.js'
 import { gossipLimits } from '../../src/overlay/limits.js'
-import { announcementTopicName, headTopicName } from '../../src/overlay/topics.js'
+import { announcementTopicName, trustHeadsTopicName } from '../../src/overlay/topics.js'
 import { syncProtocol } from '../../src/sync/messages.js'
 import { countRejectionsByReason, gossipScoreOf, joinTopicMesh, startAttacker, toPlainJson } from '../attackers.js'
 import { makeNetwork } from '../authors.js'
@@ -36,7 +36,7 @@ test('a peer that floods others with invalid gossip gets a low score and a ban, 
   await until(() => friend.versions().length === 1, 'the friend knows version 1')
   await until(() => friend.heads.listSubscribers().length === 1, 'the friend follows')
   const attacker = await startAttacker(network, victim)
-  const topic = headTopicName(network)
+  const topic = trustHeadsTopicName(network)
   await joinTopicMesh(attacker, topic)
   const id = attacker.peerId.toString()
   const scores: number[] = []
@@ -71,7 +71,7 @@ test('oversized, deeply nested and many-keyed messages are refused without parsi
   const { network, documents } = await makeNetwork()
   const victim = await startPeer({ network, documents })
   const attacker = await startAttacker(network, victim)
-  const topic = headTopicName(network)
+  const topic = trustHeadsTopicName(network)
   await joinTopicMesh(attacker, topic)
   const refused = () => Object.values(countRejectionsByReason(victim, 'gossip')).reduce((sum, count) => sum + count, 0)
   for (const [i, [what, bytes]] of monsters.entries()) {
@@ -105,7 +105,7 @@ test('a head message that depends on documents that its sender cannot provide is
   const { network, documents, next } = await makeNetwork()
   const old = await startPeer({ network, documents: documents.slice(0, 1) })
   const attacker = await startAttacker(network, old)
-  const topic = headTopicName(network)
+  const topic = trustHeadsTopicName(network)
   await joinTopicMesh(attacker, topic)
   const later = await next()
   // The older peer cannot verify this document without newer trust documents.
@@ -126,7 +126,7 @@ test('only a few head messages may wait for a peer that never answers, and they 
   await until(() => friend.heads.listSubscribers().length === 1, 'the friend follows')
   const attacker = await startAttacker(network, victim)
   await attacker.handle(syncProtocol, () => new Promise(() => undefined))
-  const topic = headTopicName(network)
+  const topic = trustHeadsTopicName(network)
   await joinTopicMesh(attacker, topic)
   const second = await next()
   const unnamed = (await next()).at(-1)!

@@ -6,7 +6,7 @@ import { bundleChunkBytes, encodeBundleManifest } from '@instar/core'
 import { expect, it, onTestFinished } from 'vitest'
 import { hashBundleBytes } from '../../src/bundles/bundle-folder.js'
 import { BundleStore } from '../../src/bundles/bundle-store.js'
-import { decodePiece, unpackPiece } from '../../src/bundles/piece.js'
+import { decodePiece, decompressPieceIntoChunks } from '../../src/bundles/piece.js'
 
 const randomChunks = (count: number): Buffer[] => Array.from({ length: count }, () => randomBytes(bundleChunkBytes))
 
@@ -29,7 +29,11 @@ async function deltasBetween(old: Buffer[], next: Buffer[]) {
   const bytes = await store.createDeltas(target.bundle, base.bundle, new AbortController().signal)
   let chunks = 0
   for (const delta of await target.deltas.list())
-    chunks += (await unpackPiece(decodePiece((await target.deltas.read(delta.chunks[0]!))!)!, target, base))!.size
+    chunks += (await decompressPieceIntoChunks(
+      decodePiece((await target.deltas.read(delta.chunks[0]!))!)!,
+      target,
+      base
+    ))!.size
   return { bytes, chunks }
 }
 

@@ -7,7 +7,7 @@ import { expect, it, onTestFinished } from 'vitest'
 import type { PieceOffer } from '../../src/bundles/bundle-messages.js'
 import { BundleStore } from '../../src/bundles/bundle-store.js'
 import { BundleDownload } from '../../src/bundles/download.js'
-import { packPiece } from '../../src/bundles/piece.js'
+import { compressChunksIntoPiece } from '../../src/bundles/piece.js'
 import type { BundleProvider } from '../../src/bundles/provider.js'
 import { ProviderRanking } from '../../src/bundles/provider-ranking.js'
 
@@ -38,8 +38,8 @@ async function createDownload() {
       awaitConnection: async () => true,
       fetchManifest: async () => program[0],
       requestOffer: async (_bundle, wanted) => ({ chunks: [...wanted], bytes: 1 }),
-      fetchPiece: (_bundle, chunks) => packPiece(held, chunks),
-      fetchDelta: (_bundle, { chunks }) => packPiece(held, chunks),
+      fetchPiece: (_bundle, chunks) => compressChunksIntoPiece(held, chunks),
+      fetchDelta: (_bundle, { chunks }) => compressChunksIntoPiece(held, chunks),
       close: (): void => void Object.assign(provider, { isOpen: false }),
       ...changes
     } as BundleProvider

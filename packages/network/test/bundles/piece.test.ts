@@ -1,6 +1,12 @@
 import { expect, it } from 'vitest'
 import { hashBundleBytes } from '../../src/bundles/bundle-folder.js'
-import { chunkNumbersSchema, compressZstd, decodePiece, encodeChunkRuns, unpackPiece } from '../../src/bundles/piece.js'
+import {
+  chunkNumbersSchema,
+  compressZstd,
+  decodePiece,
+  decompressPieceIntoChunks,
+  encodeChunkRuns
+} from '../../src/bundles/piece.js'
 
 it('reads the chunk numbers that it has written as runs', () => {
   expect(chunkNumbersSchema.parse(encodeChunkRuns([0, 1, 5, 9, 10]))).toEqual([0, 1, 5, 9, 10])
@@ -16,7 +22,7 @@ it.each(['[[0,1000000000]]', '[[-1000000000,1000000000]]', '[]', '[[0,0]]', '[7]
 it('unpacks no more than the signed size, even if the signed bytes are right', async () => {
   const target = { chunks: [{ path: 'a', chunk: 0, offset: 0, bytes: 10, sha256: hashBundleBytes(Buffer.alloc(10)) }] }
   const unpack = async (bytes: number) =>
-    unpackPiece({ chunks: [0], frame: await compressZstd(Buffer.alloc(bytes)) }, target)
+    decompressPieceIntoChunks({ chunks: [0], frame: await compressZstd(Buffer.alloc(bytes)) }, target)
   expect((await unpack(10))?.size).toBe(1)
   for (const bytes of [9, 11, 30_000_000]) expect(await unpack(bytes)).toBeUndefined()
 })

@@ -1,7 +1,11 @@
 import { generateKeyPair } from '@libp2p/crypto/keys'
 import { afterEach, expect, test, vi } from 'vitest'
 import { sealAnnouncement } from '../../src/overlay/announcement-envelope.js'
-import { buildCompareRequest, buildDifferencesResponse, listRosterStamps } from '../../src/sync/compare-rosters.js'
+import {
+  buildRosterCompareRequest,
+  buildRosterCompareResponse,
+  listRosterStamps
+} from '../../src/sync/compare-rosters.js'
 import { computeRosterBucketCount, computeRosterDigest } from '../../src/sync/digest.js'
 import { createAnnouncementContent, startPeer, stopPeers, until, type TestPeer, type TestPeerInit } from '../peers.js'
 
@@ -92,14 +96,14 @@ test("a sync sends only what differs, and a member's report of a death makes no 
   const second = await startMember(first)
   const digestAt = ({ announcements }: TestPeer) =>
     computeRosterDigest(listRosterStamps(announcements), computeRosterBucketCount(100))
-  expect(buildCompareRequest(second.announcements, digestAt(first))).toBeUndefined()
+  expect(buildRosterCompareRequest(second.announcements, digestAt(first))).toBeUndefined()
 
   const [changed, slandered] = [crowd[0]!, crowd[1]!]
   await first.announcements.submit(await changed.sealed(2), 'operator')
   first.announcements.setSilence([slandered.id], day)
-  const { request } = buildCompareRequest(second.announcements, digestAt(first))!
+  const { request } = buildRosterCompareRequest(second.announcements, digestAt(first))!
   expect(request.buckets.length).toBeLessThanOrEqual(2)
-  expect(buildDifferencesResponse(first.announcements, request, second.id)).toMatchObject({
+  expect(buildRosterCompareResponse(first.announcements, request, second.id)).toMatchObject({
     silences: [0],
     disputed: [[slandered.id, 1, 1, false]]
   })

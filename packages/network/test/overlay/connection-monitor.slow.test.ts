@@ -1,4 +1,4 @@
-import { awaitRoundTrip, createConnectionModules } from '@instar/rpc'
+import { createConnectionModules, pingAndAwaitResponse } from '@instar/rpc'
 import { generateKeyPair } from '@libp2p/crypto/keys'
 import type { Libp2p, MultiaddrConnection } from '@libp2p/interface'
 import { multiaddr } from '@multiformats/multiaddr'
@@ -88,9 +88,9 @@ test('among many members, an idle connection is pinged in every third round, and
   await connect(peer, () => pings.busy++)
   const limits = { ...pingLimits, fewMembers: 1 }
   const monitor = new ConnectionMonitor({ connections: () => peer.getConnections(), isPreferred: () => true, limits })
-  await Promise.all(peer.getConnections().map(each => awaitRoundTrip(each, 20_000)))
+  await Promise.all(peer.getConnections().map(each => pingAndAwaitResponse(each, 20_000)))
   for (let round = 0; round < 6; round++) {
-    for (let i = 0; i < 4; i++) await awaitRoundTrip(nodes.at(-1)!.getConnections()[0]!, 20_000)
+    for (let i = 0; i < 4; i++) await pingAndAwaitResponse(nodes.at(-1)!.getConnections()[0]!, 20_000)
     await monitor.pingRound()
   }
   expect(pings).toEqual({ idle: 2, busy: 6 })
@@ -107,7 +107,7 @@ test('pings many connections in turn, without delaying the pings of an admitted 
     isPreferred: id => id === neighbour,
     limits: { ...pingLimits, perRoundMax: 1 }
   })
-  await Promise.all(peer.getConnections().map(each => awaitRoundTrip(each, 20_000)))
+  await Promise.all(peer.getConnections().map(each => pingAndAwaitResponse(each, 20_000)))
   for (const name of ['a', 'b', 'c', 'a']) {
     await monitor.pingRound()
     await expect.poll(() => pinged.length, { timeout: 20_000 }).toBe(2)

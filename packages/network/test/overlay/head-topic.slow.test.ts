@@ -6,8 +6,8 @@ import { createDescriptor, makeNetwork, type TestNetwork } from '../authors.js'
 import { signForkedVersion, signHaltDocument } from '../orders.js'
 import { startPeer, stopPeers, until, type TestPeer } from '../peers.js'
 import { decodeMessageContainer, encodeMessageContainer } from '../../src/overlay/container.js'
-import { buildHeadMessage } from '../../src/overlay/head-message.js'
-import { HeadTopic } from '../../src/overlay/head-topic.js'
+import { buildTrustUpdateMessage } from '../../src/overlay/head-message.js'
+import { TrustUpdateTopic } from '../../src/overlay/head-topic.js'
 
 afterEach(stopPeers)
 
@@ -88,7 +88,7 @@ test('a message that cannot fit all documents carries halts and fork evidence, a
   expect(big.length).toBeGreaterThan(0)
   const halt = await signHaltDocument(network, 3)
   const { targets: twin } = await signForkedVersion(network)
-  const message = buildHeadMessage(network.state())
+  const message = buildTrustUpdateMessage(network.state())
   const container = decodeMessageContainer(message)
   if (container.verdict !== 'accept') throw new Error('not a container')
   const parts = container.value.parts.map(each => Buffer.from(each).toString())
@@ -107,7 +107,7 @@ test('limits how many messages of one neighbour can wait for documents, to leave
   const { trust } = await startPeer({ network: network.network })
   let validate: ((data: Uint8Array, from: string) => Promise<Verdict<unknown>>) | undefined
   const pulled = Promise.withResolvers<undefined>()
-  const heads = new HeadTopic({
+  const heads = new TrustUpdateTopic({
     overlay: {
       topic(init) {
         validate = async (data, from) => init.receive(data, from)!.validate()
@@ -141,12 +141,12 @@ test('gossip leaves out the descriptor of a program, and a peer fetches it befor
   const upgrade = createDescriptor('', 1, '').classes[0]!
   const program = { files: { any: upgrade.bundle }, run: ['./serve', '--private-word'], ready: 'port', config: [] }
   const network = await makeNetwork({ classes: [{ ...upgrade, state: 'directory', program }] })
-  const message = buildHeadMessage(network.state())
+  const message = buildTrustUpdateMessage(network.state())
   expect(Buffer.from(message).toString()).not.toContain('--private-word')
 
   const { trust } = await startPeer({ network: network.network, documents: network.documents.slice(0, -1) })
   let validate: (() => Promise<Verdict<unknown>>) | undefined
-  const heads = new HeadTopic({
+  const heads = new TrustUpdateTopic({
     overlay: {
       topic(init) {
         validate = async () => init.receive(message, 'a member')!.validate()

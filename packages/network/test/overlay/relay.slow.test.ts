@@ -1,5 +1,11 @@
 import { randomBytes } from 'node:crypto'
-import { awaitRoundTrip, buildRelayedAddress, Connector, createConnectionModules, relayProtocols } from '@instar/rpc'
+import {
+  buildRelayedAddress,
+  Connector,
+  createConnectionModules,
+  pingAndAwaitResponse,
+  relayProtocols
+} from '@instar/rpc'
 import { generateKeyPair } from '@libp2p/crypto/keys'
 import { accept } from '@instar/core'
 import { multiaddrConnectionPair } from '@libp2p/utils'
@@ -15,7 +21,7 @@ import {
   relayMessageTypes,
   sendRelayRequest
 } from '../../src/overlay/relay-messages.js'
-import { headTopicName } from '../../src/overlay/topics.js'
+import { trustHeadsTopicName } from '../../src/overlay/topics.js'
 import { until } from '../peers.js'
 
 const network = 'ab'.repeat(32)
@@ -40,7 +46,7 @@ async function start(init: Partial<OverlayInit>) {
   const topic = init.announce
     ? undefined
     : overlay.topic({
-        topic: headTopicName(network),
+        topic: trustHeadsTopicName(network),
         bytesMax: 9,
         receive: () => ({ priority: 'routine', validate })
       })
@@ -120,7 +126,7 @@ test('data above the rate limit waits at its sender', async () => {
   const direct = await client.dial(multiaddr(relay.address))
   const stream = await client.dialProtocol(multiaddr(home.address), '/sink')
   stream.send(randomBytes(5e6))
-  for (let i = 0; i < 50; i++) await awaitRoundTrip(direct, 20_000)
+  for (let i = 0; i < 50; i++) await pingAndAwaitResponse(direct, 20_000)
   expect(relay.load().bytes).toBeLessThan(1e6)
   expect(stream.status).toBe('open')
 })

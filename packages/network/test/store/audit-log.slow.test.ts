@@ -3,12 +3,12 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { AuditLog } from '../../src/store/audit-log.js'
-import { auditEvents, type AuditEntry, type AuditHead } from '../../src/store/audit-line.js'
+import { auditEvents, type AuditEntry, type AuditLogHead } from '../../src/store/audit-line.js'
 import { openDataDirectory } from '../../src/store/data-directory.js'
 import { checkPeerAuditLog, verifyAuditHashChain } from '../../src/store/check-audit.js'
 
 let directory: string
-let known: AuditHead | undefined
+let known: AuditLogHead | undefined
 beforeEach(async () => {
   directory = await mkdtemp(join(tmpdir(), 'instar-audit-'))
   known = undefined
@@ -17,7 +17,7 @@ afterEach(() => rm(directory, { recursive: true, force: true }))
 
 const store = {
   readAuditHead: async () => known,
-  writeAuditHead: async (head: AuditHead) => void (known = head)
+  writeAuditHead: async (head: AuditLogHead) => void (known = head)
 }
 
 async function openLog(more: { fileBytesMax?: number; now?: () => number } = {}): Promise<AuditLog> {

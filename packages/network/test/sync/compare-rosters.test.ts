@@ -1,10 +1,10 @@
 import { type Announcement, type PeerAdmission } from '@instar/core'
 import { expect, test } from 'vitest'
-import type { Announcements } from '../../src/overlay/announcements.js'
+import type { AnnouncementService } from '../../src/overlay/announcements.js'
 import {
-  buildCompareRequest,
-  buildDifferencesResponse,
   buildFailureReportsRequest,
+  buildRosterCompareRequest,
+  buildRosterCompareResponse,
   listRosterStamps,
   orderPeersForSampling
 } from '../../src/sync/compare-rosters.js'
@@ -12,7 +12,7 @@ import { computeRosterDigest, rosterBucketsMax } from '../../src/sync/digest.js'
 import {
   decodeSyncMessage,
   encodeSyncMessage,
-  reportsPerRequestMax,
+  failureReportsPerRequestMax,
   type RosterCompareRequest
 } from '../../src/sync/messages.js'
 
@@ -55,7 +55,7 @@ test('the sample has the live peers of a class before its silent ones', () => {
 })
 
 /** Returns 10,000 announcements with the sequence number `seq`. The first `failedCount` report a failure, and have the number 9. */
-function createRoster(seq: number, failedCount: number, isJoining = false): Announcements {
+function createRoster(seq: number, failedCount: number, isJoining = false): AnnouncementService {
   const heard = Array.from({ length: 10_000 }, (_, index) => ({
     statement: {
       peer: `${index}`.padStart(52, 'x'),
@@ -75,15 +75,15 @@ function createRoster(seq: number, failedCount: number, isJoining = false): Anno
     namedPeers: new Set(),
     isRelayable: () => true,
     isJoining: () => isJoining
-  } as unknown as Announcements
+  } as unknown as AnnouncementService
 }
 
-const ask = (asker: Announcements, server: Announcements): RosterCompareRequest =>
-  buildCompareRequest(asker, computeRosterDigest(listRosterStamps(server), rosterBucketsMax))!.request
+const ask = (asker: AnnouncementService, server: AnnouncementService): RosterCompareRequest =>
+  buildRosterCompareRequest(asker, computeRosterDigest(listRosterStamps(server), rosterBucketsMax))!.request
 
 /** Returns the indexes of the announcements in the response. */
-function respond(server: Announcements, request: RosterCompareRequest, sent?: WeakSet<Announcement>): number[] {
-  const { announcements } = buildDifferencesResponse(server, request, 'asker', sent)
+function respond(server: AnnouncementService, request: RosterCompareRequest, sent?: WeakSet<Announcement>): number[] {
+  const { announcements } = buildRosterCompareResponse(server, request, 'asker', sent)
   return announcements.map(each => (each as unknown as { index: number }).index)
 }
 
@@ -108,7 +108,7 @@ test("failure reports do not fill a newcomer's sample", () => {
   expect(page.filter(index => index < 500).length).toBeLessThan(60)
 })
 
-test.each([reportsPerRequestMax, reportsPerRequestMax + 1])(
+test.each([failureReportsPerRequestMax, failureReportsPerRequestMax + 1])(
   'the request of a peer with %i failure reports is a valid message',
   count => {
     const request = ask(createRoster(1, count), createRoster(2, count))

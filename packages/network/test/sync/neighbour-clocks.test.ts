@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { describeClockDifference, NeighbourClocks } from '../../src/sync/neighbour-clocks.js'
+import { ClockSkewDetector, describeClockDifference } from '../../src/sync/neighbour-clocks.js'
 
 const minute = 60_000
 const day = 24 * 60 * minute
@@ -8,7 +8,7 @@ describe('comparing the clock with neighbours', () => {
   let wallMs = 100 * day
   let monoMs = 5000
   const clocks = (counts: (peer: string) => boolean = () => true) =>
-    new NeighbourClocks({ wallMs: () => wallMs, monoMs: () => monoMs, counts })
+    new ClockSkewDetector({ wallMs: () => wallMs, monoMs: () => monoMs, counts })
 
   it('reports nothing for differences below five minutes', () => {
     const watch = clocks()

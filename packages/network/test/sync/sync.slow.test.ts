@@ -9,9 +9,9 @@ import { createDescriptor, makeNetwork } from '../authors.js'
 import { createAnnouncementContent, startPeer, stopPeers, until, type TestPeer } from '../peers.js'
 import { decodeMessageContainer, encodeMessageContainer, type MessageContainer } from '../../src/overlay/container.js'
 import { createNode, type Libp2pNode } from '../../src/overlay/libp2p-node.js'
-import { headTopicName } from '../../src/overlay/topics.js'
+import { trustHeadsTopicName } from '../../src/overlay/topics.js'
 import { openNetworkPrivacy } from '../../src/overlay/privacy.js'
-import { pullFromAllNeighbours } from '../../src/sync/pull-from-neighbours.js'
+import { pullDocumentsFromNeighbours } from '../../src/sync/pull-from-neighbours.js'
 import { decodeSyncMessage, encodeSyncMessage, syncProtocol } from '../../src/sync/messages.js'
 
 afterEach(stopPeers)
@@ -124,12 +124,12 @@ test('catchUp pulls from all neighbours, and returns the documents or the error 
   for (const document of await next()) await good.trust.submit(document, 'the operator')
   await peer.overlay.connect(stalled.address)
   await until(() => peer.overlay.neighbours().size === 2, 'it has two neighbours')
-  const asked = await pullFromAllNeighbours(peer, new AbortController().signal)
+  const asked = await pullDocumentsFromNeighbours(peer, new AbortController().signal)
   expect(peer.versions()).toHaveLength(2)
   const { targets } = good.trust.heads()
   expect(asked.find(each => each.peer === good.id)?.heads).toMatchObject({ targets })
   expect(asked.find(each => each.peer === stalled.id)).toMatchObject({ failure: expect.any(String) as string })
-  await expect(pullFromAllNeighbours(peer, AbortSignal.abort(new Error('the caller has gone')))).rejects.toThrow(
+  await expect(pullDocumentsFromNeighbours(peer, AbortSignal.abort(new Error('the caller has gone')))).rejects.toThrow(
     'the caller has gone'
   )
 })
@@ -137,7 +137,7 @@ test('catchUp pulls from all neighbours, and returns the documents or the error 
 test('catchUp does not wait for a frozen neighbour', async () => {
   const overlay = { neighbours: () => new Set(['frozen']), privacy: openNetworkPrivacy }
   const sync = { pullFrom: () => new Promise<never>(() => undefined) }
-  const asked = await pullFromAllNeighbours({ overlay, sync }, new AbortController().signal, 1)
+  const asked = await pullDocumentsFromNeighbours({ overlay, sync }, new AbortController().signal, 1)
   expect(asked).toEqual([{ peer: 'frozen', failure: expect.any(String) as string }])
 })
 
@@ -209,7 +209,7 @@ test('does not relay refused messages', async () => {
   const { network, documents, next } = await makeNetwork()
   const stranger = await makeNetwork()
   const peer = await startPeer({ network, documents })
-  const topic = headTopicName(network)
+  const topic = trustHeadsTopicName(network)
   const attacker = await startProgram(topic, peer)
   const [friend, witness] = [await startProgram(topic, peer), await startProgram(topic, peer)]
   const witnessed: Uint8Array[] = []

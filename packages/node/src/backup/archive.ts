@@ -48,7 +48,7 @@ type ArchiveEntry = z.infer<typeof entrySchema>
 export type RunAsOwner = (work: () => Promise<void>) => Promise<void>
 
 /** Packs a folder into an archive that only its owner can read. The file gets its final name only when it is complete and on disk. */
-export function packFolder(
+export function packBackupArchive(
   folder: string,
   file: string,
   signal: AbortSignal,
@@ -109,12 +109,12 @@ async function buildEntry(
 }
 
 /**
- * Unpacks an archive from {@link packFolder} into an empty folder. Nothing is written outside that folder. Use the folder only if this
+ * Unpacks an archive from {@link packBackupArchive} into an empty folder. Nothing is written outside that folder. Use the folder only if this
  * function succeeds.
  *
  * @throws InstarError BadInput if the file is truncated, changed or not a backup; DiskFull, AccessDenied
  */
-export async function unpackFolder(file: string, folder: string, opened?: FileHandle): Promise<void> {
+export async function unpackBackupArchive(file: string, folder: string, opened?: FileHandle): Promise<void> {
   const archive = extract()
   const hash = createHash('sha256')
   const extracted = new Map<string, ArchiveEntry>()

@@ -33,12 +33,16 @@ import {
   syncChangedEntries,
   type BackedUpFolder
 } from '@instar/program'
-import { markRestoredCallsAsMaybeRun, readStateMeta, resetSubscriptionHistory } from '@instar/simulator-runtime/host'
+import {
+  markRestoredCallsAsPossiblyDelivered,
+  readStateMeta,
+  resetSubscriptionHistory
+} from '@instar/simulator-runtime/host'
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'
-import { readStoredStops } from '../engine/stored-stops.js'
-import { packFolder, unpackFolder, type RunAsOwner } from './archive.js'
-import { backupIndexFileName, type BackupIndex } from './copy-peer.js'
-import { loadJsonObject, mergeRestoredSettings, type SettingDifferences } from './restored-settings.js'
+import { readStoredOperatorStops } from '../engine/stored-stops.js'
+import { packBackupArchive, unpackBackupArchive, type RunAsOwner } from './archive.js'
+import { backupMetadataFileName, type BackupMetadata } from './copy-peer.js'
+import { type BackupSettingDifferences, loadJsonObject, mergeRestoredSettings } from './restored-settings.js'
 
 /**
  * Verifies the folder that `copyPeerForBackup` has created, packs it into a backup file, and deletes the folder.
@@ -57,7 +61,7 @@ export async function writeBackup(
       await readStateMeta(dataPaths(folder).state)
       await useAndClose(await PeerDatabase.open(dataPaths(folder).store), store => store.readTrust())
     })
-    await packFolder(dataPaths(folder).root, file, signal, asOwner)
+    await packBackupArchive(dataPaths(folder).root, file, signal, asOwner)
   } finally {
     await asOwner(() => removeDirectory(folder))
   }
@@ -74,11 +78,11 @@ export interface RestoreBackupInit {
    */
   readonly queuedCalls?: 'send' | 'drop' | undefined
   /** Runs after all checks. If it returns false, nothing is restored. */
-  readonly confirm: (index: BackupIndex & SettingDifferences) => Promise<boolean>
+  readonly confirm: (index: BackupMetadata & BackupSettingDifferences) => Promise<boolean>
   readonly now: () => number
 }
 
-export interface RestoredBackup extends BackupIndex, SettingDifferences {
+export interface RestoredBackup extends BackupMetadata, BackupSettingDifferences {
   readonly restored: boolean
   /** The folder with the replaced files, if there were any. */
   readonly aside?: string | undefined
@@ -101,9 +105,9 @@ export async function restoreBackup(init: RestoreBackupInit): Promise<RestoredBa
   try {
     await removeDirectory(unpacked.root)
     await mkdir(unpacked.root, 0o700)
-    await unpackFolder(init.file, unpacked.root, init.opened)
+    await unpackBackupArchive(init.file, unpacked.root, init.opened)
     await assertSupportedDataFormat(unpacked.root, init.file)
-    const whole = await readBackupIndex(unpacked, init.file)
+    const whole = await readBackupMetadata(unpacked, init.file)
     await assertSamePeer(paths, whole, init.file)
     const index = { ...whole, ...(await mergeRestoredSettings(paths, unpacked, whole)) }
     await new ContainerFileOwnership(paths).open()
@@ -140,15 +144,15 @@ async function openExistingPeer({ root, identityKey }: DataPaths): Promise<DataD
   return existsSync(identityKey) ? openDataDirectory(root).catch(ignoreErrorCode('DataDirectoryDamaged')) : undefined
 }
 
-async function readBackupIndex({ root }: DataPaths, file: string): Promise<BackupIndex> {
-  const index = await loadJsonObject(join(root, backupIndexFileName))
-  if (index?.['format'] === 1) return index as unknown as BackupIndex
+async function readBackupMetadata({ root }: DataPaths, file: string): Promise<BackupMetadata> {
+  const index = await loadJsonObject(join(root, backupMetadataFileName))
+  if (index?.['format'] === 1) return index as unknown as BackupMetadata
   throw new InstarError('BadInput', `${file} has a format that this release cannot read: update Instar.`)
 }
 
 async function assertSamePeer(
   { root, identityKey, config }: DataPaths,
-  index: BackupIndex,
+  index: BackupMetadata,
   file: string
 ): Promise<void> {
   // If the identity key is damaged, the peer's id is unknown, so check only that the backup belongs to the same network.
@@ -163,10 +167,10 @@ async function assertSamePeer(
 
 async function applyQueuedCallsChoice(
   { state }: DataPaths,
-  { peer }: BackupIndex,
+  { peer }: BackupMetadata,
   init: RestoreBackupInit
 ): Promise<void> {
-  const count = await markRestoredCallsAsMaybeRun(state, peer, init.queuedCalls ?? 'send')
+  const count = await markRestoredCallsAsPossiblyDelivered(state, peer, init.queuedCalls ?? 'send')
   if (count === 0 || init.queuedCalls !== undefined) return
   throw new InstarError(
     'BadInput',
@@ -219,7 +223,7 @@ const replacedPathNames = [
 async function replaceFiles(
   paths: DataPaths,
   unpacked: DataPaths,
-  { dataFolder, volumes = [], version }: BackupIndex,
+  { dataFolder, volumes = [], version }: BackupMetadata,
   nowMs: number
 ): Promise<string | undefined> {
   const aside = join(paths.aside, new Date(nowMs).toISOString().replaceAll(':', '-'))
@@ -232,7 +236,7 @@ async function replaceFiles(
     if (store !== undefined) await symlink(store, join(aside, `${each.volume ?? 'data'}.snapshots`))
   }
   for (const each of volumes) await replaceVolume(each, paths, unpacked, dataPaths(aside))
-  const present = (await readStoredStops(paths)).journal.findLast(each => each.type === 'running')
+  const present = (await readStoredOperatorStops(paths)).journal.findLast(each => each.type === 'running')
   // The folders of kept volumes stay unchanged. A kept volume is never copied, so the backup does not contain it.
   await new FolderVolumes(paths, () => ({})).detachAll(present?.version ?? version, {
     version,

@@ -28,17 +28,17 @@ import {
   type ContainerFileOwnership,
   DirectoryCopy,
   type FolderVolumes,
-  moveOwnersToList,
-  type ProgramDriver
+  type ProgramDriver,
+  recordAndResetFileOwners
 } from '@instar/program'
 import type { DataDirectory } from '@instar/network/store'
 import { wallMs } from '../clock.js'
 
-/** The name of the file in a backup that holds its {@link BackupIndex}. */
-export const backupIndexFileName = 'backup.json'
+/** The name of the file in a backup that holds its {@link BackupMetadata}. */
+export const backupMetadataFileName = 'backup.json'
 
 /** The metadata of a backup: its network, peer, version, time and contents. */
-export interface BackupIndex {
+export interface BackupMetadata {
   readonly format: 1
   readonly network: string
   readonly peer: string
@@ -64,7 +64,7 @@ export interface PeerCopy {
   readonly coverage?: string | undefined
 }
 
-export interface CopyPeerInit {
+export interface CopyPeerForBackupInit {
   readonly config: { readonly network: string }
   readonly directory: DataDirectory
   readonly serviceConfig: { readonly values: Readonly<Record<string, string>> }
@@ -76,7 +76,7 @@ export interface CopyPeerInit {
 }
 
 /** Copies all files that a restore needs. Calls are paused only while the last changes are copied. @throws InstarError BadInput, DiskFull, Stopped */
-export async function copyPeerForBackup(init: CopyPeerInit, signal: AbortSignal): Promise<PeerCopy> {
+export async function copyPeerForBackup(init: CopyPeerForBackupInit, signal: AbortSignal): Promise<PeerCopy> {
   const { config, directory, engine, driver } = init
   const present = () => withKeptVolumes(runningProgram(engine.state), init.serviceConfig.values)
   const program = present()
@@ -85,7 +85,7 @@ export async function copyPeerForBackup(init: CopyPeerInit, signal: AbortSignal)
   // The copy contains the peer's private key. So keep it out of the scratch folder, which the service's code can read.
   const folder = `backup-${randomBytes(6).toString('hex')}.new`
   const to = dataPaths(join(from.root, folder))
-  const whileClosed = async (work: () => Promise<BackupIndex>) =>
+  const whileClosed = async (work: () => Promise<BackupMetadata>) =>
     engine.state.isWithoutService ? { result: await work(), pauseMs: 0 } : driver.whileClosed(work, signal)
   const copy = async (): Promise<PeerCopy> => {
     const finishState = await beginStateBackup(from.state, to.state, signal)
@@ -96,7 +96,7 @@ export async function copyPeerForBackup(init: CopyPeerInit, signal: AbortSignal)
       to,
       signal
     )
-    const { result: index, pauseMs } = await whileClosed(async (): Promise<BackupIndex> => {
+    const { result: index, pauseMs } = await whileClosed(async (): Promise<BackupMetadata> => {
       if (!isDeepStrictEqual([present()?.volumes, init.volumes.roots()], [program?.volumes, roots]))
         throw new InstarError('BadInput', 'A release has changed the volumes during the backup: try again.')
       const dataFolder = await finishState()
@@ -125,14 +125,14 @@ export async function copyPeerForBackup(init: CopyPeerInit, signal: AbortSignal)
         ...omitUndefined({ dataFolder, volumes, databases, coverage })
       }
     })
-    if (init.containers.mayExist) await moveOwnersToList(to)
+    if (init.containers.mayExist) await recordAndResetFileOwners(to)
     // Copy the trust documents and the code after the journal. They may be newer than the journal, but must never be older.
     await copyStoreAndAuditLog(directory, to, signal)
     for (const name of ['genesis', 'bundles'] as const) await copyFolder(from[name], to[name], signal)
     // Copy only the current release of Instar, and not an update that is on trial. A restored peer starts that trial again.
     await mkdir(to.launcher, 0o700)
     await copyFile(from.currentRelease, to.currentRelease).catch(ignoreMissingFile)
-    await writeFile(join(to.root, backupIndexFileName), JSON.stringify(index))
+    await writeFile(join(to.root, backupMetadataFileName), JSON.stringify(index))
     return { folder, version: index.version, pauseMs, coverage: index.coverage }
   }
   return withDiskErrors(to.root, copy).catch(async (thrown: unknown) => {

@@ -7,7 +7,7 @@ import { copyFile, readFile } from 'node:fs/promises'
 import { isDeepStrictEqual } from 'node:util'
 import {
   carryOverOperatorStops,
-  envImportSourcePrefix,
+  envSourceFileKeyPrefix,
   ignoreMissingFile,
   maybeParseJson,
   toDatabaseBinding,
@@ -15,15 +15,15 @@ import {
 } from '@instar/core'
 import { replaceFileAtomically, type DataPaths } from '@instar/disk'
 import { toJournalRecord } from '../engine/engine.js'
-import { readStoredStops } from '../engine/stored-stops.js'
+import { readStoredOperatorStops } from '../engine/stored-stops.js'
 import { Journal } from '../storage/journal.js'
-import type { BackupIndex } from './copy-peer.js'
+import type { BackupMetadata } from './copy-peer.js'
 
 /**
  * The names of the settings and configuration values that differ between a backup and the peer that it is restored over. Those in `staying`
  * keep their current values, and those in `returning` get the backup's values.
  */
-export interface SettingDifferences {
+export interface BackupSettingDifferences {
   readonly staying: readonly string[]
   readonly returning: readonly string[]
   /** One sentence for each volume (a named folder of the program) whose location the restore changes. */
@@ -43,8 +43,8 @@ export interface SettingDifferences {
 export async function mergeRestoredSettings(
   present: DataPaths,
   unpacked: DataPaths,
-  { volumes: all = [], databases = [] }: BackupIndex
-): Promise<SettingDifferences & Pick<BackupIndex, 'volumes'>> {
+  { volumes: all = [], databases = [] }: BackupMetadata
+): Promise<BackupSettingDifferences & Pick<BackupMetadata, 'volumes'>> {
   const [settings, oldSettings] = [await loadJsonObject(present.config), await loadJsonObject(unpacked.config)]
   if (settings?.['network'] === undefined)
     return { staying: await carryOverPolicy(present, unpacked), returning: [], rebound: [], uncoveredDatabases: [] }
@@ -58,7 +58,7 @@ export async function mergeRestoredSettings(
       ? !volumes.some(each => name === `folder.${each.volume}`)
       : /^(endpoint|port|grant|mount|kept)\./.test(name)
   const { true: staying = [], false: returning = [] } = Object.groupBy(
-    new Set(listDifferences(values, old).map(name => name.replace(envImportSourcePrefix, ''))),
+    new Set(listDifferences(values, old).map(name => name.replace(envSourceFileKeyPrefix, ''))),
     name => `${stays(name)}`
   )
   const merged = { ...old, ...Object.fromEntries(staying.map(name => [name, values[name]])) }
@@ -85,8 +85,8 @@ function listOwnDatabases(values: Readonly<Record<string, unknown>>): string[] {
  * policy rules that differ from those in the backup.
  */
 async function carryOverPolicy(present: DataPaths, unpacked: DataPaths): Promise<string[]> {
-  const old = await readStoredStops(unpacked)
-  const entries = carryOverOperatorStops(await readStoredStops(present), old)
+  const old = await readStoredOperatorStops(unpacked)
+  const entries = carryOverOperatorStops(await readStoredOperatorStops(present), old)
   if (entries.length > 0)
     await useAndClose(await Journal.open(unpacked.journal), journal => journal.append(entries.map(toJournalRecord)))
   const [before, after = before] = [old.journal, entries].map(list => list.findLast(each => each.type === 'policy'))

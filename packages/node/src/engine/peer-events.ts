@@ -18,7 +18,7 @@ interface Events {
   readonly copyAnswered: []
   /** Another peer's announcement has arrived, or was restored at startup. */
   readonly announcement: [statement: Announcement]
-  /** The list of members that the service sees in `ctx.members` has changed (see `MemberWatch`). */
+  /** The list of members that the service sees in `ctx.members` has changed (see `MemberListWatcher`). */
   readonly membersChanged: []
   /** This peer presents a different certificate from now on. */
   readonly certificateChanged: []

@@ -21,13 +21,13 @@ import {
   type ScheduleInputs
 } from '@instar/core'
 import { isKilledProcessError, toDriverError, type Driver, type SwitchStageDetail } from '@instar/driver'
-import type { Announcements, BundleExchange, BundleFetchProgress } from '@instar/network'
+import type { AnnouncementService, BundleExchange, BundleFetchProgress } from '@instar/network'
 import type { BundleStore } from '@instar/network/store'
 import type { Logger } from 'pino'
-import type { Cleaner } from '../storage/cleaner.js'
+import type { DiskCleaner } from '../storage/cleaner.js'
 import { evaluateSchedule } from './schedule/evaluate-schedule.js'
 import { ScheduleSandbox } from './schedule/sandbox.js'
-import { toRehearsalOutcome, type StateRehearsals } from './state-rehearsals.js'
+import { toRehearsalOutcome, type StateRehearsalCoordinator } from './state-rehearsals.js'
 
 export interface EffectRunnerInit {
   readonly bundles: BundleStore
@@ -37,7 +37,7 @@ export interface EffectRunnerInit {
   readonly driver: Driver
   /** Measures the disk and memory of this machine. Never rejects. */
   readonly measure: () => Promise<MachineMeasurement>
-  readonly cleaner: Cleaner
+  readonly cleaner: DiskCleaner
   /**
    * Returns a description of the problem if something other than the peer has changed the service's data or Instar's own files. While such
    * a problem exists, failures are not blamed on the version.
@@ -47,8 +47,8 @@ export interface EffectRunnerInit {
   readonly probe: (probe: Extract<Effect, { effect: 'probe' }>) => Promise<ProbeOutcome>
   readonly checkProgram: (effect: Extract<Effect, { effect: 'checkProgram' }>) => Promise<ProgramCheckOutcome>
   readonly checkDatabases: (program: Pick<Program, 'volumes'>) => Promise<DatabaseCheckOutcome>
-  readonly stateRehearsals: Pick<StateRehearsals, 'run'>
-  readonly announcements: Pick<Announcements, 'announce' | 'deleteStored'>
+  readonly stateRehearsals: Pick<StateRehearsalCoordinator, 'run'>
+  readonly announcements: Pick<AnnouncementService, 'announce' | 'deleteStored'>
   /** Adds this peer's timeline (its steps in the latest roll-out, with their times) to its announcement. */
   readonly withSteps: (content: AnnouncementContent) => AnnouncementContent
   readonly input: (fact: CoreEvent) => void

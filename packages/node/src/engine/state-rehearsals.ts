@@ -8,8 +8,8 @@ import {
   nextUpgradeVersion,
   omitUndefined,
   type PeerState,
-  type RehearsalOutcome,
-  type RehearsedPlans
+  type RehearsalHostPlans,
+  type RehearsalOutcome
 } from '@instar/core'
 import {
   isKilledProcessError,
@@ -21,9 +21,9 @@ import { assertVersionKnown } from './operator-commands.js'
 import type { Engine } from './engine.js'
 import { sampleClocks, wallMs } from '../clock.js'
 
-type Plans = Omit<RehearsedPlans, 'stateVersion'>
+type Plans = Omit<RehearsalHostPlans, 'stateVersion'>
 
-export interface StateRehearsalsInit {
+export interface StateRehearsalCoordinatorInit {
   /**
    * Returns a description of the problem if something other than the peer has changed the service's data or Instar's own files. While such
    * a problem exists, failures are not blamed on the version.
@@ -49,11 +49,11 @@ interface RunningRehearsal {
 }
 
 /** Tries upgrades on a copy of the state, one at a time. Several callers can wait for the same rehearsal. */
-export class StateRehearsals {
-  readonly #init: StateRehearsalsInit
+export class StateRehearsalCoordinator {
+  readonly #init: StateRehearsalCoordinatorInit
   #running: RunningRehearsal | undefined
 
-  constructor(init: StateRehearsalsInit) {
+  constructor(init: StateRehearsalCoordinatorInit) {
     this.#init = init
   }
 
@@ -135,8 +135,8 @@ export class StateRehearsals {
  * Runs a rehearsal for the operator. @throws InstarError `UnknownVersion`, `BadInput` if no upgrade can be tried now, or the error of the
  * rehearsal
  */
-export async function rehearseForOperator(
-  { engine, stateRehearsals }: { readonly engine: Engine; readonly stateRehearsals: StateRehearsals },
+export async function runManualRehearsal(
+  { engine, stateRehearsals }: { readonly engine: Engine; readonly stateRehearsals: StateRehearsalCoordinator },
   requested: number | undefined,
   signal: AbortSignal
 ): Promise<RehearsalReport> {

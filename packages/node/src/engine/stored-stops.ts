@@ -18,7 +18,7 @@ const stopsSchema = z
  * Reads the operator's local restrictions on upgrades, such as holds, from the journal and the configuration file of a peer that is not
  * running. Damaged parts are skipped, because a restore calls this function, and damage is a common reason for a restore.
  */
-export async function readStoredStops({ journal, config }: DataPaths): Promise<StoredOperatorStops> {
+export async function readStoredOperatorStops({ journal, config }: DataPaths): Promise<StoredOperatorStops> {
   const bytes = (await readFile(journal).catch(ignoreMissingFile)) ?? new Uint8Array()
   const file = maybeParseJson((await readFile(config, 'utf8').catch(ignoreMissingFile)) ?? '') as
     | { policy?: unknown }

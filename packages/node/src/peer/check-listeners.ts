@@ -10,8 +10,8 @@ import {
   checkListener,
   ContractRoutes,
   createCallHeader,
-  type CheckedListener,
-  type EndpointListeners
+  type EndpointListeners,
+  type ListenerToCheck
 } from '@instar/gateway'
 import { createTokenProof } from '@instar/rpc/token'
 import { contractMethodName, encodeValue } from '@instar/simulator-runtime/codec'
@@ -22,7 +22,7 @@ import type { ServiceParts } from './service-parts.js'
 export type ListenerCheckParts = PeerFoundation &
   Pick<ServiceParts, 'access' | 'driver' | 'rpc'> & { readonly endpoints: EndpointListeners }
 
-type CheckTarget = Omit<CheckedListener, 'secret'>
+type CheckTarget = Omit<ListenerToCheck, 'secret'>
 
 /** Sends the service's health check through each of the peer's listeners. Returns a message about the first listener that fails, or undefined. */
 export async function findBrokenListener(parts: ListenerCheckParts): Promise<string | undefined> {

@@ -3,21 +3,21 @@
 
 import type { HostPlan } from '@instar/core'
 import type { Driver } from '@instar/driver'
-import { QuerySample, ReadSample } from '@instar/gateway'
+import { RecentQuerySampler, RecentReadSampler } from '@instar/gateway'
 import type { ClassDriver } from '@instar/host'
 import {
   ContainerFileOwnership,
   createLiveEnvironment,
-  DatabaseWatch,
+  DatabaseHealthChecker,
   FolderVolumes,
   PortAllocator,
   ProcessHistory,
   ProgramDriver,
   ProgramRunner,
   ProgramWatchdog,
-  type MemberSource,
+  type MemberListProvider,
   type ProgramDriverInit,
-  type ProgramOutput
+  type ProgramFailureOutput
 } from '@instar/program'
 import { Launcher } from '@instar/sandbox'
 import { monoMs, wallMs } from '../clock.js'
@@ -27,7 +27,7 @@ import type { PeerFoundation } from './foundation.js'
 type SharedDriverInit = Pick<ProgramDriverInit, 'tables' | 'scratch' | 'dataProblem' | 'onExit'> & {
   readonly host: ClassDriver
   readonly folderOf: (bundle: string) => Promise<string>
-  readonly members: MemberSource
+  readonly members: MemberListProvider
 }
 
 /**
@@ -48,9 +48,9 @@ export function createDrivers(foundation: PeerFoundation, { folderOf, members, .
   const ports = new PortAllocator(paths.ports)
   const volumes = new FolderVolumes({ ...paths, keys }, () => serviceConfig.values)
   const containers = new ContainerFileOwnership(paths)
-  const databaseWatch = new DatabaseWatch(() => serviceConfig.values)
+  const databaseWatch = new DatabaseHealthChecker(() => serviceConfig.values)
   /** The last lines of output from the program or migration that failed most recently. */
-  const failed: { output?: ProgramOutput } = {}
+  const failed: { output?: ProgramFailureOutput } = {}
   const environment = createLiveEnvironment(
     {
       launcher,
@@ -69,7 +69,7 @@ export function createDrivers(foundation: PeerFoundation, { folderOf, members, .
     ports
   )
   const runner = new ProgramRunner(environment, watchdog)
-  const sample = config.replay ? new ReadSample(monoMs) : undefined
+  const sample = config.replay ? new RecentReadSampler(monoMs) : undefined
   const programs = new ProgramDriver({
     ...shared,
     runner,
@@ -93,9 +93,9 @@ export function createDrivers(foundation: PeerFoundation, { folderOf, members, .
  * Creates the sample of a class's recent queries, which rehearsals replay. A peer of `instar dev` has none, because its author changes
  * responses on purpose, and should not wait for a replay.
  */
-export function createQuerySample({ config, input }: PeerFoundation): QuerySample | undefined {
+export function createQuerySample({ config, input }: PeerFoundation): RecentQuerySampler | undefined {
   if (!config.replay || config.dev !== undefined) return undefined
-  return new QuerySample(monoMs, () => input({ fact: 'querySampled' }))
+  return new RecentQuerySampler(monoMs, () => input({ fact: 'querySampled' }))
 }
 
 function createDelegatingDriver(classes: Driver, programs: Driver): Driver {

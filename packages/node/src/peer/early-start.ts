@@ -42,7 +42,7 @@ export async function maybeServeBeforeRosterLoad({
   if (plan === undefined) return false
   const textOf = async (code: CodeRef): Promise<string> => readFile(await bundles.modulePath(code), 'latin1')
   // If a bundle cannot be read, skip the early start. The normal start then reports the damaged bundle, and fetches it again.
-  if (await mayReadMembers(plan, textOf).catch(() => true)) return false
+  if (await mightUseMemberList(plan, textOf).catch(() => true)) return false
   engine.input({ fact: 'serveFirst' })
   return engine.state.host.switching !== undefined
 }
@@ -52,7 +52,7 @@ export async function maybeServeBeforeRosterLoad({
  * until the roster is loaded, and no descriptor declares its use. So this function searches the service's code for it. A false positive
  * only delays the start. After a false negative, `ctx.members` throws until the roster is loaded.
  */
-export async function mayReadMembers(plan: HostPlan, textOf: (code: CodeRef) => Promise<string>): Promise<boolean> {
+export async function mightUseMemberList(plan: HostPlan, textOf: (code: CodeRef) => Promise<string>): Promise<boolean> {
   if (listPlanPrograms(plan).some(program => findMembersPlaceholders(program).length > 0)) return true
   const texts = await Promise.all(listPlanModules(plan).map(textOf))
   return texts.some(text => membersAccessPattern.test(text))

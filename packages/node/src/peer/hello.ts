@@ -8,7 +8,13 @@ import {
   omitUndefined
 } from '@instar/core'
 import type { Overlay } from '@instar/network'
-import { helloAddressesMax, helloRevokedMax, helloVersionsMax, sortByReachability, type RpcHello } from '@instar/rpc'
+import {
+  helloAddressesMax,
+  helloRevokedPeersMax,
+  helloVersionsMax,
+  sortByReachability,
+  type RpcHello
+} from '@instar/rpc'
 import { effectiveAdmissionRules, type TrustState } from '@instar/signer'
 import { sampleClocks } from '../clock.js'
 import type { Engine } from '../engine/engine.js'
@@ -74,7 +80,7 @@ export function listRevokedPeersForHello({ state }: Engine, trusted: TrustState)
     .map(({ announcement }) => announcement.peer)
   const listed = [...effectiveAdmissionRules(trusted).excluded.values()]
     .filter(each => each.upToEpoch === undefined)
-    .slice(0, helloRevokedMax)
+    .slice(0, helloRevokedPeersMax)
     .map(each => each.peer)
-  return [...new Set([...heard, ...listed])].slice(0, helloRevokedMax).sort()
+  return [...new Set([...heard, ...listed])].slice(0, helloRevokedPeersMax).sort()
 }

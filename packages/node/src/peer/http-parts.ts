@@ -1,6 +1,6 @@
 import { findCalledContractId, mainEndpointName, messageOf } from '@instar/core'
 import { withDiskErrors } from '@instar/disk'
-import type { MemberProtocol, RunningListener } from '@instar/gateway'
+import type { MemberProtocolHandler, RunningListener } from '@instar/gateway'
 import type { HttpSettings } from '@instar/gateway/control'
 import {
   createHttpConnectionRejecter,
@@ -73,7 +73,7 @@ export async function startEndpointListener(
  * Creates the handlers that serve or refuse HTTP and gRPC calls from other members' programs. The operator's rules for outside callers do
  * not apply to these calls.
  */
-export function createMemberHttpProtocol(parts: HttpParts, kind: 'http' | 'grpc'): MemberProtocol {
+export function createMemberHttpProtocol(parts: HttpParts, kind: 'http' | 'grpc'): MemberProtocolHandler {
   return {
     serve: endpoint =>
       new HttpListener({

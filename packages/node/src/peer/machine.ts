@@ -6,7 +6,7 @@ import { computeDiskReserveBytes, measureFreeDiskBytes } from '@instar/disk'
 import type { StateSizeMeter } from '../storage/state-size.js'
 import type { Logger } from 'pino'
 import { snapshotStoreOf } from '@instar/program'
-import { isInstarReplaced } from '../installation.js'
+import { hasInstallationChanged } from '../installation.js'
 
 /** The operating system and processor of this machine, for example `linux-x64`. */
 export const thisPlatform = `${process.platform}-${process.arch}`
@@ -39,7 +39,7 @@ export async function measureMachine({ directory, stateSize, log }: MeasureMachi
   return {
     platform: thisPlatform,
     node: process.versions.node,
-    isInstarReplaced: isInstarReplaced(),
+    isInstarReplaced: hasInstallationChanged(),
     ...omitUndefined({ freeDiskBytes, stateBytes, freeMemoryBytes })
   }
 }

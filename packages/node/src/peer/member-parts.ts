@@ -1,22 +1,27 @@
 import { classAtVersion, invariant, isAdmitted } from '@instar/core'
 import type { CallHealthMonitor } from '@instar/driver'
-import { MemberCalls, type MemberProtocol, type MemberWatch, type ProxiedKind } from '@instar/gateway'
+import {
+  MemberCallProxy,
+  type MemberListWatcher,
+  type MemberProtocolHandler,
+  type ProxiedEndpointKind
+} from '@instar/gateway'
 import type { ProgramGate } from '@instar/program'
 import { sampleClocks } from '../clock.js'
 import type { PeerFoundation } from './foundation.js'
 
 /** For each kind of endpoint, a function that creates the protocol handlers when they are first needed. */
-export type MemberProtocols = Record<ProxiedKind, () => Promise<MemberProtocol>>
+export type MemberProtocols = Record<ProxiedEndpointKind, () => Promise<MemberProtocolHandler>>
 
 /**
  * Creates the component that carries calls between members' programs. The driver needs this component before the listeners exist. So the
  * listeners register their protocols later, with `connectMembers`.
  */
-export function createMemberCalls(foundation: PeerFoundation, watch: MemberWatch, health: CallHealthMonitor) {
+export function createMemberCallParts(foundation: PeerFoundation, watch: MemberListWatcher, health: CallHealthMonitor) {
   const { config, directory, overlay, engine, events, log } = foundation
   let protocols: MemberProtocols | undefined
-  const created = new Map<ProxiedKind, Promise<MemberProtocol>>()
-  const memberCalls = new MemberCalls({
+  const created = new Map<ProxiedEndpointKind, Promise<MemberProtocolHandler>>()
+  const memberCalls = new MemberCallProxy({
     overlay,
     health,
     log,
@@ -47,7 +52,7 @@ export function createMemberCalls(foundation: PeerFoundation, watch: MemberWatch
  * program's port is open. The reason is that a cluster member cannot become ready without the other members, and may hand over its work
  * while it stops. Admitting these connections is safe, because a replicated program never rolls back to older files.
  */
-export function createClusterGate(
+export function createMemberConnectionGate(
   { engine }: PeerFoundation,
   gate: Pick<ProgramGate, 'enter' | 'opened'>,
   portOf: (endpoint: string | undefined) => number | undefined

@@ -2,24 +2,24 @@ import { randomBytes } from 'node:crypto'
 import { isAdmittedPeer, isLive, omitUndefined, type RosterEntry, satisfiesRuntime } from '@instar/core'
 import {
   AdmissionService,
-  Announcements,
+  AnnouncementService,
+  ClockSkewDetector,
   DuplicatePeerGuard,
-  HeadTopic,
   HistoryMismatchDetector,
   LivenessTracker,
   LookupService,
-  NeighbourClocks,
-  pullFromAllNeighbours,
-  SyncCredentials,
+  pullDocumentsFromNeighbours,
+  SyncCredentialManager,
   SyncService,
   TrustRenewal,
   TrustService,
+  TrustUpdateTopic,
   UnreadableDataTracker
 } from '@instar/network'
-import { admissionPagesInstarRange } from '@instar/signer'
+import { releasesSupportingAdmissionPages } from '@instar/signer'
 import { monoMs, sampleClocks, wallMs } from '../clock.js'
-import { HistoryRecorder } from '../operator/roll-out/history.js'
-import { MemberDetails } from '../operator/status/member-details.js'
+import { RollOutHistoryRecorder } from '../operator/roll-out/history.js'
+import { MemberDetailsFetcher } from '../operator/status/member-details.js'
 import type { PeerFoundation } from './foundation.js'
 
 export type NetworkParts = Awaited<ReturnType<typeof createNetworkParts>>
@@ -50,7 +50,7 @@ export async function createNetworkParts(foundation: PeerFoundation) {
 
   // Ignore the certificate's validity dates. Checking them would rely on the local clock, which is the clock being checked here.
   const isCounted = (entry: RosterEntry | undefined): boolean => entry !== undefined && entry.admission.by !== 'nothing'
-  const clocks = new NeighbourClocks({ wallMs, monoMs, counts: peer => isCounted(engine.state.roster.get(peer)) })
+  const clocks = new ClockSkewDetector({ wallMs, monoMs, counts: peer => isCounted(engine.state.roster.get(peer)) })
   const countLivePeers = (): number => [...engine.state.roster.values()].filter(isCounted).filter(isLive).length
   const renewal =
     signer === undefined
@@ -88,7 +88,7 @@ export async function createNetworkParts(foundation: PeerFoundation) {
     now: wallMs,
     log
   })
-  const announcements = new Announcements({
+  const announcements = new AnnouncementService({
     onUnreadable,
     overlay,
     identity,
@@ -111,7 +111,7 @@ export async function createNetworkParts(foundation: PeerFoundation) {
     }
   })
 
-  const credentials = new SyncCredentials({
+  const credentials = new SyncCredentialManager({
     self: overlay.peerId,
     admission,
     announcements,
@@ -142,7 +142,7 @@ export async function createNetworkParts(foundation: PeerFoundation) {
     certificates: admission,
     log
   })
-  const details = new MemberDetails({
+  const details = new MemberDetailsFetcher({
     engine,
     sync,
     credentials,
@@ -155,7 +155,7 @@ export async function createNetworkParts(foundation: PeerFoundation) {
   function fetchDescriptors(): void {
     if (trust.missingDescriptors().length === 0 && !credentials.isPrivate()) return
     // Ignore the error, because this call fails only if the peer stops.
-    pullFromAllNeighbours({ overlay, sync }, foundation.signal).catch(() => undefined)
+    pullDocumentsFromNeighbours({ overlay, sync }, foundation.signal).catch(() => undefined)
   }
   // When an update of Instar is committed, fetch the descriptors that require the new release of Instar. The peer has ignored those
   // descriptors during the update's trial.
@@ -198,9 +198,9 @@ export async function createNetworkParts(foundation: PeerFoundation) {
   events.on('announcement', ({ peer, running, versions }) => {
     if (histories.hasMismatch([running, ...versions]) && overlay.connected().has(peer)) histories.noteMismatch(peer)
   })
-  const headTopic = new HeadTopic({ overlay, network, trust, pullFrom, log })
+  const headTopic = new TrustUpdateTopic({ overlay, network, trust, pullFrom, log })
 
-  const history = new HistoryRecorder({
+  const history = new RollOutHistoryRecorder({
     path: directory.paths.history,
     state: () => engine.state,
     signersOf(version) {
@@ -232,13 +232,13 @@ export async function createNetworkParts(foundation: PeerFoundation) {
   }
 }
 
-function pickPageSource(announcements: Announcements): string | undefined {
+function pickPageSource(announcements: AnnouncementService): string | undefined {
   const sources = announcements
     .listAll()
     .map(each => each.statement)
     .filter(
       ({ peer, instar }) =>
-        satisfiesRuntime(admissionPagesInstarRange, instar) &&
+        satisfiesRuntime(releasesSupportingAdmissionPages, instar) &&
         announcements.isAdmitted(peer) &&
         announcements.isLive(peer)
     )

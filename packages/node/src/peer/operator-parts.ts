@@ -5,11 +5,11 @@ import { copyPeerForBackup } from '../backup/copy-peer.js'
 import { ControlServer } from '../operator/control/control-server.js'
 import { PeerController } from '../operator/control/peer-control.js'
 import { MetricsServer } from '../operator/metrics/metrics-server.js'
-import { buildSharedOutput } from '../operator/status/shared-output.js'
+import { buildSharedFailureOutput } from '../operator/status/shared-output.js'
 import { StatusReporter } from '../operator/status/status-reporter.js'
 import { wallMs } from '../clock.js'
 import type { PeerFoundation } from './foundation.js'
-import { createClusterGate } from './member-parts.js'
+import { createMemberConnectionGate } from './member-parts.js'
 import type { NetworkParts } from './network-parts.js'
 import type { ServiceParts } from './service-parts.js'
 import { Notifier } from '../operator/notify/notifier.js'
@@ -54,7 +54,7 @@ export function createOperatorParts(foundation: PeerFoundation, network: Network
   parts.sync.setDetailsProvider(() => ({
     name: config.name,
     shared: config.shareOutput
-      ? buildSharedOutput(parts.engine.state, parts.failed.output, parts.exceptions.list())
+      ? buildSharedFailureOutput(parts.engine.state, parts.failed.output, parts.exceptions.list())
       : undefined
   }))
   const control = new PeerController({
@@ -118,7 +118,7 @@ function createListeners(parts: PeerFoundation & NetworkParts & ServiceParts) {
     http: async () => (await loadHttp()).createMemberHttpProtocol(httpParts, 'http'),
     grpc: async () => (await loadHttp()).createMemberHttpProtocol(httpParts, 'grpc'),
     tcp: async () => ({
-      serve: name => createTcp({ address: '' }, name, createClusterGate(parts, runner.gate, portOf)),
+      serve: name => createTcp({ address: '' }, name, createMemberConnectionGate(parts, runner.gate, portOf)),
       refuse: socket => socket.resetAndDestroy()
     })
   })

@@ -7,7 +7,7 @@ import {
   type CalledClass
 } from '@instar/core'
 import type { Driver } from '@instar/driver'
-import type { Rpc } from '@instar/gateway'
+import type { PeerRpcService } from '@instar/gateway'
 import type { ClientOf, Contract } from '@instar/simulator-runtime'
 import { callWithCodec, createClientStub, watchWithCodec } from '@instar/simulator-runtime/codec'
 import { filterByFingerprint, findMethodWithOpaqueSchema, fingerprintContract } from '@instar/simulator-runtime/web'
@@ -27,7 +27,7 @@ export interface OwnObjectOptions {
 interface OwnObjectInit {
   readonly engine: Pick<Engine, 'state' | 'routes'>
   readonly driver: Pick<Driver, 'lastServed'>
-  readonly rpc: Pick<Rpc, 'call' | 'watch'>
+  readonly rpc: Pick<PeerRpcService, 'call' | 'watch'>
   /** Aborts when the peer stops. */
   readonly signal: AbortSignal
 }

@@ -4,7 +4,7 @@
 
 import { isDeepStrictEqual } from 'node:util'
 import { classAtVersion, messageOf, type PeerState } from '@instar/core'
-import type { MemberWatch } from '@instar/gateway'
+import type { MemberListWatcher } from '@instar/gateway'
 import type { Member } from '@instar/simulator-runtime'
 import { TypedEventEmitter, type EventHandler } from '@libp2p/interface'
 import type { Engine } from '../engine/engine.js'
@@ -64,7 +64,7 @@ const memberTypes = ['join', 'update', 'leave'].map(each => `member:${each}`)
 
 interface EventSources {
   readonly engine: Pick<Engine, 'state' | 'settled'>
-  readonly members: Pick<MemberWatch, 'listMembers'>
+  readonly members: Pick<MemberListWatcher, 'listMembers'>
   readonly events: PeerEvents
 }
 

@@ -65,7 +65,7 @@ export async function createPeer(options: PeerOptions): Promise<Peer> {
 }
 
 /** Checks options as `createPeer` does, but writes nothing. @throws InstarError BadConfig, BadTicket, WrongNetwork, BadInput */
-export async function assertPeerOptions(options: PeerOptions): Promise<void> {
+export async function assertValidPeerOptions(options: PeerOptions): Promise<void> {
   await resolvePeerConfig(options, (await readGenesisSeed(options.dataDirectory))?.network)
 }
 

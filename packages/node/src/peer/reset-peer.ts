@@ -16,7 +16,7 @@ import { findFolderBinding } from '@instar/program'
 import { toJournalRecord } from '../engine/engine.js'
 import { ServiceConfigFile } from '../operator/settings/config-file.js'
 import { disablePublicAccess } from '../operator/settings/options.js'
-import { readStoredStops } from '../engine/stored-stops.js'
+import { readStoredOperatorStops } from '../engine/stored-stops.js'
 import { Journal } from '../storage/journal.js'
 
 export interface PeerResetResult {
@@ -64,7 +64,7 @@ export async function resetPeer({ dataDirectory, now = Date.now }: ResetPeerInit
     const aside = join(paths.aside, at.toISOString().replaceAll(':', '-'))
     const moved: string[] = []
     const joinsAsNewcomer = (await store.readKnownPeers()).length > 0
-    const present = await readStoredStops(paths)
+    const present = await readStoredOperatorStops(paths)
     const reset: JournalEntry = {
       type: 'reset',
       atMs: at.getTime(),

@@ -9,7 +9,7 @@ import {
   useAndClose,
   type CoreEvent,
   type JournalEntry,
-  type OldState,
+  type OldStateBackup,
   type PeerState
 } from '@instar/core'
 import { loadStateVersion } from '@instar/driver'
@@ -38,7 +38,7 @@ export interface RestorePreview {
   readonly sinceMs: number
   /** A text that says which parts of a program's data the old state includes. */
   readonly coverage?: string
-  readonly states: ReadonlyArray<Pick<OldState, 'version' | 'sinceMs'>>
+  readonly states: ReadonlyArray<Pick<OldStateBackup, 'version' | 'sinceMs'>>
 }
 
 export interface RestorePeerInit {
@@ -149,7 +149,7 @@ async function simulateStart({ peer, config, seed, directory, journal, tables, n
 /** Throws if a part of a program's old state is missing. Call it before the journal records the restore. */
 async function assertComplete(
   { paths }: DataDirectory,
-  { generation }: OldState,
+  { generation }: OldStateBackup,
   tables: TableVerifier
 ): Promise<void> {
   const kept = (await readStateMeta(paths.state, tables))?.kept?.find(each => each.generation === generation)
@@ -158,7 +158,7 @@ async function assertComplete(
   if (kept !== undefined) assertStateComplete({ ...paths, isMarkedKept }, kept.spaces.object)
 }
 
-async function listOldStates({ paths }: DataDirectory, tables: TableVerifier): Promise<readonly OldState[]> {
+async function listOldStates({ paths }: DataDirectory, tables: TableVerifier): Promise<readonly OldStateBackup[]> {
   const meta = await readStateMeta(paths.state, tables)
   return (meta?.kept ?? [])
     .map(({ generation, current, chainId, sinceMs }) => ({ generation, version: current, chainId, sinceMs, bytes: 0 }))
@@ -167,9 +167,9 @@ async function listOldStates({ paths }: DataDirectory, tables: TableVerifier): P
 
 function selectOldState(
   { log, lineage }: PeerState,
-  states: readonly OldState[],
+  states: readonly OldStateBackup[],
   version: number | undefined
-): OldState {
+): OldStateBackup {
   const [newest] = states
   if (newest === undefined) throw new InstarError('BadInput', 'No state of an earlier version is kept here.')
   if (version === undefined) return newest

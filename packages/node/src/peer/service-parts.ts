@@ -8,45 +8,45 @@ import {
   lowestRunnableVersion,
   omitUndefined
 } from '@instar/core'
-import { isDiskFull, ScratchFolder } from '@instar/disk'
+import { isDiskFull, ScratchFolderManager } from '@instar/disk'
 import { CallHealthMonitor, CallRateMonitor, type Driver, type ServiceExit, StateTableChecker } from '@instar/driver'
 import {
   CallerAuthenticator,
-  MemberWatch,
+  MemberListWatcher,
+  PeerRpcService,
   rejectUndeclaredCall,
-  Rpc,
   TimerRunner,
   type HelloFilter
 } from '@instar/gateway'
-import { ClassDriver, FaultRecord, FullDiskRecovery, type HostProcessStats, HostRecord } from '@instar/host'
+import { ClassDriver, FullDiskRecovery, HostPidRegistry, type HostProcessStats, MethodFaultLog } from '@instar/host'
 import { StateSizeMeter } from '../storage/state-size.js'
 import { runProgramCheck } from '@instar/program'
 import { BundleExchange, isBundleStillPropagating, listBundleSources } from '@instar/network'
 import { BundleStore } from '@instar/network/store'
-import { bootId } from '@instar/sandbox'
+import { readBootId } from '@instar/sandbox'
 import { isValidAuthorPass } from '@instar/signer'
-import { AssetReleases } from '../storage/asset-releases.js'
-import { Cleaner } from '../storage/cleaner.js'
+import { WebAssetTracker } from '../storage/asset-releases.js'
+import { DiskCleaner } from '../storage/cleaner.js'
 import { DataFolderMonitor } from '../storage/data-folder-monitor.js'
 import { findInstallationProblem, installationFolder } from '../installation.js'
 import { ServiceExceptionLog } from '../operator/status/exceptions.js'
-import { GarbageCollection } from '../operator/control/collect-garbage.js'
+import { GarbageCollector } from '../operator/control/collect-garbage.js'
 import { PeerMetrics } from '../operator/metrics/peer-metrics.js'
 import { monoMs, sampleClocks, wallMs } from '../clock.js'
 import { createDrivers, createQuerySample } from './drivers.js'
 import type { PeerFoundation } from './foundation.js'
 import { buildOwnRpcHello, listRevokedPeersForHello, omitMembersFromHello } from './hello.js'
 import { measureMachine } from './machine.js'
-import { createMemberCalls } from './member-parts.js'
+import { createMemberCallParts } from './member-parts.js'
 import type { NetworkParts } from './network-parts.js'
 import { EffectRunner } from '../engine/perform.js'
-import { isVersionForbidden, StateRehearsals } from '../engine/state-rehearsals.js'
+import { isVersionForbidden, StateRehearsalCoordinator } from '../engine/state-rehearsals.js'
 
 export type ServiceParts = ReturnType<typeof createServiceParts>
 
 /** Creates the parts that run the service: its code, its state, the host process and the calls to it. */
 export function createServiceParts(foundation: PeerFoundation, network: NetworkParts) {
-  // `Rpc` passes incoming calls to the host, so it is created after the host. No host process starts before both exist.
+  // `PeerRpcService` passes incoming calls to the host, so it is created after the host. No host process starts before both exist.
   const hostParts: HostParts = createHostParts(foundation, network, call => callParts.rpc.call(call))
   const callParts = createCallParts(foundation, network, hostParts)
   const effectParts = createEffectParts(foundation, network, hostParts)
@@ -55,7 +55,11 @@ export function createServiceParts(foundation: PeerFoundation, network: NetworkP
 
 type HostParts = ReturnType<typeof createHostParts>
 
-function createHostParts(foundation: PeerFoundation, { run, trust, admission }: NetworkParts, outgoing: Rpc['call']) {
+function createHostParts(
+  foundation: PeerFoundation,
+  { run, trust, admission }: NetworkParts,
+  outgoing: PeerRpcService['call']
+) {
   const { config, serviceConfig, directory, log, faults, events, engine, input } = foundation
   const { paths } = directory
   const { network } = config
@@ -79,7 +83,7 @@ function createHostParts(foundation: PeerFoundation, { run, trust, admission }: 
   const stateTables = new StateTableChecker({ directory: paths.state, log, now: monoMs })
   const volumes = (): string[] => drivers.volumes.partsInUse()
   const stateSize = new StateSizeMeter({ directory: paths.state, volumes, log, now: monoMs })
-  const scratch = new ScratchFolder(paths.scratch)
+  const scratch = new ScratchFolderManager(paths.scratch)
   const dataWatch: DataFolderMonitor = new DataFolderMonitor({
     stateDirectory: paths.state,
     log,
@@ -99,9 +103,9 @@ function createHostParts(foundation: PeerFoundation, { run, trust, admission }: 
   events.on('stateChanged', () => health.onStateChanged())
   const exceptions = new ServiceExceptionLog(log, wallMs)
   const onException = (report: unknown, plan: HostPlan): void => exceptions.add(report, plan, engine.state.log)
-  const faultRecord = new FaultRecord(wallMs)
+  const faultRecord = new MethodFaultLog(wallMs)
   events.on('fault', fault => faultRecord.add(fault))
-  const hostRecord = new HostRecord(paths.hosts, log)
+  const hostRecord = new HostPidRegistry(paths.hosts, log)
   const onExit = ({ plan, cause, process, crash }: ServiceExit): void => {
     const isCrash = crash !== undefined && !health.exemptIfDiskFault()
     const blame = isCrash
@@ -115,7 +119,7 @@ function createHostParts(foundation: PeerFoundation, { run, trust, admission }: 
     memberCalls.membersChanged()
     events.emit('membersChanged')
   })
-  const { memberCalls, connectMembers } = createMemberCalls(foundation, members, health)
+  const { memberCalls, connectMembers } = createMemberCallParts(foundation, members, health)
   const host: ClassDriver = new ClassDriver({
     ...shared,
     checkTables: (signal, restFactor) => stateTables.checkNewTables(signal, restFactor),
@@ -218,8 +222,8 @@ function watchMembers(
   { engine, events, signal }: PeerFoundation,
   admission: NetworkParts['admission'],
   onChange: () => void
-): MemberWatch {
-  const members = new MemberWatch({
+): MemberListWatcher {
+  const members = new MemberListWatcher({
     state: () => engine.state,
     ownAdmission: () => admission.ownAdmission(),
     now: sampleClocks,
@@ -280,7 +284,7 @@ function createCallParts(foundation: PeerFoundation, parts: NetworkParts, { host
     if (!credentials.isPrivate() && credentials.selectOwnCredential(peer).certificate !== undefined) return own
     return config.public ? omitMembersFromHello(own) : undefined
   }
-  const rpc = new Rpc({
+  const rpc = new PeerRpcService({
     access,
     facadeOf: revision => driver.lastServed()?.facades.find(each => each.revision === revision),
     overlay,
@@ -298,7 +302,7 @@ function createCallParts(foundation: PeerFoundation, parts: NetworkParts, { host
     plan: () => driver.lastServed()?.plan,
     forgetRuns: runs => host.forgetRuns(runs),
     // A changed boot id signals a possible power cut. Only Linux has one, so on other systems use a new random id at each start.
-    bootId: bootId() || randomUUID(),
+    bootId: readBootId() || randomUUID(),
     // If a call uses a version that this peer does not know, the caller must have its descriptor. Fetch it from the caller (R3).
     onHigherVersion: pullInBackground,
     onHello: (peer, { role, versions }) => {
@@ -346,7 +350,7 @@ function createEffectParts(foundation: PeerFoundation, { announcements, history 
   const { bundles, exchange, stateSize, scratch, runner, driver } = hostParts
   const { paths } = directory
 
-  const assetReleases = new AssetReleases({
+  const assetReleases = new WebAssetTracker({
     bundles,
     wallMs,
     log,
@@ -355,7 +359,7 @@ function createEffectParts(foundation: PeerFoundation, { announcements, history 
     routes: () => engine.routes()
   })
   events.on('stateChanged', () => assetReleases.recordRunning())
-  const cleaner = new Cleaner({
+  const cleaner = new DiskCleaner({
     bundles,
     driver,
     paths,
@@ -365,7 +369,7 @@ function createEffectParts(foundation: PeerFoundation, { announcements, history 
     neededByPages: () => assetReleases.neededBundles(),
     onStates: states => input({ fact: 'oldStates', states })
   })
-  const garbage = new GarbageCollection({
+  const garbage = new GarbageCollector({
     state: () => engine.state,
     input,
     cleaner,
@@ -378,7 +382,7 @@ function createEffectParts(foundation: PeerFoundation, { announcements, history 
     volumes: hostParts.volumes
   })
   const machineProblem = (): string | undefined => hostParts.dataWatch.findProblem() ?? findInstallationProblem()
-  const stateRehearsals = new StateRehearsals({
+  const stateRehearsals = new StateRehearsalCoordinator({
     machineProblem,
     rehearse: (plans, signal, onProgress) => driver.rehearseState({ ...plans, signal, onProgress }),
     onProgress: (version, progress) => events.emit('rehearsing', version, progress)

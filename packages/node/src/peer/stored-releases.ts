@@ -1,8 +1,8 @@
 import { maybeParseJson } from '@instar/core'
 import { dataPaths } from '@instar/disk'
 import { loadTrustDocuments } from '@instar/network/store'
-import { restoreTrust, type TrustState } from '@instar/signer'
-import { readStoredStops } from '../engine/stored-stops.js'
+import { restoreTrustState, type TrustState } from '@instar/signer'
+import { readStoredOperatorStops } from '../engine/stored-stops.js'
 import { assertDirectoryHasPeer } from '../operator/settings/stopped-peer.js'
 import type { StoredConfig } from '../operator/settings/stored-config.js'
 import { readGenesisSeed } from '../storage/genesis-seed.js'
@@ -23,7 +23,7 @@ export interface PeerVersionPosition {
  *
  * @throws InstarError like `openDataDirectory`
  */
-export async function loadStoredReleases(
+export async function loadTrustStateAndVersionPosition(
   dataDirectory: string
 ): Promise<{ trusted: TrustState; position: PeerVersionPosition } | undefined> {
   await assertDirectoryHasPeer(dataDirectory)
@@ -35,14 +35,14 @@ export async function loadStoredReleases(
   const network = config?.network ?? seed?.network
   if (network === undefined) return undefined
 
-  const { journal, policy } = await readStoredStops(paths)
+  const { journal, policy } = await readStoredOperatorStops(paths)
   const joined = journal.findLast(each => each.type === 'joined')
   const running = journal.findLast(each => each.type === 'running' || each.type === 'joined')?.version
   const phases = journal.filter(each => each.type === 'phase')
   const isOnTrial = phases.findLast(each => each.version === running)?.phase === 'trial'
   const rules = { ...policy, ...journal.findLast(each => each.type === 'policy')?.set }
   return {
-    trusted: restoreTrust(network, seed ? [...seed.documents, seed.descriptor] : stored),
+    trusted: restoreTrustState(network, seed ? [...seed.documents, seed.descriptor] : stored),
     position: {
       className: joined?.lineage.className ?? config?.className,
       channel: config?.channel ?? rules.channel ?? undefined,

@@ -7,13 +7,13 @@ import {
   extractErrorLine,
   formatRaiseTimeoutHint,
   ignoreMissingFile,
+  type InstarUpdateTask,
   instarVersion,
   type LauncherReport,
   messageOf,
   type Reason,
   stripFullStop,
-  toOneLine,
-  type UpdateTask
+  toOneLine
 } from '@instar/core'
 import {
   dataPaths,
@@ -28,14 +28,14 @@ import { BundleExchange } from '@instar/network'
 import { BundleStore, writeReleaseMarker } from '@instar/network/store'
 import { copyStoreAndAuditLog } from '../backup/copy-peer.js'
 import { findInstallationProblem } from '../installation.js'
-import { encodeDeliveredRelease, loadDeliveredRelease, loadTextOrEmpty } from '../storage/launcher-files.js'
+import { encodeDeliveredInstarRelease, loadDeliveredInstarRelease, loadTextOrEmpty } from '../storage/launcher-files.js'
 import { findBrokenListener, type ListenerCheckParts } from './check-listeners.js'
 import { thisPlatform } from './machine.js'
 import type { ServiceParts } from './service-parts.js'
 import { summarisePeerData } from './summarise-data.js'
 
 type InstarUpdaterInit = ListenerCheckParts & Pick<ServiceParts, 'bundles' | 'health'>
-type CandidateTask = Extract<UpdateTask, { readonly bundle: string }>
+type CandidateTask = Extract<InstarUpdateTask, { readonly bundle: string }>
 
 const heartbeatMs = 1000
 /**
@@ -75,7 +75,7 @@ export class InstarUpdater {
   /** Reads the launcher's files, to find out which release is on trial and whether a release has failed to start. */
   async loadLaunchState(): Promise<LauncherReport> {
     const paths = [this.#paths.candidate, this.#paths.currentRelease, this.#paths.previous]
-    const [candidate, current, previous] = await Promise.all(paths.map(loadDeliveredRelease))
+    const [candidate, current, previous] = await Promise.all(paths.map(loadDeliveredInstarRelease))
     const bundles = [candidate, current, previous].flatMap(each => each?.bundle ?? [])
     if (this.#init.options.runsAs === 'candidate') return { bundles, trial: candidate }
     const failures: Record<string, Reason> = {
@@ -118,7 +118,7 @@ export class InstarUpdater {
     if (this.#startMs !== undefined) await rm(this.#paths.attempts, { force: true })
   }
 
-  async #perform(id: number, task: UpdateTask): Promise<void> {
+  async #perform(id: number, task: InstarUpdateTask): Promise<void> {
     const { input, signal, log } = this.#init
     await this.#started.promise
     const failure = await this.#run(task).then(
@@ -138,7 +138,7 @@ export class InstarUpdater {
   }
 
   /** Runs one step of an update. Returns a failure reason if the candidate release is at fault, and throws if a retry may help. */
-  async #run(task: UpdateTask): Promise<Reason | undefined> {
+  async #run(task: InstarUpdateTask): Promise<Reason | undefined> {
     const { candidate, launcher, work } = this.#paths
     switch (task.step) {
       case 'rehearse':
@@ -231,7 +231,7 @@ export class InstarUpdater {
     // Extend the timeout by twice the duration of the last start, because a start verifies the whole state and can be slow.
     const silenceMs = this.#init.config.timing.updateSilenceMs + 2 * (this.#startMs ?? 0)
     const silenceSeconds = Math.ceil(silenceMs / 1000)
-    return encodeDeliveredRelease({ ...task, silenceSeconds, platform: thisPlatform, previous: instarVersion })
+    return encodeDeliveredInstarRelease({ ...task, silenceSeconds, platform: thisPlatform, previous: instarVersion })
   }
 
   /**
@@ -239,7 +239,7 @@ export class InstarUpdater {
    * into an empty store, and prepares a rehearsal.
    */
   async #proveCanUpdate(
-    sources: Extract<UpdateTask, { readonly step: 'prove' }>['sources']
+    sources: Extract<InstarUpdateTask, { readonly step: 'prove' }>['sources']
   ): Promise<Reason | undefined> {
     const { overlay } = this.#init
     await removeDirectory(this.#paths.work)
@@ -274,8 +274,8 @@ export class InstarUpdater {
   async #commit(): Promise<void> {
     const { candidate, currentRelease, previous, attempts, launcher, root } = this.#paths
     if (await pathExists(candidate)) {
-      const current = await loadDeliveredRelease(currentRelease)
-      if (current !== undefined) await replaceFileAtomically(previous, encodeDeliveredRelease(current), 0o600)
+      const current = await loadDeliveredInstarRelease(currentRelease)
+      if (current !== undefined) await replaceFileAtomically(previous, encodeDeliveredInstarRelease(current), 0o600)
       await rename(candidate, currentRelease)
     }
     await rm(attempts, { force: true })

@@ -25,9 +25,9 @@ import type { Logger } from 'pino'
 /** How long a peer serves the assets of a release after it has stopped running that release. */
 export const assetRetentionMs = 7 * 86_400_000
 /** The maximum number of earlier releases whose web assets a peer keeps for browser tabs that are still open. */
-export const assetReleasesMax = 20
+export const retainedAssetReleasesMax = 20
 
-interface AssetReleasesInit {
+interface WebAssetTrackerInit {
   readonly state: () => Readonly<PeerState>
   /** Returns the routing table. It is a new object after each change of the state, so its identity can serve as a cache key. */
   readonly routes: () => RoutingTable
@@ -48,8 +48,8 @@ interface AssetRelease {
 }
 
 /** Decides for which releases this peer serves and keeps web assets, such as pages and scripts. */
-export class AssetReleases {
-  readonly #init: AssetReleasesInit
+export class WebAssetTracker {
+  readonly #init: WebAssetTrackerInit
   readonly #file: string
   readonly #loaded = new Map<string, AssetSet>()
   readonly #verifying = new Set<string>()
@@ -58,7 +58,7 @@ export class AssetReleases {
   #releaseHistory: readonly AssetRelease[]
   #cached: { readonly routes: RoutingTable; readonly assets: ServedAssets | undefined } | undefined
 
-  constructor(init: AssetReleasesInit) {
+  constructor(init: WebAssetTrackerInit) {
     this.#init = init
     this.#file = join(init.directory, '.assets')
     this.#releaseHistory = loadReleases(this.#file)
@@ -73,7 +73,7 @@ export class AssetReleases {
     if (isSameRelease(running, recorded)) return
     const earlier = this.#listRetainedReleases()
       .filter(each => !isSameRelease(each, running))
-      .slice(0, assetReleasesMax)
+      .slice(0, retainedAssetReleasesMax)
       .map(each => ({ endedMs: wallMs(), ...each }))
     this.#releaseHistory = running === undefined ? earlier : [running, ...earlier]
     this.#cached = undefined

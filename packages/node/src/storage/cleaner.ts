@@ -1,12 +1,12 @@
 import { lstat, readdir, readFile } from 'node:fs/promises'
 import { basename, join, relative } from 'node:path'
-import { ignoreMissingFile, maybeParseJson, messageOf, type OldState } from '@instar/core'
+import { ignoreMissingFile, maybeParseJson, messageOf, type OldStateBackup } from '@instar/core'
 import {
-  measureTreeBytes,
+  measureFolderBytesWithinBudget,
   removeDirectory,
   replaceFileAtomically,
   type DataPaths,
-  type ScratchFolder
+  type ScratchFolderManager
 } from '@instar/disk'
 import type { Driver } from '@instar/driver'
 import type { BundleStore } from '@instar/network/store'
@@ -49,17 +49,17 @@ export interface CleanupKeepList {
   readonly isAsked: boolean
 }
 
-export interface CleanerInit {
+export interface DiskCleanerInit {
   readonly bundles: BundleStore
   readonly driver: Pick<Driver, 'keepStates'>
   readonly paths: Pick<DataPaths, 'root' | 'bundles' | 'state'>
-  readonly scratch: ScratchFolder
+  readonly scratch: ScratchFolderManager
   readonly wallMs: () => number
   readonly log: Pick<Logger, 'info' | 'warn'>
   /** Returns the bundles with web assets that browser tabs may still load. The cleaner keeps these bundles, although the core does not need them. */
   readonly neededByPages: () => readonly string[]
   /** Runs after every cleanup, and receives the old states that still exist. */
-  readonly onStates: (states: readonly OldState[]) => void
+  readonly onStates: (states: readonly OldStateBackup[]) => void
 }
 
 /** An unused bundle is kept for a day (§14). A new version may need the bundle again, or a peer that was offline may still request it. */
@@ -73,8 +73,8 @@ const manualCleanupAgeMsMin = 3_600_000
  * Removes unused bundles and old states, and temporary files left by killed processes. The core decides which bundles and states to keep.
  * The host process removes the states, because no other process opens their database.
  */
-export class Cleaner {
-  readonly #init: CleanerInit
+export class DiskCleaner {
+  readonly #init: DiskCleanerInit
   /**
    * The path of the file that stores when each bundle became unused, so that a restart does not reset the retention period. Losing the file
    * only delays the removal of bundles.
@@ -83,7 +83,7 @@ export class Cleaner {
   #neededAgain = new Set<string>()
   #waiting: Array<(result: CleanupResult) => void> = []
 
-  constructor(init: CleanerInit) {
+  constructor(init: DiskCleanerInit) {
     this.#init = init
     this.#unneededFile = join(init.paths.bundles, '.unneeded')
   }
@@ -252,7 +252,7 @@ export class Cleaner {
 }
 
 /** Converts an old state to a disk item whose name gives the version and the date. */
-export function oldStateToDiskItem({ version, sinceMs, bytes }: OldState): DiskItem {
+export function oldStateToDiskItem({ version, sinceMs, bytes }: OldStateBackup): DiskItem {
   return { kind: 'state', name: `version ${version}, left at ${new Date(sinceMs).toISOString()}`, bytes }
 }
 
@@ -260,7 +260,7 @@ export function oldStateToDiskItem({ version, sinceMs, bytes }: OldState): DiskI
 export async function measurePathBytes(path: string): Promise<number> {
   const found = await lstat(path).catch(() => undefined)
   if (found?.isDirectory() !== true) return found?.size ?? 0
-  return (await measureTreeBytes(path, { left: 100_000 })) ?? 0
+  return (await measureFolderBytesWithinBudget(path, { left: 100_000 })) ?? 0
 }
 
 /**

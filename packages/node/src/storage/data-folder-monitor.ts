@@ -157,7 +157,7 @@ export class DataFolderMonitor {
  * @param confirm is called with the path of the folder. If it returns false, nothing is changed
  * @throws InstarError BadInput if there is nothing to accept, DataDirectoryDamaged if old and new files of the peer are mixed
  */
-export async function acceptDataFolder(
+export async function acceptMismatchedDataFolder(
   dataDirectory: string,
   confirm: (folder: string) => Promise<boolean>
 ): Promise<{ readonly folder: string; readonly restored: boolean }> {

@@ -7,7 +7,7 @@ import { errorCodeOf, isNewerInstar, maybeParseJson } from '@instar/core'
 import { dataPaths } from '@instar/disk'
 
 /** A release of Instar that an update has delivered to this peer, as recorded in the launcher's files `current`, `previous` and `candidate`. */
-export interface DeliveredRelease {
+export interface DeliveredInstarRelease {
   readonly bundle: string
   /** The launcher kills a release on trial that has not responded to its ping for this many seconds. */
   readonly silenceSeconds: number
@@ -17,19 +17,19 @@ export interface DeliveredRelease {
   readonly previous: string
 }
 
-export function encodeDeliveredRelease({
+export function encodeDeliveredInstarRelease({
   bundle,
   silenceSeconds,
   release,
   platform,
   version,
   previous
-}: DeliveredRelease): string {
+}: DeliveredInstarRelease): string {
   return `${[bundle, silenceSeconds, release, platform, version, previous].join(' ')}\n`
 }
 
 /** Reads the release that one of the launcher's files records. Returns undefined if the file is missing. */
-export async function loadDeliveredRelease(path: string): Promise<DeliveredRelease | undefined> {
+export async function loadDeliveredInstarRelease(path: string): Promise<DeliveredInstarRelease | undefined> {
   const [bundle = '', seconds, release = '', platform = '', version, previous] = (await loadTextOrEmpty(path)).split(
     ' '
   )
@@ -95,7 +95,7 @@ export async function isSelfUpdateEnabled({ dataDirectory, settings = [] }: Peer
  */
 export async function needsLauncher(start: PeerStartSettings): Promise<boolean> {
   const { candidate, currentRelease } = dataPaths(start.dataDirectory)
-  const newest = (await loadDeliveredRelease(candidate)) ?? (await loadDeliveredRelease(currentRelease))
+  const newest = (await loadDeliveredInstarRelease(candidate)) ?? (await loadDeliveredInstarRelease(currentRelease))
   // Compare the platform, because the data directory may be a restored backup from another kind of machine.
   return (
     newest?.platform === `${process.platform}-${process.arch}` &&

@@ -1,5 +1,5 @@
 import { existsSync } from 'node:fs'
-import { measureTreeBytes } from '@instar/disk'
+import { measureFolderBytesWithinBudget } from '@instar/disk'
 import type { Logger } from 'pino'
 import { dataFolderOf } from '@instar/program'
 
@@ -54,7 +54,7 @@ export class StateSizeMeter {
     const budget = { left: this.#filesMax }
     let bytes = 0
     for (const folder of folders) {
-      const size = await measureTreeBytes(folder, budget)
+      const size = await measureFolderBytesWithinBudget(folder, budget)
       if (size === undefined) return undefined
       bytes += size
     }

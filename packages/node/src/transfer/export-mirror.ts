@@ -5,7 +5,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { InstarError, maybeParseJson, parseBundleManifest, type BundleManifest } from '@instar/core'
 import { replaceFileAtomically, syncPath, withDiskErrors } from '@instar/disk'
 import { resolveBundleFilePath, validateBundleFolder } from '@instar/network/store'
-import { exportTufRepository, restoreTrust, type TrustState } from '@instar/signer'
+import { exportTufRepository, restoreTrustState, type TrustState } from '@instar/signer'
 import { collectBundleIds } from './bundle-ids.js'
 import type { MirrorTransferPeer } from './transfer-peer.js'
 import { createDirectoryFetcher } from './mirror-fetcher.js'
@@ -82,7 +82,7 @@ export async function exportMirrorAsTar(init: ExportMirrorInit): Promise<Exporte
 
 async function collectMirrorContent({ peer, nowMs, bundles, from = 1 }: ExportMirrorInit) {
   const { documents, descriptors } = await peer.trustDocuments()
-  const state = restoreTrust(peer.network, [...documents, ...descriptors])
+  const state = restoreTrustState(peer.network, [...documents, ...descriptors])
   const repository = exportTufRepository(state, nowMs)
   if (repository.verdict !== 'accept') {
     throw new InstarError(

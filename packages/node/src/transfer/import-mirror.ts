@@ -3,7 +3,7 @@ import {
   createEmptyTrustState,
   documentBytesMax,
   missingAdmissionPages,
-  restoreTrust,
+  restoreTrustState,
   type TrustState,
   verifyTrustDocument
 } from '@instar/signer'
@@ -58,7 +58,7 @@ const announcementsSchema = z.object({
 export async function importMirror(init: ImportMirrorInit): Promise<MirrorImportResult> {
   const { peer, mirror, nowMs, onStep, dryRun = false } = init
   const trusted = await peer.trustDocuments()
-  let state = restoreTrust(peer.network, [...trusted.documents, ...trusted.descriptors])
+  let state = restoreTrustState(peer.network, [...trusted.documents, ...trusted.descriptors])
   const root = state.roots.at(-1)?.bytes ?? (await fetchFirstRoot(mirror, peer.network, nowMs))
   const { metadata, descriptors } = await readTufRepository({ mirror, root, known: state.descriptors, onStep })
   const verifyLocally = (document: Uint8Array): DocumentVerdict => {

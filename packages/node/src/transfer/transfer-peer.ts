@@ -10,7 +10,7 @@ import {
 import { BundleStore, openDataDirectory, type DataDirectory } from '@instar/network/store'
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'
 import { pino } from 'pino'
-import { BundleUpload } from '../operator/control/bundle-upload.js'
+import { BundleUploadHandler } from '../operator/control/bundle-upload.js'
 import { selectAnnouncementsToExport, submitAnnouncements } from '../operator/control/exported-announcements.js'
 import { wallMs } from '../clock.js'
 import { resolvePeerConfig } from '../operator/settings/options.js'
@@ -52,7 +52,7 @@ export async function openStoppedPeer(
     await trust.start()
     const bundles = new BundleStore({ directory: directory.paths.bundles })
     await bundles.start()
-    const upload = new BundleUpload(bundles)
+    const upload = new BundleUploadHandler(bundles)
     const checker = new AdmissionChecker(() => trust.state())
     const hear = (envelope: Uint8Array, ageMs: number) =>
       storeAnnouncement(directory, checker, network, { envelope, ageMs })

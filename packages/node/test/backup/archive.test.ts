@@ -6,7 +6,7 @@ import { gunzipSync, gzipSync } from 'node:zlib'
 import { removeDirectory } from '@instar/disk'
 import { PeerDatabase } from '@instar/network/store'
 import { afterEach, beforeEach, expect, it } from 'vitest'
-import { packFolder, unpackFolder } from '../../src/backup/archive.js'
+import { packBackupArchive, unpackBackupArchive } from '../../src/backup/archive.js'
 import { writeBackup } from '../../src/backup/backup-file.js'
 
 let root: string
@@ -22,13 +22,13 @@ beforeEach(async () => {
   await writeFile(oddName('from'), '')
   await link(at('from/large'), at('from/twin'))
   await symlink(root, at('from/up'))
-  await packFolder(at('from'), at('file'), new AbortController().signal)
+  await packBackupArchive(at('from'), at('file'), new AbortController().signal)
 })
 afterEach(() => removeDirectory(root))
 
 it('keeps contents, modes, links and odd names in a private file', async () => {
   expect((await stat(at('file'))).mode & 0o777).toBe(0o600)
-  await unpackFolder(at('file'), at('to'))
+  await unpackBackupArchive(at('file'), at('to'))
   expect(await readdir(at('to'), 'latin1')).toEqual(await readdir(at('from'), 'latin1'))
   expect(large.equals(await readFile(at('to/large')))).toBe(true)
   expect((await stat(at('to/twin'))).nlink).toBe(2)
@@ -50,20 +50,22 @@ it.each<[string, (bytes: Buffer) => Buffer]>([
   ['writes through a link', repacked(tar => tar.replace('"in/text"', '"up/text"'))]
 ])('refuses a file that %s', async (_, change) => {
   await writeFile(at('file'), change(await readFile(at('file'))))
-  await expect(unpackFolder(at('file'), at('to'))).rejects.toMatchObject({ code: 'BadInput' })
+  await expect(unpackBackupArchive(at('file'), at('to'))).rejects.toMatchObject({ code: 'BadInput' })
   expect(await readdir(root)).toEqual(['file', 'from', 'to'])
 })
 
 it('keeps the last backup if the next one is interrupted or fails', async () => {
   const before = await readFile(at('file'))
-  await expect(packFolder(at('from'), at('file'), AbortSignal.abort())).rejects.toThrow('abort')
-  await expect(packFolder(at('missing'), at('file'), new AbortController().signal)).rejects.toThrow('ENOENT')
+  await expect(packBackupArchive(at('from'), at('file'), AbortSignal.abort())).rejects.toThrow('abort')
+  await expect(packBackupArchive(at('missing'), at('file'), new AbortController().signal)).rejects.toThrow('ENOENT')
   expect(before.equals(await readFile(at('file')))).toBe(true)
 })
 
 it('leaves one whole file if two backups overlap', async () => {
-  await Promise.all(['from', 'from/in'].map(name => packFolder(at(name), at('file'), new AbortController().signal)))
-  await expect(unpackFolder(at('file'), at('to'))).resolves.toBeUndefined()
+  await Promise.all(
+    ['from', 'from/in'].map(name => packBackupArchive(at(name), at('file'), new AbortController().signal))
+  )
+  await expect(unpackBackupArchive(at('file'), at('to'))).resolves.toBeUndefined()
 })
 
 it('keeps the last backup if the store of the peer is damaged', async () => {

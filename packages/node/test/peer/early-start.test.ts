@@ -1,6 +1,6 @@
 import type { HostPlan } from '@instar/core'
 import { expect, test } from 'vitest'
-import { awaitEarlyServiceStart, mayReadMembers } from '../../src/peer/early-start.js'
+import { awaitEarlyServiceStart, mightUseMemberList } from '../../src/peer/early-start.js'
 import { PeerEvents } from '../../src/engine/peer-events.js'
 
 const planWith = (parts: object) =>
@@ -15,7 +15,7 @@ test.each([
   [false, { object: { entry: '', program: { config: [], run: ['app', '{port}'] } } }],
   [false, { object: { entry: '{members:()=>ot,i(ot,"members"),e.membership' } }]
 ])('it is %s that a service with %j may read the members', async (expected, parts) => {
-  expect(await mayReadMembers(planWith(parts), async ({ entry }) => entry)).toBe(expected)
+  expect(await mightUseMemberList(planWith(parts), async ({ entry }) => entry)).toBe(expected)
 })
 
 test('a service that never starts holds the load back only for its head start', async () => {

@@ -1,19 +1,19 @@
 import { mkdir, mkdtemp, readdir, rm, utimes, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { basename, join } from 'node:path'
-import { encodeBundleManifest, sha256Hex, type OldState } from '@instar/core'
-import { ScratchFolder } from '@instar/disk'
+import { encodeBundleManifest, sha256Hex, type OldStateBackup } from '@instar/core'
+import { ScratchFolderManager } from '@instar/disk'
 import { BundleStore } from '@instar/network/store'
 import { afterEach, beforeEach, expect, test } from 'vitest'
-import { Cleaner } from '../../src/storage/cleaner.js'
+import { DiskCleaner } from '../../src/storage/cleaner.js'
 
 const dayMs = 86_400_000
 let root: string
 let bundles: BundleStore
 let nowMs: number
-let states: readonly OldState[]
-let reported: ReadonlyArray<readonly OldState[]>
-let scratch: ScratchFolder
+let states: readonly OldStateBackup[]
+let reported: ReadonlyArray<readonly OldStateBackup[]>
+let scratch: ScratchFolderManager
 let holdsOn: boolean
 
 beforeEach(async () => {
@@ -25,14 +25,14 @@ beforeEach(async () => {
   states = []
   reported = []
   holdsOn = false
-  scratch = new ScratchFolder(join(root, 'scratch'))
+  scratch = new ScratchFolderManager(join(root, 'scratch'))
   await mkdir(scratch.directory)
 })
 
 afterEach(() => rm(root, { recursive: true }))
 
-function cleaner(neededByPages: readonly string[] = []): Cleaner {
-  return new Cleaner({
+function cleaner(neededByPages: readonly string[] = []): DiskCleaner {
+  return new DiskCleaner({
     neededByPages: () => neededByPages,
     bundles,
     driver: {
@@ -98,7 +98,7 @@ test('keeps all bundles if the core says so, and keeps a bundle that is requeste
 })
 
 test('lets the host remove old states that the policy does not keep, and reports those that are left', async () => {
-  const state = (generation: number): OldState => ({ generation, version: 1, chainId: '', sinceMs: 0, bytes: 7 })
+  const state = (generation: number): OldStateBackup => ({ generation, version: 1, chainId: '', sinceMs: 0, bytes: 7 })
   states = [state(3), state(5)]
   const keep = { bundles: 'all', states: [5], isAsked: false } as const
   expect((await cleaner().preview(keep)).removed).toMatchObject([{ kind: 'state', bytes: 7 }])

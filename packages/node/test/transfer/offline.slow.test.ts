@@ -5,7 +5,7 @@ import { bundleChunkBytes, computeBundleId, encodeBundleManifest, sha256Hex, typ
 import { dataPaths } from '@instar/disk'
 import { readStoredAnnouncement, sealAnnouncement } from '@instar/network'
 import { BundleStore } from '@instar/network/store'
-import { restoreTrust, trustFreshUntilMs } from '@instar/signer'
+import { restoreTrustState, trustFreshUntilMs } from '@instar/signer'
 import { generateKeyPair } from '@libp2p/crypto/keys'
 import type { PrivateKey } from '@libp2p/interface'
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'
@@ -91,7 +91,7 @@ describe('a network exported to one file', () => {
     const freshOf = (directory: string) =>
       withStoppedPeer(directory, async peer => {
         const { documents, descriptors } = await peer.trustDocuments()
-        return trustFreshUntilMs(restoreTrust(peer.network, [...documents, ...descriptors])) > Date.now()
+        return trustFreshUntilMs(restoreTrustState(peer.network, [...documents, ...descriptors])) > Date.now()
       })
     expect(await freshOf(sleeper)).toBe(false)
     await importTo(sleeper, fresh)

@@ -3,8 +3,8 @@ import {
   classAtVersion,
   classesAtVersion,
   findCalledContractId,
+  findClassLineage,
   findClassUpgrade,
-  findLineage,
   formatShortPeerIds,
   isExtension,
   isSameClass,
@@ -14,10 +14,10 @@ import {
   lowestServableVersion,
   mainEndpointName,
   matchesCertifiedClass,
-  previousVersionOnPath,
+  previousVersionOnUpgradePath,
   resolvePastSimulationCode,
   sourceVersionOf,
-  validateMemberCalls,
+  validateProgramCallsToMembers,
   versionEntryOf,
   type CalledClass,
   type ClassLineage,
@@ -49,13 +49,13 @@ export function findLowestServedVersion(log: VersionLog, className: string, peer
  * @throws InstarError BadInput
  */
 export function assertCalledContractsServed(log: VersionLog, peers: readonly ServingPeer[]): void {
-  const problem = validateMemberCalls(log)
+  const problem = validateProgramCallsToMembers(log)
   if (problem !== undefined) throw createBadInputError(problem)
   for (const upgrade of versionEntryOf(log, log.length).descriptor.classes)
     for (const called of listCalledContracts(upgrade)) {
       const live = peers.filter(each => each.reachable)
       const last = findLastVersionWithContract(log, called)
-      const lineage = findLineage(log, called.className, called.version)
+      const lineage = findClassLineage(log, called.className, called.version)
       const isRetired = last < findLowestServedVersion(log, called.className, live)
       if (!isRetired && (lineage === undefined || last >= lowestServableVersion(log, lineage, log.length))) continue
       throw createBadInputError(
@@ -69,13 +69,13 @@ export function assertCalledContractsServed(log: VersionLog, peers: readonly Ser
  * objects use the direct simulation model, which cannot keep the twin of an older upgrade running (§7). The author has not chosen that
  * model explicitly, and so must decide.
  */
-export function listEndedVersionQuestions(
+export function listForcedRetirementQuestions(
   log: VersionLog,
   peers: readonly ServingPeer[],
   { ends = 0 }: SourceVersionOptions
 ): ReleaseQuestion[] {
   const ended = versionEntryOf(log, log.length).descriptor.classes.flatMap(upgrade => {
-    const found = findLineage(log, upgrade.newClass)
+    const found = findClassLineage(log, upgrade.newClass)
     if (found === undefined || !(isExtension(upgrade) || upgrade.uses?.includes('derivation'))) return []
     const source = sourceVersionOf(upgrade, log.length)
     const lineage: ClassLineage = { ...found, ran: [source] }
@@ -84,7 +84,7 @@ export function listEndedVersionQuestions(
       findLowestServedVersion(log, upgrade.newClass, peers)
     )
     const after = lowestServableVersion(log, lineage, log.length)
-    return after > before ? previousVersionOnPath(log, lineage, after) : []
+    return after > before ? previousVersionOnUpgradePath(log, lineage, after) : []
   })
   const version = Math.max(0, ...ended)
   if (version <= ends) return []
@@ -111,14 +111,14 @@ export function listCallerWarnings(log: VersionLog, peers: readonly ServingPeer[
  * this delay ends at the `--retire-by` date, or when no simulation object can serve the contract any more.
  */
 function warnOfCutOffCalls(log: VersionLog, caller: ClassUpgrade, called: CalledClass): string[] {
-  const lineage = findLineage(log, called.className, called.version)
+  const lineage = findClassLineage(log, called.className, called.version)
   if (lineage === undefined) return []
   const last = findLastVersionWithContract(log, called)
   const calls = `The class ${caller.newClass} calls ${describeCalledContract(called)}`
   const advice = `release a ${caller.newClass} that calls the current contract`
   if (last < lowestServableVersion(log, lineage, log.length))
     return [`${calls}, which peers cannot serve at version ${log.length}. These calls fail until you ${advice}.`]
-  for (let version = log.length; version > last; version = previousVersionOnPath(log, lineage, version)) {
+  for (let version = log.length; version > last; version = previousVersionOnUpgradePath(log, lineage, version)) {
     const date = findClassUpgrade(log, lineage, version)?.retirement.notAfter
     if (date !== undefined)
       return [
@@ -191,7 +191,7 @@ function warnOfMissingTranslators(log: VersionLog, upgrade: ClassUpgrade): strin
  * does not change. Other simulation objects forward their calls to the patched class.
  */
 function warnOfUnpatchedCallers(log: VersionLog, upgrade: ClassUpgrade, peers: readonly ServingPeer[]): string[] {
-  const found = findLineage(log, upgrade.newClass)
+  const found = findClassLineage(log, upgrade.newClass)
   if (found === undefined || !upgrade.compatible) return []
   const lineage: ClassLineage = { ...found, ran: [sourceVersionOf(upgrade, log.length)] }
   const lowest = findLowestServedVersion(log, upgrade.newClass, peers)
@@ -199,7 +199,7 @@ function warnOfUnpatchedCallers(log: VersionLog, upgrade: ClassUpgrade, peers: r
   return chain.flatMap((simulated, i) => {
     const code = resolvePastSimulationCode(log, lineage, log.length, simulated)
     if (simulated.upgrade.past !== 'twin' || code.version === log.length) return []
-    const high = previousVersionOnPath(log, lineage, simulated.version)
+    const high = previousVersionOnUpgradePath(log, lineage, simulated.version)
     // Calls of even older versions also reach this twin, unless the next simulation object in the chain is another twin, which handles
     // those calls itself.
     const isLast = chain[i + 1]?.upgrade.past !== 'twin'

@@ -5,7 +5,7 @@ import {
   channelsOf,
   classesAtVersion,
   findInstarUpdate,
-  findPromotionSource,
+  findPromotedSourceRelease,
   findStateLayoutVersion,
   formatShortPeerIds,
   isSameJson,
@@ -23,14 +23,14 @@ import {
 import type { PeerStatus } from '@instar/node/control'
 import { listReleaseParents, type ReleasePosition } from './release-position.js'
 import {
-  describeFailureOrInconclusive,
-  describePeerInconclusive,
+  describeFailedOrInconclusiveResult,
+  describePeerInconclusiveResult,
   describeVersionHalt,
   findLastServiceVersion,
   findNewestStableVersion,
   hasNoUpgradeForPeer,
   listBadVersions,
-  listLivePeersForVersion,
+  listLiveRollOutParticipants,
   listLiveServiceMembers,
   listServiceMembers
 } from '../roll-out/roll-out.js'
@@ -164,14 +164,14 @@ export function listBaseVersionQuestions(
  * Asks the author whether the new release supersedes a bad version (halted, failed or inconclusive) that would otherwise block it. The new
  * release is the last version of the log.
  */
-export function listRepairQuestions(log: VersionLog, status: PeerStatus): ReleaseQuestion[] {
+export function listSupersedeQuestions(log: VersionLog, status: PeerStatus): ReleaseQuestion[] {
   const next = log.length
-  const getting = listLivePeersForVersion(log, status, next)
+  const getting = listLiveRollOutParticipants(log, status, next)
   const bad = channelsOf(versionEntryOf(log, next).descriptor).flatMap(channel => listBadVersions(log, status, channel))
   for (const { version, channel, cause, isResumed } of bad.filter(each => each.version < next)) {
     const peers = getting.filter(each => channelOf(each) === channel && takesPartInRollOut(log, each, version))
     const behind = peers.filter(each => each.floor < version)
-    const unhealthy = behind.filter(each => describeFailureOrInconclusive(each, version) !== undefined)
+    const unhealthy = behind.filter(each => describeFailedOrInconclusiveResult(each, version) !== undefined)
     // Do not ask the author if the version has failed at only some peers, and either the authors have resumed its roll-out or all other
     // peers have committed it.
     if (
@@ -179,7 +179,7 @@ export function listRepairQuestions(log: VersionLog, status: PeerStatus): Releas
       (isResumed || (behind.length < peers.length && unhealthy.length === behind.length))
     )
       continue
-    const continueCommand = peers.some(each => describePeerInconclusive(each, version) === cause)
+    const continueCommand = peers.some(each => describePeerInconclusiveResult(each, version) === cause)
       ? 'peer approve'
       : 'resume'
     const text = `${cause}. Version ${next} would wait behind it. Does your code replace version ${version}? If not, first finish its roll-out with instar ${continueCommand} ${version}.`
@@ -245,13 +245,13 @@ export function checkUpgradePaths(
  */
 export function assertReleaseNotBlocked(log: VersionLog, status: PeerStatus): void {
   const { reverts, channels } = versionEntryOf(log, log.length).descriptor
-  const halt = describeVersionHalt(status, findPromotionSource(log, log.length) ?? 0)
+  const halt = describeVersionHalt(status, findPromotedSourceRelease(log, log.length) ?? 0)
   if (halt !== undefined)
     throw createBadInputError(`${halt}. Version ${log.length} has the same code: release a repair instead.`)
   // Skip the check of upgrade paths if the release is a revert. Also skip it in a network with channels, because there the author may leave
   // members on an old version.
   const [first] = [
-    ...listRepairQuestions(log, status),
+    ...listSupersedeQuestions(log, status),
     ...((reverts ?? channels) ? [] : checkUpgradePaths(log, status, {}).questions)
   ]
   if (first !== undefined)

@@ -1,9 +1,9 @@
 import type { ModuleMetadata } from '@instar/bundler'
 import { compareContracts } from '@instar/bundler/contracts'
 import {
-  additionsTextLengthMax,
   type ClassUpgrade,
   type DeclaredHealthPolicy,
+  extensionDescriptionLengthMax,
   findRemovedFeature,
   formatCount,
   InstarError,
@@ -31,7 +31,7 @@ export interface ClassChange {
  *
  * @throws InstarError `BadInput` if the network does not have the old class
  */
-export function deriveUpgradeChange(
+export function deriveChangeFromUpgradeModule(
   { facts, source, builtProgram }: BuiltClass,
   known: ReadonlyMap<string, ClassUpgrade>,
   version?: number
@@ -77,7 +77,7 @@ function warnOfQueuedCalls({ queued = [] }: ModuleMetadata, refusable: readonly 
  * @param isRepair whether the author may have written the class for a superseded version instead of `before`
  * @throws InstarError `BadInput` if the contract differs in another way
  */
-export function derivePatchOrExtension(
+export function deriveChangeFromPlainClass(
   { facts, source, builtProgram }: BuiltClass,
   before: ModuleMetadata & { readonly version: number },
   isRepair = false
@@ -126,7 +126,7 @@ function formatAdditions(additions: readonly string[]): string {
   for (let shown = additions.length; shown > 0; shown--) {
     const rest = shown < additions.length ? [formatCount(additions.length - shown, 'more addition')] : []
     const text = [...additions.slice(0, shown), ...rest].join(', ')
-    if (text.length <= additionsTextLengthMax) return text
+    if (text.length <= extensionDescriptionLengthMax) return text
   }
   return formatCount(additions.length, 'addition')
 }

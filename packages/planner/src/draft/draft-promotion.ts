@@ -2,11 +2,11 @@
 import {
   channelsOf,
   classesAtVersion,
+  findClassLineage,
   findInstarUpdate,
-  findLineage,
-  findPromotionSource,
+  findPromotedSourceRelease,
   findSupersedingVersion,
-  listDeclaredDrops,
+  listDeclaredDataLosses,
   listVersionsWithAncestors,
   newestVersionInChannel,
   stableChannel,
@@ -24,7 +24,7 @@ import {
 import { draftUpgrade, type ReleaseDraft } from './draft-upgrade.js'
 import { findAmbiguousSourceVersions, type ModuleWithSourceVersion } from './superseding.js'
 import {
-  describeFailureOrInconclusive,
+  describeFailedOrInconclusiveResult,
   describeVersionHalt,
   findLastServiceVersion,
   listBadVersions,
@@ -33,7 +33,7 @@ import {
 import { createBadInputError, type PlannerContext, type ReleaseSettings, type SourceVersionOptions } from './inputs.js'
 import { finishDraft } from './draft-release.js'
 import { draftOrCollectQuestions, type ReleaseQuestion } from './questions.js'
-import { listMigrationStepQuestions, loadPublishedClassWithSteps } from './steps.js'
+import { listMigrationStepQuestions, loadPublishedClassWithMigrationSteps } from './steps.js'
 
 /** The author's options for `instar promote`. */
 export type PromotionChoices = Omit<ReleaseSettings, 'title'> & SourceVersionOptions
@@ -93,14 +93,14 @@ async function draftWithPromotedCode(
   )
   const modules: ModuleWithSourceVersion[] = []
   for (const [name] of changed.length === 0 ? code : changed) {
-    const module = await loadPublishedClassWithSteps(context, name, promoted)
+    const module = await loadPublishedClassWithMigrationSteps(context, name, promoted)
     modules.push(...[...new Set(sourceVersions)].map(from => ({ ...module, from })))
   }
   const { title, notes, classes } = versionEntryOf(log, promoted).descriptor
   // Copy the declared data losses (`drops`) into the promotion, so that its signers see which data the peers in the target channels will lose.
   const drops = changed.flatMap(([name]) => {
-    const lineage = findLineage(log, name, promoted)
-    return lineage === undefined ? [] : listDeclaredDrops(log, lineage, place.mainBase, promoted)
+    const lineage = findClassLineage(log, name, promoted)
+    return lineage === undefined ? [] : listDeclaredDataLosses(log, lineage, place.mainBase, promoted)
   })
   const terms = {
     ...choices,
@@ -128,7 +128,7 @@ function assertPromotable(version: number, { log, status }: PlannerContext): voi
   // peers are already past.
   const problem = listServiceMembers(status)
     .map(peer =>
-      describeFailureOrInconclusive({ ...peer, versions: peer.versions.filter(each => !each.isExcused) }, version)
+      describeFailedOrInconclusiveResult({ ...peer, versions: peer.versions.filter(each => !each.isExcused) }, version)
     )
     .find(Boolean)
   const cause =
@@ -172,7 +172,7 @@ function listLostChangeQuestions(
         `Version ${base} of the channel ${channel} has another contract than version ${promoted}. Release the upgrade for both channels, as in instar release <upgrade> --channel ${channel === stableChannel ? 'all' : `${stableChannel},${channel}`}.`
       )
     const release = findLastServiceVersion(log, base)
-    const isContained = [release, findPromotionSource(log, release)].some(each => ancestry.includes(each ?? 0))
+    const isContained = [release, findPromotedSourceRelease(log, release)].some(each => ancestry.includes(each ?? 0))
     if (answered.includes(base) || isContained) return []
     return {
       text: `Version ${promoted} was not built on version ${release} of the channel ${channel}, so the promotion REMOVES the changes of that release. Do you want that, and does version ${promoted} read its data? If the code has those changes, write --from ${base} instead. Otherwise release code that has both with --channel all.`,

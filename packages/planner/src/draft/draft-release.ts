@@ -20,10 +20,10 @@ import {
   type VersionLog
 } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
-import { listEndedVersionQuestions } from './affected-callers.js'
+import { listForcedRetirementQuestions } from './affected-callers.js'
 import { draftUpgrade, type ReleaseDraft } from './draft-upgrade.js'
 import {
-  assertTransformInStableChannel,
+  assertNoTransformOutsideStableChannel,
   findAmbiguousSourceVersions,
   type ModuleWithSourceVersion
 } from './superseding.js'
@@ -37,10 +37,10 @@ import {
   checkUpgradePaths,
   findImpliedSourceVersions,
   listBaseVersionQuestions,
-  listRepairQuestions
+  listSupersedeQuestions
 } from './channel-checks.js'
 import {
-  describeFailureOrInconclusive,
+  describeFailedOrInconclusiveResult,
   describePeerFailure,
   isReverted,
   listBadVersions,
@@ -105,7 +105,7 @@ export function draftRelease(
       name === 'data' || code.some(each => each.builtProgram?.program.volumes?.[name ?? ''])
     const had = Object.fromEntries(Object.entries(choices.had ?? {}).filter(each => !isOfVolume(each)))
     const draft = await draftUpgrade({ ...choices, ...context, ...basis, had, modules, place, base })
-    assertTransformInStableChannel(draft.log)
+    assertNoTransformOutsideStableChannel(draft.log)
     const transformQuestions = findAmbiguousSourceVersions(draft.log, bases, decided).map(
       ({ sourceVersion, cause }) => ({
         text: `${cause} Which module upgrades from version ${sourceVersion}? If your code reads that data as it is, write --reads ${sourceVersion} instead.`,
@@ -114,7 +114,7 @@ export function draftRelease(
     )
     const questions = [
       ...transformQuestions,
-      ...listEndedVersionQuestions(draft.log, listLiveServiceMembers(status), choices),
+      ...listForcedRetirementQuestions(draft.log, listLiveServiceMembers(status), choices),
       ...listVolumeQuestions(draft, choices),
       ...listMigrationStepQuestions(draft.log, choices, code[0]?.builtProgram?.shipped)
     ]
@@ -133,7 +133,7 @@ export function finishDraft(
   status: PeerStatus
 ): ReleaseDraft {
   // Ask first whether the release supersedes a bad version, because that answer changes all other questions.
-  assertNoOpenQuestions(listRepairQuestions(draft.log, status))
+  assertNoOpenQuestions(listSupersedeQuestions(draft.log, status))
   const { questions, hints } = checkUpgradePaths(draft.log, status, choices)
   assertNoOpenQuestions([...questions, ...own])
   const warnings = listProgramPairs(draft).flatMap(each => listProgramChangeWarnings(...each))
@@ -320,7 +320,7 @@ function warnOfBlockedPeers({ log, descriptor }: ReleaseDraft, status: PeerStatu
           each =>
             channelOf(each) === channel &&
             each.floor < version &&
-            describeFailureOrInconclusive(each, version) !== undefined
+            describeFailedOrInconclusiveResult(each, version) !== undefined
         )
         .filter(
           each => describePeerFailure(each, version) === undefined || !canPeerSkipVersion(log, status, each, version)

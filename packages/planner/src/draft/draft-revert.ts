@@ -29,8 +29,8 @@ import {
 } from '../roll-out/roll-out.js'
 import { createBadInputError, type PlannerContext, type ReleaseSettings } from './inputs.js'
 import { assertReleaseNotBlocked } from './channel-checks.js'
-import { loadPublishedClassWithSteps } from './steps.js'
-import { describeStepPlans } from '../roll-out/predictions.js'
+import { loadPublishedClassWithMigrationSteps } from './steps.js'
+import { describePredictedMigrationSteps } from '../roll-out/predictions.js'
 
 // Decides what `instar revert` does. The command halts the version that `findRevertTarget` returns, waits for the rollbacks, and then calls
 // `draftRevert`.
@@ -232,7 +232,7 @@ async function loadPreviousModules(
       version => on !== undefined && listRevertDataChoices(log, name, version, place).includes(on)
     )
     const module = {
-      ...(await loadPublishedClassWithSteps(context, name, mainBase)),
+      ...(await loadPublishedClassWithMigrationSteps(context, name, mainBase)),
       notFrom: on === 'snapshot' ? chosen : []
     }
     const reverted = changed.filter(version => !hasCodeToRevert(log, name, version, place))
@@ -279,5 +279,5 @@ async function draftPreviousCode(
     hints.push(
       `This revert ${revertDataDescriptions[on]}${on === 'snapshot' ? ` with instar peer approve ${built.descriptor.version}` : ''}.`
     )
-  return { ...built, hints: [...hints, ...describeStepPlans(built.log, context.status)] }
+  return { ...built, hints: [...hints, ...describePredictedMigrationSteps(built.log, context.status)] }
 }

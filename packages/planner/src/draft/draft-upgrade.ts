@@ -6,28 +6,28 @@ import {
   channelOf,
   channelsOf,
   classesAtVersion,
+  defaultModuleBundleId,
   defaultRuntimeRequirement,
+  findClassLineage,
   findClassUpgrade,
   findInstarUpdate,
-  findLineage,
   ignoreErrorCode,
+  isMigrationStepFileName,
   isSameJson,
-  isStepFile,
-  listMissingSteps,
-  listRequiredSteps,
+  listBaselineMigrationSteps,
+  listRequiredMigrationSteps,
+  listUnappliedMigrationSteps,
   lowestServableVersion,
   migrationStepsAtVersion,
-  minimumAppliedSteps,
   omitUndefined,
-  previousVersionOnPath,
+  previousVersionOnUpgradePath,
   requiredSoakMs,
-  routelessBundleId,
   serviceTraitsOf,
   stableChannel,
   toIsoExpiry,
   validateChannels,
   versionEntryOf,
-  withRequiredRuntime,
+  withMinimumInstarVersion,
   type ClassLineage,
   type ClassUpgrade,
   type Descriptor,
@@ -37,14 +37,14 @@ import {
 import { assertCalledContractsServed, findLowestServedVersion } from './affected-callers.js'
 import {
   assertNoRemovedFeature,
-  derivePatchOrExtension,
-  deriveUpgradeChange,
+  deriveChangeFromPlainClass,
+  deriveChangeFromUpgradeModule,
   mergeHealthPolicy,
   type ClassChange
 } from './class-change.js'
 import { assertUpgradeNotRepeated, hashContract, resolveCalledContracts } from './link-contracts.js'
 import {
-  assertNotOlderCode,
+  assertNoOldCodeOnNewerState,
   assignSourceVersions,
   type BuiltClassUpgrade,
   hasExplicitSourceVersion,
@@ -61,13 +61,13 @@ import {
   type ReleaseSettings
 } from './inputs.js'
 import { chooseRollbackMode } from './rollback-mode.js'
-import { draftMigrationSteps, type DraftStepsInit } from './steps.js'
-import { describeStepPlans } from '../roll-out/predictions.js'
+import { draftMigrationSteps, type DraftMigrationStepsInit } from './steps.js'
+import { describePredictedMigrationSteps } from '../roll-out/predictions.js'
 
 // Turns built modules into the descriptor of the next version. Nothing here does I/O, reads a clock or needs a key.
 
 /** All inputs from which {@link draftUpgrade} builds a descriptor. */
-export interface DraftUpgradeInit extends ReleaseSettings, PlannerContext, DraftStepsInit {
+export interface DraftUpgradeInit extends ReleaseSettings, PlannerContext, DraftMigrationStepsInit {
   /** Set if the new version is a revert, which only restores earlier code. */
   readonly reverts?: Descriptor['reverts']
   readonly modules: readonly ModuleWithSourceVersion[]
@@ -128,7 +128,7 @@ export async function draftUpgrade(init: DraftUpgradeInit): Promise<ReleaseDraft
     throw createBadInputError(
       `This release is not possible: ${problem}. Keep the contract, or add ${stableChannel} to --channel.`
     )
-  const descriptor = withRequiredRuntime(withCalledContracts(draft, built, init))
+  const descriptor = withMinimumInstarVersion(withCalledContracts(draft, built, init))
   const extended = appendVersion(log, descriptor)
   assertCalledContractsServed(extended, listServiceMembers(status))
   const code = [...built.map(each => each.module.built), ...init.schedule.bundles]
@@ -163,7 +163,7 @@ function collectDraftHints(
         each =>
           `This also supersedes the update of Instar in version ${each}. If peers still need it, release it again.`
       ),
-    ...describeStepPlans(log, status),
+    ...describePredictedMigrationSteps(log, status),
     ...listTwinWarnings(log, lowestServed),
     ...schedule.hints
   ]
@@ -204,7 +204,7 @@ function draftReleaseSteps(built: readonly BuiltClassUpgrade[], init: DraftUpgra
         `The folders of ${className} in this release have different steps: give all of them the same files.`
       )
     const steps = draftMigrationSteps(files, upgrades.map(each => lineageOf(each, init.log)).find(Boolean), init)
-    const hasFiles = [...listRequiredSteps(steps), ...steps.accepted].some(isStepFile)
+    const hasFiles = [...listRequiredMigrationSteps(steps), ...steps.accepted].some(isMigrationStepFileName)
     return hasFiles || upgrades.some(each => listStepsToRun(each, steps, init.log).length > 0)
       ? { className, ...steps }
       : []
@@ -212,14 +212,17 @@ function draftReleaseSteps(built: readonly BuiltClassUpgrade[], init: DraftUpgra
 }
 
 function lineageOf({ sourceVersion, change }: BuiltClassUpgrade, log: VersionLog): ClassLineage | undefined {
-  return findLineage(log, change.fields.oldClass ?? '', sourceVersion)
+  return findClassLineage(log, change.fields.oldClass ?? '', sourceVersion)
 }
 
 /** Returns the migration steps that a peer may have to run when it upgrades from the source version of `built`. */
 function listStepsToRun(built: BuiltClassUpgrade, steps: MigrationSteps | undefined, log: VersionLog): string[] {
   const lineage = lineageOf(built, log)
   return steps && lineage
-    ? listMissingSteps(steps, minimumAppliedSteps(migrationStepsAtVersion(log, lineage, built.sourceVersion)))
+    ? listUnappliedMigrationSteps(
+        steps,
+        listBaselineMigrationSteps(migrationStepsAtVersion(log, lineage, built.sourceVersion))
+      )
     : []
 }
 
@@ -265,19 +268,19 @@ async function deriveClassChange(
   const patch = async (code: ModuleWithSourceVersion): Promise<ClassChange> => {
     const before = { ...(await published.at(facts.newClass, sourceVersion)).facts, version: sourceVersion }
     const hasOtherSourceVersions = init.place.supersedes.length + listReleaseParents(init.place).length > 1
-    const change = derivePatchOrExtension(code, before, hasOtherSourceVersions && !isNamed)
-    if (!isNamed) assertNotOlderCode(code, log, sourceVersion)
+    const change = deriveChangeFromPlainClass(code, before, hasOtherSourceVersions && !isNamed)
+    if (!isNamed) assertNoOldCodeOnNewerState(code, log, sourceVersion)
     return change
   }
   const isFirstContract =
     facts.program !== undefined &&
-    known.get(generatedProgramClassName)?.bundle === routelessBundleId &&
+    known.get(generatedProgramClassName)?.bundle === defaultModuleBundleId &&
     (known.size === 1 || (facts.oldClass ?? facts.newClass) === generatedProgramClassName)
   // If a program was first released as a folder, Instar has generated a class without routes for it. The first module that the author then
   // writes only names the class, and describes routes that the program already has.
   if (isFirstContract) {
     const compatible = facts.kind === 'class' || facts.compatible
-    return deriveUpgradeChange(
+    return deriveChangeFromUpgradeModule(
       { ...module, facts: { ...facts, oldClass: generatedProgramClassName, compatible } },
       known
     )
@@ -290,7 +293,7 @@ async function deriveClassChange(
     return { ...change, hints: [hint, ...change.hints] }
   }
   if (!isNamed && installed === undefined) assertUpgradeNotRepeated(log, module, sourceVersion)
-  return deriveUpgradeChange(module, known, sourceVersion === log.length ? undefined : sourceVersion)
+  return deriveChangeFromUpgradeModule(module, known, sourceVersion === log.length ? undefined : sourceVersion)
 }
 
 /**
@@ -400,11 +403,16 @@ function warnOfSupersededTwins(log: VersionLog): string[] {
 function warnOfRetiredTwins(log: VersionLog, lowestServed: number): string[] {
   const version = log.length
   return [...classesAtVersion(log, version).keys()].flatMap(className => {
-    const lineage = findLineage(log, className)
+    const lineage = findClassLineage(log, className)
     if (lineage === undefined || findClassUpgrade(log, lineage, version)?.compatible !== true) return []
-    const { found } = buildPastSimulationChain(log, lineage, previousVersionOnPath(log, lineage, version), lowestServed)
+    const { found } = buildPastSimulationChain(
+      log,
+      lineage,
+      previousVersionOnUpgradePath(log, lineage, version),
+      lowestServed
+    )
     const twin = found.find(({ upgrade }) => upgrade.past === 'twin')?.version
     if (twin === undefined || lowestServableVersion(log, lineage, version) < twin) return []
-    return `Peers still serve version ${previousVersionOnPath(log, lineage, twin)} of ${className} with a twin. This transform retires that version, so upgrade its callers first. Otherwise they get Retired, and their queued calls are dropped.`
+    return `Peers still serve version ${previousVersionOnUpgradePath(log, lineage, twin)} of ${className} with a twin. This transform retires that version, so upgrade its callers first. Otherwise they get Retired, and their queued calls are dropped.`
   })
 }

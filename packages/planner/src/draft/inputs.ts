@@ -47,7 +47,7 @@ export interface BuiltSchedule {
 }
 
 /** The options of a roll-out. All durations are in milliseconds. */
-export interface UpgradeSettings {
+export interface AuthorRollOutSettings {
   readonly notes: string
   readonly deadline: number
   readonly deadlineSpread: number
@@ -110,7 +110,7 @@ export interface PlannerContext {
 }
 
 /** The author's settings for a version, such as its title and schedule. */
-export interface ReleaseSettings extends UpgradeSettings {
+export interface ReleaseSettings extends AuthorRollOutSettings {
   readonly title: string
   readonly schedule: BuiltSchedule
   readonly nowMs: number

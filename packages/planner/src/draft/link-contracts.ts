@@ -3,8 +3,8 @@ import {
   buildPastSimulationChain,
   classesAtVersion,
   findCalledContractId,
+  findClassLineage,
   findContractIdAtVersion,
-  findLineage,
   findSupersedingVersion,
   listVersionsWithContract,
   omitUndefined,
@@ -132,7 +132,7 @@ function findMatchingUpgrades(
   start: number,
   mended: ModuleMetadata
 ): number[] {
-  const lineage = className === undefined ? undefined : findLineage(log, className, start)
+  const lineage = className === undefined ? undefined : findClassLineage(log, className, start)
   if (lineage === undefined || mended.oldContract === undefined) return []
   const [from, to] = [findMatchingContractIds(log, mended.oldContract), findMatchingContractIds(log, mended.contract)]
   return buildPastSimulationChain(log, lineage, start, lineage.since)

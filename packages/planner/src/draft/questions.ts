@@ -1,7 +1,7 @@
 // Instar cannot know from which sources an author has built a release, or which data that code reads. So it asks the author, and reports
 // all its questions together in one error.
 
-import { InstarError, isStepFile } from '@instar/core'
+import { InstarError, isMigrationStepFileName } from '@instar/core'
 import { allOtherStepsKey, type SourceVersionOptions } from './inputs.js'
 
 /** A question about a release that only its author can answer. */
@@ -78,7 +78,7 @@ function withAnswer<Choices extends SourceVersionOptions>(
     ends: ends ?? choices.ends,
     from: [...(choices.from ?? []), ...from.filter(each => each.entry === undefined)],
     reads: [...(choices.reads ?? []), ...reads],
-    had: { ...choices.had, ...(Object.keys(had).every(isStepFile) ? had : { [allOtherStepsKey]: 'none' }) }
+    had: { ...choices.had, ...(Object.keys(had).every(isMigrationStepFileName) ? had : { [allOtherStepsKey]: 'none' }) }
   }
 }
 

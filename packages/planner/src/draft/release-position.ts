@@ -6,18 +6,18 @@ import {
   channelOf,
   channelsOf,
   classesAtVersion,
+  findClassLineage,
   findInstarUpdate,
-  findLineage,
   hasChannels,
   isVersionInChannel,
   lacksUpgradePathInChannel,
+  lacksUpgradeToRepairVersion,
   listChannelUpgradePath,
   listReleasedChannels,
   listUpgradePathToVersion,
   listVersionsWithAncestors,
   newestVersionInChannel,
-  previousVersionOnPath,
-  repairLacksUpgrade,
+  previousVersionOnUpgradePath,
   stableChannel,
   versionEntryOf,
   type VersionLog
@@ -83,7 +83,7 @@ export function computeReleasePosition(
     if (first !== undefined)
       return computeReleasePosition(
         log,
-        { ...bases, [channel]: previousVersionOnPath(log, { channel }, first) },
+        { ...bases, [channel]: previousVersionOnUpgradePath(log, { channel }, first) },
         included
       )
   }
@@ -245,13 +245,13 @@ function findRemainingPath(
   running: number
 ): Pick<ChannelUpgradePath, 'versions' | 'hasNoPath'> {
   const lineages = [...classesAtVersion(log, running).keys()]
-    .flatMap(name => findLineage(log, name, running) ?? [])
+    .flatMap(name => findClassLineage(log, name, running) ?? [])
     .map(each => ({ ...each, ran: [running], channel }))
   const path = listChannelUpgradePath(log, channel, running)
   const isLeft = path.some(
     version =>
       versionEntryOf(log, version).descriptor.reverts === undefined &&
-      lineages.some(each => repairLacksUpgrade(log, each, running, version))
+      lineages.some(each => lacksUpgradeToRepairVersion(log, each, running, version))
   )
   if (
     isLeft ||

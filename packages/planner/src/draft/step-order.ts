@@ -13,7 +13,10 @@ const numberPattern = /^(\D*)(\d+(?:\.\d+|[_-]\d+(?![a-z\d]))*)/
  * @param earlier the steps of all earlier versions
  * @throws InstarError BadInput
  */
-export function assertStepOrder(files: MigrationSteps['files'], earlier: readonly MigrationSteps[] = []): void {
+export function assertMigrationStepOrder(
+  files: MigrationSteps['files'],
+  earlier: readonly MigrationSteps[] = []
+): void {
   const published = new Set(earlier.flatMap(each => Object.keys(each.files)))
   const steps = sortSteps(Object.keys(files)).flatMap(name => {
     const [, prefix, number] = numberPattern.exec(name.toLowerCase()) ?? []

@@ -2,16 +2,16 @@
 // Each peer compares these lists with its own record of completed steps, so this module never guesses which steps have run at which peer.
 
 import {
-  findLineage,
+  findClassLineage,
   formatStepList,
-  isStepFile,
+  isMigrationStepFileName,
   legacyStepName,
-  listCompatibleSteps,
-  listMissingSteps,
+  listBaselineMigrationSteps,
+  listCompatibleMigrationSteps,
   listParentVersions,
-  listRequiredSteps,
+  listRequiredMigrationSteps,
+  listUnappliedMigrationSteps,
   migrationStepsAtVersion,
-  minimumAppliedSteps,
   recordedStepName,
   sortSteps,
   versionEntryOf,
@@ -29,10 +29,10 @@ import {
 } from './inputs.js'
 import { listNamedBaseVersions, listReleaseParents, type ReleasePosition } from './release-position.js'
 import type { ReleaseQuestion } from './questions.js'
-import { assertStepOrder } from './step-order.js'
+import { assertMigrationStepOrder } from './step-order.js'
 
 /** The inputs, other than the step files, that determine the migration steps of a release. */
-export interface DraftStepsInit
+export interface DraftMigrationStepsInit
   extends Pick<PlannerContext, 'log' | 'status'>, Pick<SourceVersionOptions, 'reads' | 'had'> {
   readonly place: ReleasePosition
   /** The versions on which the code is built. Default: the versions whose changes the release contains, as `listReleaseParents` returns them. */
@@ -46,12 +46,12 @@ export interface DraftStepsInit
 export function draftMigrationSteps(
   files: MigrationSteps['files'],
   lineage: ClassLineage | undefined,
-  sources: DraftStepsInit
+  sources: DraftMigrationStepsInit
 ): MigrationSteps {
   const parents = listReleaseParents(sources.place)
   const { log, status, place, reads = [], builtOn = parents } = sources
   const earlier = lineage === undefined ? [] : log.map(each => migrationStepsAtVersion(log, lineage, each.version))
-  assertStepOrder(files, earlier)
+  assertMigrationStepOrder(files, earlier)
   if (lineage === undefined) return { files, gone: [], accepted: [], had: {} }
   const at = (version: number): MigrationSteps => migrationStepsAtVersion(log, lineage, version)
   const { [allOtherStepsKey]: _, ...answers } = sources.had ?? {}
@@ -66,7 +66,7 @@ export function draftMigrationSteps(
       // nothing about step files that were already removed before `version`, so those steps are still required.
       const needed = place.supersedes.includes(version)
         ? at(version).gone.filter(each => !place.supersedes.map(legacyStepName).includes(each))
-        : listRequiredSteps(at(version))
+        : listRequiredMigrationSteps(at(version))
       const replaced = Object.keys(files)
         .filter(each => !needed.includes(each) || Object.hasOwn(answers, each))
         .map(each => recordedStepName(names, each))
@@ -76,8 +76,8 @@ export function draftMigrationSteps(
     ([file, name]) => file !== name && (Object.hasOwn(files, file) || gone.includes(file))
   )
   const steps = { files, gone: sortSteps(gone), accepted: [], had: Object.fromEntries(had) }
-  const needed = new Set(minimumAppliedSteps(steps))
-  const readable = [...parents, ...reads].map(at).flatMap(listCompatibleSteps)
+  const needed = new Set(listBaselineMigrationSteps(steps))
+  const readable = [...parents, ...reads].map(at).flatMap(listCompatibleMigrationSteps)
   return { ...steps, accepted: sortSteps(readable).filter(each => !needed.has(each)) }
 }
 
@@ -107,15 +107,15 @@ function resolveRecordedStepNames(
 }
 
 /** Returns a published class with its migration steps, so that a promotion or a revert can release the class again. */
-export async function loadPublishedClassWithSteps(
+export async function loadPublishedClassWithMigrationSteps(
   { log, published }: PlannerContext,
   className: string,
   version: number
 ): Promise<BuiltClass> {
   const { builtProgram, ...module } = await published.at(className, version)
-  const lineage = findLineage(log, className, version)
+  const lineage = findClassLineage(log, className, version)
   const files = Object.entries((lineage && migrationStepsAtVersion(log, lineage, version).files) ?? {})
-  const steps = Object.fromEntries(files.filter(([name]) => isStepFile(name)))
+  const steps = Object.fromEntries(files.filter(([name]) => isMigrationStepFileName(name)))
   return { ...module, builtProgram: builtProgram && { ...builtProgram, steps } }
 }
 
@@ -134,7 +134,7 @@ export function listMigrationStepQuestions(
 ): ReleaseQuestion[] {
   const { had = {} } = choices
   return (versionEntryOf(log, log.length).descriptor.steps ?? []).flatMap(steps => {
-    const lineage = findLineage(log, steps.className)
+    const lineage = findClassLineage(log, steps.className)
     if (lineage === undefined) return []
     const earlier = log.slice(0, -1).map(each => migrationStepsAtVersion(log, lineage, each.version))
     const open = Object.hasOwn(had, allOtherStepsKey)
@@ -171,8 +171,8 @@ function findRenamedStepQuestion(
   const last = previous.flatMap(each => earlier[each - 1] ?? []).flatMap(listOwnSteps)
   const names = { had: Object.fromEntries([...earlier, steps].flatMap(each => Object.entries(each.had))) }
   const [present, records] = [
-    minimumAppliedSteps({ ...steps, gone: [] }),
-    earlier.map(each => new Set(listCompatibleSteps(each)))
+    listBaselineMigrationSteps({ ...steps, gone: [] }),
+    earlier.map(each => new Set(listCompatibleMigrationSteps(each)))
   ]
   const pairs = sortSteps([...last, ...steps.gone, ...steps.accepted])
     .filter(
@@ -214,8 +214,8 @@ function findRenamedStepQuestion(
  * 0.3.0.
  */
 function listOwnSteps(steps: MigrationSteps): string[] {
-  const files = Object.keys(steps.files).filter(isStepFile)
-  return files.length > 0 ? files : listCompatibleSteps(steps).filter(each => !isStepFile(each))
+  const files = Object.keys(steps.files).filter(isMigrationStepFileName)
+  return files.length > 0 ? files : listCompatibleMigrationSteps(steps).filter(each => !isMigrationStepFileName(each))
 }
 
 /**
@@ -230,12 +230,16 @@ function listOtherChannelStepQuestions(
 ): ReleaseQuestion[] {
   const bases = Object.values(versionEntryOf(log, log.length).descriptor.channels ?? {})
   const lackedBy = (steps: MigrationSteps): string[] =>
-    bases.flatMap(each => earlier[each - 1] ?? []).flatMap(each => listMissingSteps(steps, minimumAppliedSteps(each)))
+    bases
+      .flatMap(each => earlier[each - 1] ?? [])
+      .flatMap(each => listUnappliedMigrationSteps(steps, listBaselineMigrationSteps(each)))
   return [...new Set(bases)].flatMap(version => {
     const steps = earlier[version - 1]
     if (steps === undefined || [...listNamedBaseVersions(choices), ...(choices.reads ?? [])].includes(version))
       return []
-    const foreign = sortSteps(lackedBy({ ...steps, gone: [] })).filter(each => isStepFile(each) && gone.includes(each))
+    const foreign = sortSteps(lackedBy({ ...steps, gone: [] })).filter(
+      each => isMigrationStepFileName(each) && gone.includes(each)
+    )
     const text = `Version ${version} has ${formatStepList(foreign)}, but this release and another of its channels do not. Does your code read the data both with and without that change? If it needs the change, add the file, or write --from ${version}.`
     return foreign.length === 0 ? [] : { text, answer: { reads: [version] } }
   })

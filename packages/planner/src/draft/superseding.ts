@@ -2,20 +2,20 @@ import {
   baseVersionInChannel,
   channelsOf,
   classesAtVersion,
-  findLineage,
-  findOwnMigration,
+  findClassLineage,
+  findMigrationIntroducedByVersion,
   findStateLayoutVersion,
   haveCompatibleState,
   InstarError,
   isExtension,
   isSameJson,
   legacyStepName,
+  listBaselineMigrationSteps,
   listMissingMigrations,
   listProcessBundles,
   listUpgradePathToVersion,
   listVersionsWithAncestors,
   migrationStepsAtVersion,
-  minimumAppliedSteps,
   sourceVersionOf,
   stableChannel,
   upgradeSharesState,
@@ -156,7 +156,7 @@ export function listVersionsWithoutUpgrade(
 }
 
 /** Refuses to run the code of an earlier version on a state whose layout has changed since. @throws InstarError BadInput */
-export function assertNotOlderCode(
+export function assertNoOldCodeOnNewerState(
   { facts, built, builtProgram, source }: BuiltClass,
   log: VersionLog,
   sourceVersion: number
@@ -194,7 +194,7 @@ export function classCodeIdentity(upgrade: ClassUpgrade | undefined): unknown[] 
  */
 export function listMissingTransforms(log: VersionLog, sourceVersion: number, versions: readonly number[]): number[] {
   return [...classesAtVersion(log, sourceVersion).keys()]
-    .flatMap(name => findLineage(log, name, sourceVersion) ?? [])
+    .flatMap(name => findClassLineage(log, name, sourceVersion) ?? [])
     .flatMap(lineage =>
       listMissingMigrations(log, lineage, sourceVersion, versions).filter(
         each => !isMigrationListedAsStep(log, lineage, each, each)
@@ -204,7 +204,7 @@ export function listMissingTransforms(log: VersionLog, sourceVersion: number, ve
 
 /** Whether the release `version` lists the migration of the earlier version `migration` among its required steps. */
 function isMigrationListedAsStep(log: VersionLog, lineage: ClassLineage, migration: number, version: number): boolean {
-  return minimumAppliedSteps(migrationStepsAtVersion(log, lineage, version)).includes(legacyStepName(migration))
+  return listBaselineMigrationSteps(migrationStepsAtVersion(log, lineage, version)).includes(legacyStepName(migration))
 }
 
 /**
@@ -212,7 +212,7 @@ function isMigrationListedAsStep(log: VersionLog, lineage: ClassLineage, migrati
  * channels, could not include the transform.
  * @throws InstarError BadInput
  */
-export function assertTransformInStableChannel(log: VersionLog): void {
+export function assertNoTransformOutsideStableChannel(log: VersionLog): void {
   const { descriptor } = versionEntryOf(log, log.length)
   const hasTransform = (version: number): boolean =>
     listMissingTransforms(log, baseVersionInChannel(descriptor), [version]).includes(version)
@@ -241,14 +241,14 @@ export function findAmbiguousSourceVersions(
   return classes.flatMap(upgrade => {
     const { oldClass = '', compatible, contract, transform } = upgrade
     const sourceVersion = sourceVersionOf(upgrade, version)
-    const lineage = findLineage(log, oldClass, sourceVersion)
+    const lineage = findClassLineage(log, oldClass, sourceVersion)
     if (lineage === undefined || decided.includes(sourceVersion) || supersedes.includes(sourceVersion)) return []
     const isOldCode = isSameJson(
       classCodeIdentity(upgrade),
       classCodeIdentity(classesAtVersion(log, sourceVersion).get(oldClass))
     )
     const lacked = listMissingMigrations(log, lineage, sourceVersion, builtOn).find(each => {
-      const earlier = findOwnMigration(log, lineage, each)
+      const earlier = findMigrationIntroducedByVersion(log, lineage, each)
       if (isMigrationListedAsStep(log, lineage, each, version)) return false
       // If the new module changes the contract, the module itself contains the transform for that change. The earlier transform is then not missing.
       if (kept.includes(each))

@@ -5,25 +5,25 @@ import {
   canFollowSkippedVersions,
   channelOf,
   channelsOf,
+  findClassLineage,
   findClassUpgrade,
   findFirstUnsupportedVersion,
-  findLineage,
-  findPromotionSource,
+  findPromotedSourceRelease,
   findSupersedingVersion,
   formatShortPeerIds,
   formatStepList,
   InstarError,
   isLaterRelease,
+  isMoreThanOneMinorVersionAhead,
   isSkippableWhenBad,
+  listBaselineMigrationSteps,
   listChannelUpgradePath,
-  listMissingSteps,
   listPublishedUpdates,
-  listRequiredSteps,
+  listRequiredMigrationSteps,
+  listUnappliedMigrationSteps,
   migrationStepsAtVersion,
-  minimumAppliedSteps,
   planMigrationSteps,
   satisfiesRuntime,
-  skipsReleaseSeries,
   takesPartInRollOut,
   versionEntryOf,
   type MigrationStepPlan,
@@ -50,13 +50,13 @@ export function canPeerSkipVersion(
   member: PeerProgress,
   version: number
 ): boolean {
-  const found = findLineage(log, member.class, member.running)
+  const found = findClassLineage(log, member.class, member.running)
   if (found === undefined || member.running >= version) return false
   // If the old version also fails to start, the peer keeps retrying the failed new version instead of skipping it.
   if (member.versions.some(each => each.version === version && each.hasFailed)) return false
   const lineage = { ...found, ran: [member.running], channel: member.channel }
   const record = [
-    ...minimumAppliedSteps(migrationStepsAtVersion(log, lineage, member.running)),
+    ...listBaselineMigrationSteps(migrationStepsAtVersion(log, lineage, member.running)),
     ...(member.extraSteps ?? [])
   ]
   const unusable = new Set(status.trust.halts.map(each => each.version))
@@ -87,10 +87,10 @@ interface MemberStepPlan {
  * Predicts which migration steps the last version of the log runs at each member that will install that version, whether the member is live
  * or silent.
  */
-export function planStepsPerMember(log: VersionLog, status: PeerStatus): MemberStepPlan[] {
+export function predictMigrationStepsPerMember(log: VersionLog, status: PeerStatus): MemberStepPlan[] {
   return (log.some(each => each.descriptor.steps) ? listServiceMembers(status) : []).flatMap(member => {
     const { peer, running, extraSteps = [] } = member
-    const lineage = findLineage(log, member.class, running)
+    const lineage = findClassLineage(log, member.class, running)
     const path = listChannelUpgradePath(log, channelOf(member), running)
     if (
       lineage === undefined ||
@@ -99,11 +99,11 @@ export function planStepsPerMember(log: VersionLog, status: PeerStatus): MemberS
     )
       return []
     let record: readonly string[] = [
-      ...minimumAppliedSteps(migrationStepsAtVersion(log, lineage, running)),
+      ...listBaselineMigrationSteps(migrationStepsAtVersion(log, lineage, running)),
       ...extraSteps
     ]
     const steps = migrationStepsAtVersion(log, lineage, log.length)
-    const missing = listMissingSteps(steps, record)
+    const missing = listUnappliedMigrationSteps(steps, record)
     const earlier = [...log.slice(0, running).reverse(), ...log.slice(running)].map(
       each => migrationStepsAtVersion(log, lineage, each.version).files
     )
@@ -124,8 +124,8 @@ export function planStepsPerMember(log: VersionLog, status: PeerStatus): MemberS
  * Returns hints that say which migration steps run at which members, and which members will have to wait because of migration steps.
  * @param log all versions, with the new release as the last
  */
-export function describeStepPlans(log: VersionLog, status: PeerStatus): string[] {
-  const lines = planStepsPerMember(log, status).flatMap(({ peer, plan: { run, obstacle }, changed }) =>
+export function describePredictedMigrationSteps(log: VersionLog, status: PeerStatus): string[] {
+  const lines = predictMigrationStepsPerMember(log, status).flatMap(({ peer, plan: { run, obstacle }, changed }) =>
     [
       ...(obstacle === undefined ? [] : [`this release will WAIT, because ${obstacle}`]),
       ...[...Map.groupBy(run, each => each.version)].map(
@@ -149,7 +149,7 @@ export function describeStepPlans(log: VersionLog, status: PeerStatus): string[]
  * `version`. The versions in `others` contain a migration step that `version` added. Both lists contain only versions that are not halted,
  * and that some member has yet to commit.
  */
-export function findVersionsRelatedToHalt(
+export function findVersionsToHaltTogether(
   version: number,
   { log, status }: { readonly log: VersionLog; readonly status: PeerStatus }
 ): { promotions: number[]; others: Array<{ version: number; steps: string[] }> } {
@@ -164,8 +164,9 @@ export function findVersionsRelatedToHalt(
       return isOpen && (members.length === 0 || members.some(member => member.floor < each))
     })
   const isCopy = (each: number | undefined): boolean =>
-    each !== undefined && (each === version || isCopy(findPromotionSource(log, each)))
-  const stepsOf = (each: number): string[] => (log[each - 1]?.descriptor.steps ?? []).flatMap(listRequiredSteps)
+    each !== undefined && (each === version || isCopy(findPromotedSourceRelease(log, each)))
+  const stepsOf = (each: number): string[] =>
+    (log[each - 1]?.descriptor.steps ?? []).flatMap(listRequiredMigrationSteps)
   const { descriptor } = versionEntryOf(log, version)
   const added = stepsOf(version).filter(name =>
     channelsOf(descriptor).some(
@@ -215,7 +216,7 @@ function describeNeededUpdate(
     ({ version, release }) =>
       isLaterRelease(release, instar) && !halted.includes(version) && !findSupersedingVersion(log, version)
   )
-  const next = updates.findLast(({ release }) => !skipsReleaseSeries(release, instar))
+  const next = updates.findLast(({ release }) => !isMoreThanOneMinorVersionAhead(release, instar))
   return next !== undefined && updates.some(({ release }) => satisfiesRuntime(stop.descriptor.runtime, release))
     ? `${cause} The update in version ${next.version} is being rolled out there.`
     : `${cause} Publish it with instar release --instar <archive>.`

@@ -9,13 +9,13 @@ import {
   findInstarUpdate,
   findSupersedingVersion,
   InstarError,
+  instarUpdateDowntimeMsMax,
   isInconclusiveCode,
   isSwitchingOrOnTrial,
   isWaitCode,
   listChannelUpgradePath,
   shortenPeerId,
   takesPartInRollOut,
-  updateDowntimeMsMax,
   versionEntryOf,
   type Problem,
   type Remedy,
@@ -29,7 +29,7 @@ import {
   isAwaitingOperatorApproval,
   isPeerRollingBack,
   listAllMembers,
-  listLivePeersForVersion,
+  listLiveRollOutParticipants,
   listPeerVersionProblems,
   type PeerProgress
 } from './roll-out.js'
@@ -57,7 +57,7 @@ export interface RollOutBlocker {
 
 /** Returns the live peers that should get a version but have not committed it, or at which it has failed after the commit. */
 export function listPendingPeers(log: VersionLog, status: PeerStatus, version: number): readonly PeerProgress[] {
-  return listLivePeersForVersion(log, status, version).filter(
+  return listLiveRollOutParticipants(log, status, version).filter(
     each => each.floor < version || describePeerFailure(each, version) !== undefined
   )
 }
@@ -208,7 +208,7 @@ function findPeerUpdateBlocker(log: VersionLog, member: PeerProgress): RollOutBl
 }
 
 function findSilentPeerBlocker({ peer, lastHeardMs = 0 }: PeerProgress): RollOutBlocker | undefined {
-  if (lastHeardMs < updateDowntimeMsMax) return undefined
+  if (lastHeardMs < instarUpdateDowntimeMsMax) return undefined
   const error = `Peer ${shortenPeerId(peer)} has gone silent during the update, and has not come back`
   return { peer, error, next: 'Start the peer again, or read its log.', patience: 0, isLocal: true }
 }

@@ -1,17 +1,17 @@
 import {
   channelOf,
   describeRemoteProblem,
+  findClassLineage,
   findInstarUpdate,
-  findLineage,
   hasService,
   isInconclusiveCode,
   isRevertHalt,
   lacksUpgradePathInChannel,
+  lacksUpgradeToRepairVersion,
   listAnnouncedProblems,
   listChannelUpgradePath,
   newestVersionInChannel,
   type Problem,
-  repairLacksUpgrade,
   stableChannel,
   takesPartInRollOut,
   type VersionLog
@@ -69,7 +69,11 @@ export function listLiveServiceMembers(status: PeerStatus): readonly PeerProgres
 }
 
 /** Returns the live peers that will install a version: the peers in its channels that have an upgrade path to it. */
-export function listLivePeersForVersion(log: VersionLog, status: PeerStatus, version: number): readonly PeerProgress[] {
+export function listLiveRollOutParticipants(
+  log: VersionLog,
+  status: PeerStatus,
+  version: number
+): readonly PeerProgress[] {
   return listLiveServiceMembers(status).filter(each => takesPartInRollOut(log, each, version))
 }
 
@@ -85,7 +89,7 @@ export function describePeerFailure(at: PeerProgress, version: number): string |
 }
 
 /** Describes why a version is inconclusive at a peer, or returns undefined. */
-export function describePeerInconclusive(at: PeerProgress, version: number): string | undefined {
+export function describePeerInconclusiveResult(at: PeerProgress, version: number): string | undefined {
   const inconclusive = listPeerVersionProblems(at, version).find(each => isInconclusiveCode(each.code))
   return inconclusive && describeRemoteProblem(inconclusive, at.peer)
 }
@@ -124,8 +128,8 @@ export function isReverted({ trust }: PeerStatus, version: number): boolean {
 }
 
 /** Describes how a version has failed or is inconclusive at a peer, or returns undefined. */
-export function describeFailureOrInconclusive(peer: PeerProgress, version: number): string | undefined {
-  return describePeerFailure(peer, version) ?? describePeerInconclusive(peer, version)
+export function describeFailedOrInconclusiveResult(peer: PeerProgress, version: number): string | undefined {
+  return describePeerFailure(peer, version) ?? describePeerInconclusiveResult(peer, version)
 }
 
 /** A version that is halted, has failed or is inconclusive. `cause` is a sentence without a full stop. */
@@ -170,7 +174,9 @@ export function listBadVersions(log: VersionLog, status: PeerStatus, channel = s
     if (version < Math.max(2, findLastServiceVersion(log, floor)) || findInstarUpdate(log, version) !== undefined)
       return []
     const findProblemAmong = (some: readonly PeerProgress[]) =>
-      [describePeerFailure, describePeerInconclusive].flatMap(at => some.map(each => at(each, version))).find(Boolean)
+      [describePeerFailure, describePeerInconclusiveResult]
+        .flatMap(at => some.map(each => at(each, version)))
+        .find(Boolean)
     const open = describeVersionHalt(status, version) ?? findProblemAmong(unresumed)
     const cause = open ?? findProblemAmong(peers)
     return cause === undefined ? [] : [{ version, channel, cause, isResumed: open === undefined }]
@@ -185,6 +191,6 @@ export function findNewestStableVersion(log: VersionLog, status: PeerStatus): nu
 
 /** Whether a version lacks an upgrade from the version and class that this peer runs. */
 export function hasNoUpgradeForPeer(log: VersionLog, peer: PeerProgress, version: number): boolean {
-  const lineage = findLineage(log, peer.class, peer.running)
-  return lineage !== undefined && repairLacksUpgrade(log, lineage, peer.running, version)
+  const lineage = findClassLineage(log, peer.class, peer.running)
+  return lineage !== undefined && lacksUpgradeToRepairVersion(log, lineage, peer.running, version)
 }

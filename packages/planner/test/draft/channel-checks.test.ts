@@ -6,7 +6,7 @@ import {
   findImpliedSourceVersions,
   hasSameContracts,
   listBaseVersionQuestions,
-  listRepairQuestions
+  listSupersedeQuestions
 } from '../../src/draft/channel-checks.js'
 import type { SourceVersionOptions } from '../../src/draft/inputs.js'
 import { computeReleasePosition } from '../../src/draft/release-position.js'
@@ -152,7 +152,7 @@ describe('a release for another channel', () => {
 
 describe('a release behind a bad version', () => {
   const ask = (situation: StatusOptions) =>
-    listRepairQuestions(createLog(firstVersion, patch, patch), createStatus(situation))
+    listSupersedeQuestions(createLog(firstVersion, patch, patch), createStatus(situation))
   const resumed = failedAt(2, { isExcused: true })
 
   it.each<[string, StatusOptions, string]>([
@@ -178,7 +178,7 @@ describe('a release behind a bad version', () => {
 
   it('counts the peers of each channel separately', () => {
     const log = createLog(firstVersion, patch, { channels: { stable: 2, beta: 2 } })
-    expect(listRepairQuestions(log, createStatus({ peers: [failedAt(2), betaPeerAt(2)] }))).toMatchObject([
+    expect(listSupersedeQuestions(log, createStatus({ peers: [failedAt(2), betaPeerAt(2)] }))).toMatchObject([
       { answer: { supersedes: 2 } }
     ])
   })

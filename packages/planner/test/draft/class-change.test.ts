@@ -1,7 +1,11 @@
 import type { ContractSummary } from '@instar/bundler'
 import { classesAtVersion, type DeclaredHealthPolicy, omitUndefined } from '@instar/core'
 import { describe, expect, it } from 'vitest'
-import { derivePatchOrExtension, deriveUpgradeChange, mergeHealthPolicy } from '../../src/draft/class-change.js'
+import {
+  deriveChangeFromPlainClass,
+  deriveChangeFromUpgradeModule,
+  mergeHealthPolicy
+} from '../../src/draft/class-change.js'
 import { classModule, containing, createLog, programModule, shopAndMail, upgradeModule } from '../builders.js'
 
 const known = classesAtVersion(createLog(shopAndMail), 1)
@@ -16,7 +20,7 @@ describe('an upgrade', () => {
       { future: 'direct', past: 'shadowed' } as const,
       { reverse: { loses: 'tags' }, health: probing('b') }
     ]
-    expect(deriveUpgradeChange(upgradeModule('a', 'b', { ...models, ...own }), known)).toEqual({
+    expect(deriveChangeFromUpgradeModule(upgradeModule('a', 'b', { ...models, ...own }), known)).toEqual({
       fields: {
         oldClass: 'Shop',
         newClass: 'Shop',
@@ -32,25 +36,25 @@ describe('an upgrade', () => {
 
   it('needs an old class that the network has', () => {
     const module = upgradeModule('a', 'b', { oldClass: 'Store' })
-    expect(() => deriveUpgradeChange(module, known)).toThrow(
+    expect(() => deriveChangeFromUpgradeModule(module, known)).toThrow(
       'a-to-b.ts upgrades the class Store, but the newest version of the network has only Shop, Mail.'
     )
-    expect(() => deriveUpgradeChange(module, known, 3)).toThrow('but version 3 has only')
+    expect(() => deriveChangeFromUpgradeModule(module, known, 3)).toThrow('but version 3 has only')
   })
 
   it.each([{ future: 'twin' }, { past: 'shadowed' }] as const)('of a program cannot have %j', models => {
     const module = { ...programModule(), ...upgradeModule('a', 'b', models) }
-    expect(() => deriveUpgradeChange(module, known)).toThrow('does not work with a program')
+    expect(() => deriveChangeFromUpgradeModule(module, known)).toThrow('does not work with a program')
   })
 })
 
 describe('a patch', () => {
   it('must keep the contract', () => {
     const before = { ...upgradeModule('a', 'b').facts, version: 2 }
-    expect(() => derivePatchOrExtension(classModule(), before)).toThrow(
+    expect(() => deriveChangeFromPlainClass(classModule(), before)).toThrow(
       'new.ts is neither a patch nor an extension of Shop, because its contract differs from version 2: it has the new method a. A changed contract needs an upgrade (defineUpgrade).'
     )
-    expect(() => derivePatchOrExtension(classModule(), before, true)).toThrow('or add it with --from 2=<module>.')
+    expect(() => deriveChangeFromPlainClass(classModule(), before, true)).toThrow('or add it with --from 2=<module>.')
   })
 
   it.each([
@@ -61,13 +65,13 @@ describe('a patch', () => {
     ],
     ['without methods', withMethods(), []]
   ])('says what the author must compare in a contract %s', (_, module, hints) => {
-    expect(derivePatchOrExtension(module, { ...module.facts, version: 2 }).hints).toEqual(hints.map(containing))
+    expect(deriveChangeFromPlainClass(module, { ...module.facts, version: 2 }).hints).toEqual(hints.map(containing))
   })
 })
 
 describe('the health policy', () => {
   const combine = (health?: DeclaredHealthPolicy, option?: DeclaredHealthPolicy, module = twoQueries) =>
-    mergeHealthPolicy(module, { ...deriveUpgradeChange(module, known), ...omitUndefined({ health }) }, option)
+    mergeHealthPolicy(module, { ...deriveChangeFromUpgradeModule(module, known), ...omitUndefined({ health }) }, option)
 
   it('comes from the module, unless --health overrides it', () => {
     expect(combine()).toBeUndefined()

@@ -1,5 +1,5 @@
 import type { ModuleMetadata, ProgramFiles } from '@instar/bundler'
-import { defaultRuntimeRequirement, InstarError, routelessBundleId } from '@instar/core'
+import { defaultModuleBundleId, defaultRuntimeRequirement, InstarError } from '@instar/core'
 import { describe, expect, it } from 'vitest'
 import { draftUpgrade, type DraftUpgradeInit, listTwinWarnings } from '../../src/draft/draft-upgrade.js'
 import { stripUpgradeCode } from '../../src/draft/inputs.js'
@@ -232,7 +232,7 @@ describe('a module', () => {
     await expect(draft([firstVersion], undefined, { published })).rejects.toThrow('No code.')
   })
 
-  const routeless = { ...programRelease, newClass: 'Program', bundle: routelessBundleId }
+  const routeless = { ...programRelease, newClass: 'Program', bundle: defaultModuleBundleId }
   it.each<[string, VersionSpec[], Partial<ModuleMetadata>, [string | undefined, boolean]]>([
     ['names the class of a program that began as a folder', [routeless], {}, ['Program', true]],
     [

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { assertStepOrder } from '../../src/draft/step-order.js'
+import { assertMigrationStepOrder } from '../../src/draft/step-order.js'
 import { stepFiles } from '../builders.js'
 
 it.each([
@@ -11,7 +11,7 @@ it.each([
   ['V2__b', 'v1__a'],
   ['2024-01-31-2-b', '2024-01-31-a']
 ])('refuses %s, which would run before %s', (first, second) => {
-  expect(() => assertStepOrder(stepFiles(second, first))).toThrow(`${first} would run before ${second}`)
+  expect(() => assertMigrationStepOrder(stepFiles(second, first))).toThrow(`${first} would run before ${second}`)
 })
 
 it.each([
@@ -22,5 +22,5 @@ it.each([
   '001_2fa 001_users',
   'items-2 users-1 seed'
 ])('accepts the steps %s', names => {
-  expect(() => assertStepOrder(stepFiles(...names.split(' ')))).not.toThrow()
+  expect(() => assertMigrationStepOrder(stepFiles(...names.split(' ')))).not.toThrow()
 })

@@ -4,9 +4,9 @@ import { allOtherStepsKey, type SourceVersionOptions } from '../../src/draft/inp
 import { computeReleasePosition } from '../../src/draft/release-position.js'
 import {
   draftMigrationSteps,
-  type DraftStepsInit,
+  type DraftMigrationStepsInit,
   listMigrationStepQuestions,
-  loadPublishedClassWithSteps
+  loadPublishedClassWithMigrationSteps
 } from '../../src/draft/steps.js'
 import {
   beta,
@@ -29,7 +29,7 @@ const stepInBeta = [beta(1, withSteps('1-a')), stable(1)]
 const both = { stable: 3, beta: 2 }
 
 describe('a release', () => {
-  type Options = Partial<DraftStepsInit> & StatusOptions & { bases?: Record<string, number> }
+  type Options = Partial<DraftMigrationStepsInit> & StatusOptions & { bases?: Record<string, number> }
 
   function draft(later: VersionSpec[], names: string[], options: Options) {
     const { log, status } = createPlannerContext([programRelease, ...later], options)
@@ -123,8 +123,10 @@ describe('a release', () => {
 
 it('returns published code with its steps, but without a --migrate', async () => {
   const knowledge = createPlannerContext([programRelease, legacyMigration, withSteps('1-a')])
-  expect((await loadPublishedClassWithSteps(knowledge, 'Shop', 2)).builtProgram?.steps).toEqual({})
-  expect((await loadPublishedClassWithSteps(knowledge, 'Shop', 3)).builtProgram?.steps).toEqual(stepFiles('1-a'))
+  expect((await loadPublishedClassWithMigrationSteps(knowledge, 'Shop', 2)).builtProgram?.steps).toEqual({})
+  expect((await loadPublishedClassWithMigrationSteps(knowledge, 'Shop', 3)).builtProgram?.steps).toEqual(
+    stepFiles('1-a')
+  )
 })
 
 describe('the command', () => {

@@ -2,8 +2,8 @@ import { describe, expect, it } from 'vitest'
 import type { ClassChange } from '../../src/draft/class-change.js'
 import { computeReleasePosition } from '../../src/draft/release-position.js'
 import {
-  assertNotOlderCode,
-  assertTransformInStableChannel,
+  assertNoOldCodeOnNewerState,
+  assertNoTransformOutsideStableChannel,
   assignSourceVersions,
   findAmbiguousSourceVersions,
   listVersionsWithoutUpgrade,
@@ -102,7 +102,8 @@ it.each([
   ['class', classModule, [firstVersion, patch, transform]],
   ['program', programModule, [programRelease, { back: 'exact' } as const, programRelease]]
 ])('refuses the old code of a %s on a newer layout', (_, build, versions) => {
-  const release = (code: string, from: number) => () => assertNotOlderCode(build(code), createLog(...versions), from)
+  const release = (code: string, from: number) => () =>
+    assertNoOldCodeOnNewerState(build(code), createLog(...versions), from)
   expect(release('v1', 3)).toThrow(/^v1.ts is the code of version 1, but the state of version 3 .* add --reads 3/)
   for (const allowed of [release('v1', 2), release('v3', 3), release('new', 3)]) expect(allowed).not.toThrow()
 })
@@ -111,7 +112,7 @@ describe('a transform', () => {
   const release =
     (...versions: VersionSpec[]) =>
     () =>
-      assertTransformInStableChannel(createLog(...versions))
+      assertNoTransformOutsideStableChannel(createLog(...versions))
 
   it('needs the stable channel', () => {
     expect(release(firstVersion, beta(1, transform))).toThrow('can bring a transform: add stable to --channel.')

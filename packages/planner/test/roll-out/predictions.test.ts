@@ -4,9 +4,9 @@ import {
   assertPublishable,
   canPeerSkipVersion,
   describeNeededInstarUpdates,
-  describeStepPlans,
-  findVersionsRelatedToHalt,
-  planStepsPerMember
+  describePredictedMigrationSteps,
+  findVersionsToHaltTogether,
+  predictMigrationStepsPerMember
 } from '../../src/roll-out/predictions.js'
 import {
   beta,
@@ -114,7 +114,7 @@ describe('the plan of the steps', () => {
     ],
     ['predicts a wait if that release has failed', [withSteps('1-a'), tidied], { peers: [failedAt(2)] }, [waits]]
   ])('%s', (_, later, situation, hints) => {
-    expect(describeStepPlans(createLog(programRelease, ...later), createStatus(situation))).toEqual(
+    expect(describePredictedMigrationSteps(createLog(programRelease, ...later), createStatus(situation))).toEqual(
       hints.map(containing)
     )
   })
@@ -125,7 +125,9 @@ describe('the plan of the steps', () => {
     ['of an unknown class', [withSteps('1-a')], peerAt(1, { class: 'Bank' })],
     ['without an upgrade', [programRelease, { supersedes: [2], withoutUpgradeFrom: [2] }, withSteps('1-a')], peerAt(2)]
   ])('leaves out a member %s', (_, later, peer) => {
-    expect(planStepsPerMember(createLog(programRelease, ...later), createStatus({ peers: [peer] }))).toEqual([])
+    expect(
+      predictMigrationStepsPerMember(createLog(programRelease, ...later), createStatus({ peers: [peer] }))
+    ).toEqual([])
   })
 })
 
@@ -140,7 +142,7 @@ describe('the halt of a beta', () => {
     ['no superseded promotion', [stable(1, { supersedes: [3] })], {}, []]
   ])('concerns %s', (_, later, situation, promotions) => {
     const versions = [programRelease, beta(1, withSteps('1-a')), stable(1, { ...promotion, includes: [2] }), ...later]
-    expect(findVersionsRelatedToHalt(2, createPlannerContext(versions, situation))).toEqual({ promotions, others: [] })
+    expect(findVersionsToHaltTogether(2, createPlannerContext(versions, situation))).toEqual({ promotions, others: [] })
   })
 
   it('names the other releases that have one of its new steps', () => {
@@ -150,7 +152,7 @@ describe('the halt of a beta', () => {
       beta(2, withSteps('1-a', '2-b')),
       stable(2, withSteps('1-a', '2-b', '3-c'))
     ]
-    expect(findVersionsRelatedToHalt(3, createPlannerContext(versions))).toEqual({
+    expect(findVersionsToHaltTogether(3, createPlannerContext(versions))).toEqual({
       promotions: [],
       others: [{ version: 4, steps: ['2-b'] }]
     })

@@ -1,4 +1,4 @@
-import { InstarError, updateDowntimeMsMax } from '@instar/core'
+import { InstarError, instarUpdateDowntimeMsMax } from '@instar/core'
 import type { NeighbourStatus } from '@instar/node/control'
 import { describe, expect, it } from 'vitest'
 import {
@@ -230,8 +230,8 @@ describe('an update of Instar', () => {
   })
 
   it('stops when a peer has not come back from its restart', () => {
-    expect(find([update()], [silentFor(updateDowntimeMsMax - 1)])).toBeUndefined()
-    expect(find([update()], [silentFor(updateDowntimeMsMax)])).toMatchObject({
+    expect(find([update()], [silentFor(instarUpdateDowntimeMsMax - 1)])).toBeUndefined()
+    expect(find([update()], [silentFor(instarUpdateDowntimeMsMax)])).toMatchObject({
       error: containing('Peer …ada has gone silent during the update'),
       next: containing('Start the peer again'),
       patience: 0,
@@ -241,8 +241,8 @@ describe('an update of Instar', () => {
 
   it.each([
     ['trouble of the service', crashing],
-    ['a peer that was silent before', silentFor(updateDowntimeMsMax, waiting())],
-    ['a peer that has gone silent in another trial', silentFor(updateDowntimeMsMax, onTrial(3))]
+    ['a peer that was silent before', silentFor(instarUpdateDowntimeMsMax, waiting())],
+    ['a peer that has gone silent in another trial', silentFor(instarUpdateDowntimeMsMax, onTrial(3))]
   ])('ignores %s', (_, peer) => {
     expect(find([update()], [peer])).toBeUndefined()
   })

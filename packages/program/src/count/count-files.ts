@@ -5,8 +5,8 @@
 import { lstatSync, readdirSync } from 'node:fs'
 import type { DatabaseSync } from 'node:sqlite'
 import { isTransientDataName } from '@instar/core'
-import type { CounterLine } from './counter-output.js'
-import { classifyDatabaseTree, countNonDatabaseFiles, isGitRepository, isSqliteFile } from './database-files.js'
+import type { CounterOutputLine } from './counter-output.js'
+import { classifyDatabaseFolder, countNonDatabaseFiles, isGitRepository, isSqliteFile } from './database-files.js'
 import { countSqliteCells, countSqliteRows, withSqliteDatabase } from './sqlite-tables.js'
 
 /** The input of the counter process. Each entry has a name for the inventory, and a path in the sandbox. */
@@ -25,7 +25,7 @@ interface Entry {
   readonly path: Buffer
 }
 
-type Report = (line: CounterLine) => void
+type Report = (line: CounterOutputLine) => void
 
 const largeTableRows = 100_000
 
@@ -59,7 +59,7 @@ function searchFolders({ folders, searchMs, foldersMax }: CounterRequest, report
   const [queue, databases, unfinished] = [folders.map(toEntry), new Array<Entry>(), new Set<string>()]
   const search = ({ name, path }: Entry): 'done' | 'late' => {
     const names = readdirSync(path, 'latin1')
-    const tree = classifyDatabaseTree(names)
+    const tree = classifyDatabaseFolder(names)
     // Report the folder as a gap, which excludes it from the counts both before and after the migration. Excluding it from both is
     // necessary, because the data of an older release may lack the files that identify this database.
     if (tree === 'unsupported') report({ kind: tree, name })

@@ -10,7 +10,7 @@ import {
   type DataLoss,
   type ProgramPlan
 } from '@instar/core'
-import { isInsideFolder, measureTreeBytes } from '@instar/disk'
+import { isInsideFolder, measureFolderBytesWithinBudget } from '@instar/disk'
 import { dataFolderOf } from '../files/binding.js'
 import { computeRootVolumeName } from '../files/roots.js'
 import type { ProgramEnvironment } from '../launch/environment.js'
@@ -23,7 +23,7 @@ import { findRootDatabases } from './root-databases.js'
  * Describes an upgrade for the count, the part of a rehearsal that counts rows and files in a copy of the data. `volumes` are the volumes
  * of the live program.
  */
-export interface CountedUpgrade extends Pick<
+export interface UpgradeCountContext extends Pick<
   ProgramEnvironment,
   'stateDirectory' | 'overlays' | 'volumes' | 'folderOf'
 > {
@@ -35,7 +35,7 @@ export interface CountedUpgrade extends Pick<
  * Lists the folders to count before or after the migration. A volume of which the rehearsal has no copy is returned as a gap (data that
  * cannot be counted).
  */
-export async function listCountedParts(upgrade: CountedUpgrade, moment: 'before' | 'after') {
+export async function listFoldersToCount(upgrade: UpgradeCountContext, moment: 'before' | 'after') {
   const { old, next, stateDirectory, volumes, overlays } = upgrade
   const [parts, gaps] = [new Array<CountedFolder>(), new Array<InventoryGap>()]
   for (const name of new Set((moment === 'before' ? [old, next] : [next]).flatMap(listVisibleVolumes))) {
@@ -56,9 +56,11 @@ export async function listCountedParts(upgrade: CountedUpgrade, moment: 'before'
  * Whether a folder holds enough data for a rehearsal's count to detect a loss. The folder needs at least three files, or the size of one
  * SQLite page.
  */
-export async function isLargeEnoughForLoss({ folder, overlay, only }: CountedFolder): Promise<boolean> {
+export async function isLargeEnoughToDetectLoss({ folder, overlay, only }: CountedFolder): Promise<boolean> {
   return (
-    overlay !== undefined || only !== undefined || ((await measureTreeBytes(folder, { left: 2 })) ?? Infinity) >= 512
+    overlay !== undefined ||
+    only !== undefined ||
+    ((await measureFolderBytesWithinBudget(folder, { left: 2 })) ?? Infinity) >= 512
   )
 }
 
@@ -66,7 +68,9 @@ export async function isLargeEnoughForLoss({ folder, overlay, only }: CountedFol
  * Finds the databases that lie in the old release's root file systems, and that the new release cannot see because of a new image or a new
  * mount. A migration step may move these databases, so call this function after the migration.
  */
-export async function findAbandonedDatabases(upgrade: CountedUpgrade): Promise<Pick<DataCount, 'losses' | 'gaps'>> {
+export async function findAbandonedDatabases(
+  upgrade: UpgradeCountContext
+): Promise<Pick<DataCount, 'losses' | 'gaps'>> {
   const [losses, gaps] = [new Array<DataLoss>(), new Array<string>()]
   for (const { name, root, databases } of await listRootsWithDatabases(upgrade, upgrade.old)) {
     if (databases === undefined) gaps.push(`${name} was not counted, because its files cannot be read`)
@@ -92,7 +96,7 @@ function listVisibleVolumes(program: ProgramPlan): string[] {
  * Lists the root file systems of a program, each with the databases that the program can see there. `databases` is undefined if the search
  * has failed.
  */
-async function listRootsWithDatabases({ volumes, folderOf }: CountedUpgrade, program: ProgramPlan) {
+async function listRootsWithDatabases({ volumes, folderOf }: UpgradeCountContext, program: ProgramPlan) {
   const roots = []
   const seen = new Set<string>()
   for (const process of listProgramProcesses(program)) {

@@ -19,7 +19,7 @@ const lineSchema = z.discriminatedUnion('kind', [
 ])
 
 /** One result of the counter process. The `searched` line comes after the last folder, and lists the databases that were found. */
-export type CounterLine = z.infer<typeof lineSchema>
+export type CounterOutputLine = z.infer<typeof lineSchema>
 
 const gapCauses = {
   unreadable: 'the folder cannot be read',
@@ -34,7 +34,7 @@ export function toPrintableName(text: string): string {
 }
 
 /** Parses one line of the counter's output. Returns undefined for an invalid line, such as the truncated last line of a killed counter. */
-export function parseCounterLine(text: string): CounterLine | undefined {
+export function parseCounterOutputLine(text: string): CounterOutputLine | undefined {
   try {
     return lineSchema.parse(JSON.parse(text))
   } catch {
@@ -47,7 +47,11 @@ export function parseCounterLine(text: string): CounterLine | undefined {
  * @param parts the names of all folders and files that the counter was asked to count
  * @param failure why the counter has exited early
  */
-export function toInventory(lines: readonly CounterLine[], parts: readonly string[], failure?: string): DataInventory {
+export function toDataInventory(
+  lines: readonly CounterOutputLine[],
+  parts: readonly string[],
+  failure?: string
+): DataInventory {
   const [folders, gaps] = [new Map<string, number>(), new Array<InventoryGap>()]
   const rows = new Map<string, ReadonlyArray<Omit<TableInventory, 'columns'>>>()
   const cells = new Map<string, readonly ColumnInventory[]>()

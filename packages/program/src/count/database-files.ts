@@ -37,7 +37,7 @@ const coveredSystems = ['PostgreSQL', 'MariaDB', 'MySQL', 'Bleve']
  * Classifies a folder by its entries. Returns `covered` for a database that needs no file count, and `unsupported` for a database that
  * cannot be counted and is reported as a gap. Returns undefined for an ordinary folder.
  */
-export function classifyDatabaseTree(names: readonly string[]): 'covered' | 'unsupported' | undefined {
+export function classifyDatabaseFolder(names: readonly string[]): 'covered' | 'unsupported' | undefined {
   const found = Object.entries(databaseTreeMarkers).find(([, markers]) => markers.every(each => names.includes(each)))
   return found && (coveredSystems.includes(found[0]) ? 'covered' : 'unsupported')
 }

@@ -7,7 +7,7 @@ import { formatDuration, invariant, messageOf, stripFullStop } from '@instar/cor
 import { fileHelper } from '@instar/disk'
 import {
   describeProcessExit,
-  type RootLayers,
+  type OverlayLayers,
   type RunningCommand,
   type SandboxAccess,
   type SharedNamespaces
@@ -16,7 +16,7 @@ import { enableFileHelper } from '../helper/file-helper.js'
 import type { ProgramJob } from '../launch/environment.js'
 import { awaitCommandExit } from '../launch/job.js'
 import type { CounterRequest } from './count-files.js'
-import { parseCounterLine, toInventory, type CounterLine } from './counter-output.js'
+import { parseCounterOutputLine, toDataInventory, type CounterOutputLine } from './counter-output.js'
 import type { DataInventory } from './inventory.js'
 
 /** One copied folder whose files a rehearsal counts: the data folder, a volume, or an image's root. */
@@ -25,7 +25,7 @@ export interface CountedFolder {
   readonly name: string
   readonly folder: string
   /** The overlay's layers. Set if `folder` contains only the changes relative to a snapshot. */
-  readonly overlay?: RootLayers | undefined
+  readonly overlay?: OverlayLayers | undefined
   /** If set, only these SQLite files are counted. Each path begins with a slash. */
   readonly only?: readonly string[]
 }
@@ -47,8 +47,8 @@ export async function takeFileInventory(
   parts: readonly CountedFolder[],
   limitMs = countMsMax
 ): Promise<DataInventory> {
-  if (parts.length === 0) return toInventory([], [])
-  const [lines, late] = [new Array<CounterLine>(), AbortSignal.timeout(limitMs)]
+  if (parts.length === 0) return toDataInventory([], [])
+  const [lines, late] = [new Array<CounterOutputLine>(), AbortSignal.timeout(limitMs)]
   let namespaces: SharedNamespaces | undefined
   let failure: string | undefined
   try {
@@ -72,7 +72,7 @@ export async function takeFileInventory(
     await namespaces?.close()
   }
   const names = parts.map(each => each.name)
-  return toInventory(lines, names, failure)
+  return toDataInventory(lines, names, failure)
 }
 
 /**
@@ -119,7 +119,11 @@ function toPartPath(index: number): string {
  * Sends the request to the counter, and adds its results to `lines` until the output ends. Never rejects, because the exit code reports any
  * failure.
  */
-function sendRequestAndCollect(counter: RunningCommand, request: CounterRequest, lines: CounterLine[]): Promise<void> {
+function sendRequestAndCollect(
+  counter: RunningCommand,
+  request: CounterRequest,
+  lines: CounterOutputLine[]
+): Promise<void> {
   const { stdin, stdout, stderr } = counter.streams
   invariant(stdin !== null && stdout !== null && stderr !== null, 'an exec has all three streams')
   const ignore = (): void => undefined
@@ -134,7 +138,7 @@ function sendRequestAndCollect(counter: RunningCommand, request: CounterRequest,
   })
   const reader = createInterface(stdout).on('error', ignore)
   reader.on('line', text => {
-    const line = parseCounterLine(text)
+    const line = parseCounterOutputLine(text)
     if (line !== undefined) lines.push(line)
   })
   return new Promise(resolve => stdout.once('close', () => resolve()))

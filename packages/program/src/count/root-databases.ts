@@ -6,7 +6,7 @@ import { createReadStream, lstatSync } from 'node:fs'
 import { isTransientDataName } from '@instar/core'
 import { fileHelper } from '@instar/disk'
 import { resolvePathInRoot } from '@instar/sandbox'
-import { listFilesWrittenToRoot } from '../files/roots.js'
+import { listFilesWrittenToRootVolume } from '../files/roots.js'
 import { isSqliteFile } from './database-files.js'
 
 /** A database file in a container's root file system, identified by its path there. */
@@ -35,7 +35,7 @@ const systemDatabasePaths = [
 /** Lists the databases in a copy of a container's root file system that differ from the image's files. No program may be running on that copy. */
 export async function findRootDatabases(root: string, findImage: () => Promise<string>): Promise<RootDatabase[]> {
   if (fileHelper) return fileHelper.call('findRootDatabases', root, findImage)
-  const [files, found] = [await listFilesWrittenToRoot(root), new Array<RootDatabase>()]
+  const [files, found] = [await listFilesWrittenToRootVolume(root), new Array<RootDatabase>()]
   let image: string | undefined
   for (const { path, bytes } of files) {
     if (isTransientDataName(path) || systemDatabasePaths.some(each => each.test(path))) continue

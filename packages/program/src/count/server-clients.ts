@@ -6,7 +6,7 @@ import { dirname } from 'node:path'
 import type { ServerProcess } from '@instar/sandbox'
 
 /** The exit codes of the login script when it could not log in. The database clients themselves use lower codes. */
-export const clientExitCodes = { noClient: 70, noLogin: 71, starting: 72 } as const
+export const loginScriptExitCodes = { noClient: 70, noLogin: 71, starting: 72 } as const
 
 /** The options with which psql prints only the values, and stops at an error. */
 export const psqlOptions = [
@@ -59,7 +59,7 @@ setting() {
 
 /** The login script for PostgreSQL. It tries the superuser first, who can read all tables. */
 const postgresqlScript = `${preamble}
-command -v psql > /dev/null || exit ${clientExitCodes.noClient}
+command -v psql > /dev/null || exit ${loginScriptExitCodes.noClient}
 admin=$(setting POSTGRESQL_POSTGRES_PASSWORD POSTGRES_POSTGRES_PASSWORD POSTGRESQL_ADMIN_PASSWORD)
 user=$(setting POSTGRES_USER POSTGRES_USERNAME POSTGRESQL_USERNAME POSTGRESQL_USER PGUSER)
 password=$(setting POSTGRES_PASSWORD POSTGRESQL_PASSWORD PGPASSWORD)
@@ -72,17 +72,17 @@ login() {
 for address; do
   export PGHOST="\${address%:*}" PGPORT="\${address##*:}" PGCONNECT_TIMEOUT=10
   pg_isready --quiet --username="\${user:-postgres}" --dbname="$database"
-  [ $? != 1 ] || exit ${clientExitCodes.starting}
+  [ $? != 1 ] || exit ${loginScriptExitCodes.starting}
   [ -z "$admin" ] || login postgres "$admin"
   [ -z "$user" ] || login "$user" "$password"
   login postgres "$password"
   login "" "$password"
 done
-exit ${clientExitCodes.noLogin}`
+exit ${loginScriptExitCodes.noLogin}`
 
 /** The login script for MariaDB and MySQL. It tries root first, because other users see only their own databases. */
 const mariadbScript = `${preamble}
-client=$(command -v mariadb || command -v mysql) || exit ${clientExitCodes.noClient}
+client=$(command -v mariadb || command -v mysql) || exit ${loginScriptExitCodes.noClient}
 admin=$(setting MARIADB_ROOT_USER MYSQL_ROOT_USER)
 admin_password=$(setting MARIADB_ROOT_PASSWORD MYSQL_ROOT_PASSWORD)
 user=$(setting MARIADB_USER MYSQL_USER)
@@ -99,4 +99,4 @@ for address; do
   login "\${admin:-root}" ""
   [ -z "$user" ] || login "$user" "$password"
 done
-exit ${clientExitCodes.noLogin}`
+exit ${loginScriptExitCodes.noLogin}`

@@ -18,7 +18,7 @@ import type { DatabaseInventory, DataInventory, InventoryGap } from './inventory
 import {
   buildMariadbClientCommand,
   buildPostgresqlClientCommand,
-  clientExitCodes,
+  loginScriptExitCodes,
   psqlOptions
 } from './server-clients.js'
 import {
@@ -34,7 +34,7 @@ import { mariadbDialect, postgresqlDialect, type SqlDialect } from './sql-dialec
 export interface ServerInventory extends Pick<DataInventory, 'databases' | 'gaps'> {
   /**
    * The names of the processes that had crashed. This count cannot tell whether they were database servers. The peer counts both before and
-   * after the migration, and only the other count shows that; see `listCrashGaps`.
+   * after the migration, and only the other count shows that; see `listGapsForCrashedServers`.
    */
   readonly crashed?: readonly string[]
 }
@@ -113,7 +113,7 @@ export async function takeServerInventory(
  * Returns a gap (uncounted data) for each database that the inventory `other` lists, but whose server had crashed during this count. A
  * crashed process that was no database server causes no gap, because a gap could hide a data loss.
  */
-export function listCrashGaps({ crashed = [] }: ServerInventory, other: ServerInventory): InventoryGap[] {
+export function listGapsForCrashedServers({ crashed = [] }: ServerInventory, other: ServerInventory): InventoryGap[] {
   return other.databases
     .filter(({ name }) => crashed.some(process => name.startsWith(`${process}/`)))
     .map(({ name }) => ({ name, cause: gapCauses.crashed }))
@@ -260,8 +260,8 @@ async function runStatements(access: DatabaseServerAccess, statements: string, d
   try {
     const [{ code }] = await Promise.all([awaitCommandExit(client, signal), collect()])
     if (code === 0) return Buffer.concat(chunks).toString()
-    const reasons = Object.keys(clientExitCodes) as Array<keyof typeof clientExitCodes>
-    throw new NotCountedError(reasons.find(each => clientExitCodes[each] === code) ?? 'failed')
+    const reasons = Object.keys(loginScriptExitCodes) as Array<keyof typeof loginScriptExitCodes>
+    throw new NotCountedError(reasons.find(each => loginScriptExitCodes[each] === code) ?? 'failed')
   } finally {
     await client.kill()
     for (const stream of [stdin, stdout, stderr]) stream?.destroy()

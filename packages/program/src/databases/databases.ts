@@ -28,8 +28,8 @@ import {
 import { removeDirectory, replaceFileAtomically, syncPath } from '@instar/disk'
 import { createRedactor, describeProcessExit, type RunningCommand } from '@instar/sandbox'
 import { toStateDatabaseError } from '@instar/simulator-runtime/host'
-import { findStateFolder, partListPathOf, snapshotPathOf } from '../files/directories.js'
-import { inheritedEnvironment, selectDeclaredConfig } from '../launch/command-line.js'
+import { findStateFolder, snapshotPathOf, statePartListPathOf } from '../files/directories.js'
+import { getInheritedEnvironment, selectDeclaredConfig } from '../launch/command-line.js'
 import type { ProgramJob } from '../launch/environment.js'
 import { awaitCommandExit, flushChangedFiles, mentionsFullDisk } from '../launch/job.js'
 import { launchProgramCommand } from '../launch/launch.js'
@@ -59,7 +59,7 @@ interface DatabaseContents {
 }
 
 /** A database that only this peer's program uses. */
-export interface OwnDatabase {
+export interface UnsharedDatabase {
   readonly name: string
   readonly address: string
   readonly tools: DatabaseTools
@@ -112,7 +112,7 @@ export class ProgramDatabases {
     if (last === undefined) return
     await this.#saveForSwitch(last)
     if (!isRollback) return this.#shareWithOlderStates(space, before?.program)
-    for (const { name } of this.#listOwnDatabases(last))
+    for (const { name } of this.#listUnsharedDatabases(last))
       await this.#setAside(join(this.#savedFolderOf(space), name), last.version)
   }
 
@@ -136,7 +136,7 @@ export class ProgramDatabases {
 
   /** Checks that each database user has the permissions for a restore. It changes nothing. */
   async assertPermitted(): Promise<void> {
-    for (const { name, tools } of this.#listOwnDatabases(await this.#read()))
+    for (const { name, tools } of this.#listUnsharedDatabases(await this.#read()))
       await this.#wrapErrors(describeRestoreProblem(name), () => tools.assertPermitted?.(), sharedBindingAdvice)
   }
 
@@ -144,11 +144,11 @@ export class ProgramDatabases {
    * Dumps each database, passes the temporary dump to `use`, and returns how many milliseconds the dumps took. It changes nothing, and runs
    * no command of the new version.
    */
-  async measureSaveMs(use: (database: OwnDatabase, dump: string) => Promise<void>): Promise<number> {
+  async measureSaveMs(use: (database: UnsharedDatabase, dump: string) => Promise<void>): Promise<number> {
     let savingMs = 0
     const builtIn = listDatabaseVolumes(this.#job.program).filter(([, { kind }]) => kind === 'postgresql')
     const program = { ...this.#job.program, volumes: Object.fromEntries(builtIn) }
-    for (const database of this.#listOwnDatabases(await this.#read(), { ...this.#job, program })) {
+    for (const database of this.#listUnsharedDatabases(await this.#read(), { ...this.#job, program })) {
       const save = async (file: string): Promise<void> => {
         const begunMs = performance.now()
         await this.#saveTo(file, database.tools)
@@ -172,9 +172,9 @@ export class ProgramDatabases {
           ignoreMissingFile
         )
     }
-    await this.#save(this.#listOwnDatabases(last), copy.#savedFolderOf(last.space))
+    await this.#save(this.#listUnsharedDatabases(last), copy.#savedFolderOf(last.space))
     await copy.#write({ ...last, phase: 'restoring' })
-    return this.#listOwnDatabases(last).map(each => each.name)
+    return this.#listUnsharedDatabases(last).map(each => each.name)
   }
 
   /** Deletes the database dumps of each state that has been deleted, which means that both its files and its list of parts are gone. */
@@ -183,13 +183,13 @@ export class ProgramDatabases {
     for (const space of await listFolderNames(join(this.#folder, 'saved')))
       if (
         (await findStateFolder(stateDirectory, space)) === undefined &&
-        !existsSync(partListPathOf(stateDirectory, space))
+        !existsSync(statePartListPathOf(stateDirectory, space))
       )
         await removeDirectory(this.#savedFolderOf(space))
   }
 
   async #saveForSwitch(last: DatabaseContents): Promise<void> {
-    await this.#save(this.#listOwnDatabases(last), this.#savedFolderOf(last.space), ({ name, tools }, file) =>
+    await this.#save(this.#listUnsharedDatabases(last), this.#savedFolderOf(last.space), ({ name, tools }, file) =>
       this.#wrapErrors(describeRestoreProblem(name), () => tools.assertRestorable?.(file), sharedBindingAdvice)
     )
     await this.#write({ ...last, phase: 'saved' })
@@ -201,7 +201,7 @@ export class ProgramDatabases {
     // After an interrupted restore, fall back to the last state's dump for each database of which the wanted state has no dump. The
     // interrupted restore may have emptied that database.
     const sources = last.phase === 'restoring' ? [saved, left] : [saved]
-    const due = this.#listOwnDatabases(last).flatMap(database => {
+    const due = this.#listUnsharedDatabases(last).flatMap(database => {
       const source = sources.map(each => join(each, database.name)).find(each => existsSync(each))
       return source === undefined ? [] : { ...database, source }
     })
@@ -210,7 +210,7 @@ export class ProgramDatabases {
         await this.#protectUnknownRows(database)
     const found = await this.#disconnect(due)
     if (last.phase !== 'restoring') {
-      await this.#save(this.#listOwnDatabases(last), left)
+      await this.#save(this.#listUnsharedDatabases(last), left)
       // Set the dump aside first, because the author's restore command can fail after it has dropped the rows.
       for (const { name, tools } of due)
         if (tools.fingerprint === undefined) await this.#setAside(join(left, name), last.version)
@@ -231,7 +231,7 @@ export class ProgramDatabases {
   }
 
   /** Terminates leftover sessions, and returns the fingerprint of each database by its address. */
-  async #disconnect(databases: readonly OwnDatabase[]): Promise<Record<string, string | undefined>> {
+  async #disconnect(databases: readonly UnsharedDatabase[]): Promise<Record<string, string | undefined>> {
     const found: Record<string, string | undefined> = {}
     for (const { name, address, tools } of databases)
       await this.#withFile(name, file =>
@@ -243,7 +243,7 @@ export class ProgramDatabases {
     return found
   }
 
-  #restoreFrom(source: string, { name, tools }: OwnDatabase): Promise<void> {
+  #restoreFrom(source: string, { name, tools }: UnsharedDatabase): Promise<void> {
     const advice = `; remove the cause or, if the program stays down, restore ${source} into a new database by hand, and bind that as shared`
     const detail = { restoreFailed: tools.fingerprint !== undefined }
     return this.#withFile(name, async file => {
@@ -258,7 +258,7 @@ export class ProgramDatabases {
    * original peer's database. The built-in tools check that the database is empty. Other tools cannot check that, so the peer dumps the
    * rows and sets them aside.
    */
-  async #protectUnknownRows({ name, tools }: OwnDatabase): Promise<void> {
+  async #protectUnknownRows({ name, tools }: UnsharedDatabase): Promise<void> {
     const what = `The saved rows need an empty database, so set database.${name} to one with \`instar service config\``
     if (tools.assertEmpty !== undefined) return this.#wrapErrors(what, () => tools.assertEmpty?.())
     await this.#withFile(name, async file => {
@@ -268,9 +268,9 @@ export class ProgramDatabases {
   }
 
   async #save(
-    databases: readonly OwnDatabase[],
+    databases: readonly UnsharedDatabase[],
     folder: string,
-    check?: (database: OwnDatabase, file: string) => Promise<void>
+    check?: (database: UnsharedDatabase, file: string) => Promise<void>
   ): Promise<void> {
     await mkdir(folder, { recursive: true, mode: 0o700 })
     for (const database of databases)
@@ -310,10 +310,10 @@ export class ProgramDatabases {
    * Lists the unshared databases of both the job's version and the last version. Both are needed so that a release that adds a database can
    * be rolled back.
    */
-  #listOwnDatabases(last: DatabaseContents | undefined, job = this.#job): OwnDatabase[] {
+  #listUnsharedDatabases(last: DatabaseContents | undefined, job = this.#job): UnsharedDatabase[] {
     const { version, program } = last ?? job
     const all = [{ ...job, version, program, config: selectDeclaredConfig(program, job.values) }, job].flatMap(
-      listOwnDatabases
+      listUnsharedDatabases
     )
     return [...new Map(all.map(each => [each.name, each])).values()]
   }
@@ -373,7 +373,7 @@ export async function runAfterRestoreCommand(job: ProgramJob): Promise<void> {
   throw new InstarError(mentionsFullDisk(exit) ? 'DiskFull' : 'HostFailed', message, { detail: { how } })
 }
 
-function listOwnDatabases(job: ProgramJob): OwnDatabase[] {
+function listUnsharedDatabases(job: ProgramJob): UnsharedDatabase[] {
   const { launcher, values, version, signal } = job
   const succeed = async (command: RunningCommand): Promise<void> =>
     assertDatabaseCommandSucceeded(await awaitCommandExit(command, signal))
@@ -386,7 +386,7 @@ function listOwnDatabases(job: ProgramJob): OwnDatabase[] {
         succeed(await launchProgramCommand(job, args, { source: 'migration', file }))
       return { name, address, tools: { save: run(volume.save), restore: run(volume.restore) } }
     }
-    const env = { ...inheritedEnvironment(), PGPASSWORD: password, PGCONNECT_TIMEOUT: '10' }
+    const env = { ...getInheritedEnvironment(), PGPASSWORD: password, PGCONNECT_TIMEOUT: '10' }
     const common = { env, cwd: '/', version, source: 'migration', redact: createRedactor(values) } as const
     const tools = createPostgresqlTools(address, async (argv, file) =>
       succeed(await launcher.start({ ...common, argv, reach: { write: file === undefined ? [] : [dirname(file)] } }))

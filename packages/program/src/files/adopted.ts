@@ -6,12 +6,12 @@ import { lstat, mkdir, readdir, readlink, realpath, stat } from 'node:fs/promise
 import { dirname, isAbsolute, join, relative, resolve } from 'node:path'
 import { InstarError, messageOf, type HostPlan } from '@instar/core'
 import { fileHelper, isInsideFolder, removeDirectory, syncPath } from '@instar/disk'
-import { describeContainerUsingFolder } from '@instar/sandbox'
+import { findContainerMountConflict } from '@instar/sandbox'
 import { readStateMeta } from '@instar/simulator-runtime/host'
 import { describeUnrestorableEntry } from './attributes.js'
 import { DirectoryCopy } from './copy-directory.js'
-import { findOccupant, isServiceEntry, setOccupant } from './directories.js'
-import { findFolderClaim, removeStamps, writeClaim } from './stamp.js'
+import { findDataFolderOccupant, isServiceEntry, setDataFolderOccupant } from './directories.js'
+import { findFolderClaim, removeStamps, writeFolderClaim } from './stamp.js'
 import { bindDataFolder, bindingFileOf, findFolderBinding } from './binding.js'
 
 const adoptedPrefix = 'adopted.'
@@ -44,7 +44,7 @@ export async function adoptDirectory(
     const before = await listFiles(root, how.copies, how.volumes)
     await (how.copies ? assertNoEmbeddedPaths([...before.keys()], [source, root]) : claimFolder(root, state))
     const data = join(state, 'data')
-    await setOccupant(state, { phase: 'at', space: unfinishedAdoption })
+    await setDataFolderOccupant(state, { phase: 'at', space: unfinishedAdoption })
     for (const path of [data, bindingFileOf(state)]) await removeDirectory(path)
     await removeStamps(state)
     await (how.copies ? mkdir(data, 0o700) : bindDataFolder(state, root))
@@ -53,7 +53,7 @@ export async function adoptDirectory(
     if ([...before].join() !== [...(await listFiles(root, how.copies, how.volumes))].join())
       throw new Error('its files are changing, so stop the service first')
     await syncPath(state)
-    await setOccupant(state, { phase: 'at', space: `${adoptedPrefix}${how.version}` })
+    await setDataFolderOccupant(state, { phase: 'at', space: `${adoptedPrefix}${how.version}` })
   } catch (cause) {
     throw new InstarError('BadInput', `The folder ${source} cannot be adopted: ${messageOf(cause)}.`, { cause })
   }
@@ -64,7 +64,7 @@ export async function adoptDirectory(
  * @throws InstarError HostFailed if the adoption was interrupted, or the data has another version than the plan
  */
 export function findAdoptedState(stateDirectory: string, plan: HostPlan): string | undefined {
-  const space = findOccupant(stateDirectory)?.space ?? ''
+  const space = findDataFolderOccupant(stateDirectory)?.space ?? ''
   if (space !== unfinishedAdoption && !space.startsWith(adoptedPrefix)) return undefined
   const { version } = plan.object
   if (space === `${adoptedPrefix}${version}`) return space
@@ -80,12 +80,12 @@ export async function claimFolder(root: string, stateDirectory: string): Promise
   const other = findFolderClaim(root)?.owner
   if (other !== undefined && other !== stateDirectory && findFolderBinding(other)?.folder === root)
     throw new Error(`the peer with the state ${other} uses it, so name another folder or add --copy`)
-  await writeClaim(root, stateDirectory, 0)
+  await writeFolderClaim(root, stateDirectory, 0)
 }
 
 /** Refuses a folder that a container has mounted (R27), or in which a process has a file open. */
 export async function assertFolderUnused(root: string, containers: 'all' | 'writers' = 'all'): Promise<void> {
-  const use = describeContainerUsingFolder(root, containers)
+  const use = findContainerMountConflict(root, containers)
   if (use !== undefined) throw new Error(use)
   await assertNoOpenFiles(root)
 }

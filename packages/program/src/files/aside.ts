@@ -7,7 +7,7 @@ import { dirname } from 'node:path'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { formatSize, InstarError, invariant } from '@instar/core'
 import { fileHelper, measureFreeDiskBytes, symlinkSafeFs } from '@instar/disk'
-import { listSetAsideData, prepareSetAsidePath } from '@instar/simulator-runtime/host'
+import { listSetAsideData, prepareStateExportPath } from '@instar/simulator-runtime/host'
 import { dataFolderOf, snapshotStoreOf } from './binding.js'
 import { hasSameFiles } from './compare-folders.js'
 import { findStateFolder, snapshotPathOf } from './directories.js'
@@ -18,7 +18,7 @@ export async function setFilesAside(directory: string, space: string, version: n
   const files = await findStateFolder(directory, space)
   if (files === undefined) return undefined
   invariant(files !== dataFolderOf(directory), 'the state in the data folder is in use')
-  const path = await prepareSetAsidePath(snapshotStoreOf(directory), space, version)
+  const path = await prepareStateExportPath(snapshotStoreOf(directory), space, version)
   await symlinkSafeFs.rename(files, path)
   await symlinkSafeFs.sync(dirname(path))
   return path
@@ -53,7 +53,7 @@ export async function setFilesAsideDeduplicated(
  * @param due the states of earlier attempts that are not set aside yet
  * @throws InstarError DiskFull
  */
-export async function assertSpaceToSetAsideAgain(
+export async function assertDiskSpaceForUpgradeRetry(
   directories: readonly string[],
   version: number,
   due: readonly string[]

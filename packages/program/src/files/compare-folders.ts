@@ -9,8 +9,8 @@ import { latin1PathToBuffer, scanDirectoryOnce, toLatin1Path, type ScannedEntry 
 const chunkBytes = 512 * 1024
 
 /** Counts the paths at which two folders differ. No process may change them meanwhile. */
-export async function countDifferences(one: string, other: string, signal: AbortSignal): Promise<number> {
-  if (fileHelper) return fileHelper.call('countDifferences', one, other, signal)
+export async function countFolderDifferences(one: string, other: string, signal: AbortSignal): Promise<number> {
+  if (fileHelper) return fileHelper.call('countFolderDifferences', one, other, signal)
   let count = 0
   const [a, b] = [await listPathKinds(one), await listPathKinds(other)]
   for (const path of new Set([...a.keys(), ...b.keys()])) {

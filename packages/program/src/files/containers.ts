@@ -14,9 +14,9 @@ import { resolveImageUser } from '@instar/sandbox'
 import pLimit from 'p-limit'
 import { enableFileHelper } from '../helper/file-helper.js'
 import { moveSnapshotsToPeerDisk } from './data-folder.js'
-import { createNonRootLayer, populateVolumeFromImage, resolveVolumeOwnerAndMode } from './image-files.js'
-import { applyOwnersList, chownTree } from './owners.js'
-import { listJobWritableFolders, listMountedVolumes, type VolumesJob } from './mounted-volumes.js'
+import { createLayerForNonRootFiles, populateVolumeFromImage, resolveVolumeOwnerAndMode } from './image-files.js'
+import { chownTree, restoreRecordedFileOwners } from './owners.js'
+import { listFoldersWritableByJob, listMountedVolumes, type ProgramVolumeContext } from './mounted-volumes.js'
 
 /** Gives the files of one peer the owners that its containers expect. */
 export class ContainerFileOwnership {
@@ -44,21 +44,24 @@ export class ContainerFileOwnership {
    * Does the slow preparation for these programs, such as building their image layers. Another program may be running meanwhile.
    * @throws InstarError ProcessNotStarted, DiskFull
    */
-  async prepare(programs: readonly ProgramPlan[], folderOf: VolumesJob['folderOf']): Promise<void> {
+  async prepare(programs: readonly ProgramPlan[], folderOf: ProgramVolumeContext['folderOf']): Promise<void> {
     const { images, owners } = this.#paths
     const processes = programs.filter(hasContainers).flatMap(each => listProgramProcesses(each))
     if (processes.length === 0 && !existsSync(owners)) return
     await enableFileHelper().catch((cause: unknown) => {
       throw new InstarError('ProcessNotStarted', `The data belongs to containers, but ${messageOf(cause)}.`, { cause })
     })
-    await withDiskErrors(images, () => symlinkSafeFs.makeFolder(images).then(() => applyOwnersList(this.#paths)))
+    await withDiskErrors(images, () =>
+      symlinkSafeFs.makeFolder(images).then(() => restoreRecordedFileOwners(this.#paths))
+    )
     for (const { bundle } of processes) await this.ensureOwnedLayer(bundle, await folderOf(bundle))
   }
 
   /** Returns the overlay layer that holds an image's files whose owner is not the user root. Creates the layer if it is missing. */
   async ensureOwnedLayer(bundle: string, image: string): Promise<string> {
     const layer = join(this.#paths.images, bundle)
-    if (!existsSync(layer)) await this.#serialize(() => withDiskErrors(layer, () => createNonRootLayer(image, layer)))
+    if (!existsSync(layer))
+      await this.#serialize(() => withDiskErrors(layer, () => createLayerForNonRootFiles(image, layer)))
     return layer
   }
 
@@ -75,7 +78,7 @@ export class ContainerFileOwnership {
   }
 
   /** Prepares the volumes for the commands of a program. Call it after the upgrade has taken its snapshot, and before any command runs. */
-  async enter(job: VolumesJob): Promise<void> {
+  async enter(job: ProgramVolumeContext): Promise<void> {
     const { program, stateDirectory, volumes, signal } = job
     if (!hasContainers(program)) return this.#returnFilesToPeerUser(job)
     for (const directory of [
@@ -90,7 +93,7 @@ export class ContainerFileOwnership {
    * Changes the owners of volumes that a release without containers has used. Under that release, one user owned all files. The new owner
    * of each volume is the container user who will write to it.
    */
-  async setOwners(job: VolumesJob): Promise<void> {
+  async setOwners(job: ProgramVolumeContext): Promise<void> {
     for (const volume of await listMountedVolumes(job, this.#paths)) {
       const { uid, gid } = resolveImageUser(volume.process, await realpath(volume.image))
       if (!volume.isReadOnly)
@@ -102,11 +105,11 @@ export class ContainerFileOwnership {
    * Makes the peer's user the owner of the files again, because a release without containers cannot use the files of other users. A program
    * that runs as root can use all files anyway.
    */
-  async #returnFilesToPeerUser(job: VolumesJob): Promise<void> {
+  async #returnFilesToPeerUser(job: ProgramVolumeContext): Promise<void> {
     if (!this.mayExist || (fileHelper === undefined && (job.program.image === undefined || process.geteuid?.() !== 0)))
       return
     const mounted = await listMountedVolumes(job, this.#paths)
-    for (const folder of listJobWritableFolders(job).values())
+    for (const folder of listFoldersWritableByJob(job).values())
       if (job.program.image === undefined || mounted.some(each => each.folder === folder && !each.isReadOnly))
         await chownTree(folder, [0, 0])
   }

@@ -9,16 +9,16 @@ import { chmod, link, mkdir, symlink } from 'node:fs/promises'
 import { dirname, resolve } from 'node:path'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { errorCodeOf } from '@instar/core'
-import { computeDiskReserveBytes, fileHelper, maybeSyncFileSystem, symlinkSafeFs, type FileHelper } from '@instar/disk'
+import { computeDiskReserveBytes, fileHelper, symlinkSafeFs, trySyncFileSystem, type FileHelper } from '@instar/disk'
 import { copyFileAttributes, copyFolderPermissions } from './attributes.js'
 import { assertDiskSpaceForCopy, copyFileContents, largeFileBytes } from './copy-file.js'
 import { isWhiteout, makeWhiteout } from './roots.js'
 import {
+  alwaysChangedMark,
   DirectoryScan,
   isEntryReplacedError,
   latin1PathToBuffer,
   toLatin1Path,
-  unsureMark,
   type OpenInodeLookup,
   type ScannedEntry
 } from './scan-directory.js'
@@ -211,7 +211,7 @@ export class DirectoryCopy {
     const paths = [...this.#unsynced].filter(path => path === '/' || /^[df]/.test(this.#marks.get(path) ?? ''))
     // Never sync the whole file system in the last round, because paused callers would then wait for the writes of other programs.
     const isWhole = !this.#isLast && paths.length > singleSyncsMax && (await this.#flushed)
-    if (!isWhole || !(await maybeSyncFileSystem(this.#init.to)))
+    if (!isWhole || !(await trySyncFileSystem(this.#init.to)))
       await this.#runInBatches(paths, fileConcurrency, path => symlinkSafeFs.sync(this.#target(path)))
     this.#unsynced.clear()
   }
@@ -278,7 +278,7 @@ export class DirectoryCopy {
         hardLinks.push(entry)
         continue
       }
-      if (mark === unsureMark || mark !== this.#marks.get(path)) changed.push(entry)
+      if (mark === alwaysChangedMark || mark !== this.#marks.get(path)) changed.push(entry)
       if (mark[0] !== 'd') {
         size.files++
         size.bytes += Math.min(stats.size, stats.blocks * 512)
@@ -374,7 +374,7 @@ export class DirectoryCopy {
    * After a flush, the next `mmap` write updates the change time again.
    */
   async #flush({ path, mark, mayBeOpen }: ScannedEntry): Promise<void> {
-    if (mayBeOpen === true && mark !== unsureMark && !this.#isLast) await symlinkSafeFs.sync(this.#source(path))
+    if (mayBeOpen === true && mark !== alwaysChangedMark && !this.#isLast) await symlinkSafeFs.sync(this.#source(path))
   }
 
   /** Rethrows an error, unless the running service has just deleted or replaced the entry. The next round notices that change. */
@@ -399,7 +399,7 @@ export class DirectoryCopy {
 
   async #flushDisk(earlier: Promise<boolean>): Promise<boolean> {
     this.#flushAtMs = Infinity
-    const isFlushed = await maybeSyncFileSystem(this.#init.to)
+    const isFlushed = await trySyncFileSystem(this.#init.to)
     this.#flushAtMs = performance.now() + flushEveryMs
     return isFlushed && earlier
   }

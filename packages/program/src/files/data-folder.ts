@@ -10,13 +10,19 @@ import { existsSync } from 'node:fs'
 import { lstat, readdir } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import { errorCodeOf, ignoreMissingFile, InstarError, invariant } from '@instar/core'
-import { fileHelper, isInsideFolder, measureFolderBytes, measureTreeBytes, symlinkSafeFs } from '@instar/disk'
+import {
+  fileHelper,
+  isInsideFolder,
+  measureFolderBytes,
+  measureFolderBytesWithinBudget,
+  symlinkSafeFs
+} from '@instar/disk'
 import { copyFolderPermissions } from './attributes.js'
 import { hasSameFiles } from './compare-folders.js'
 import { DirectoryCopy, type DirectoryCopyInit, type DirectoryCopyResult } from './copy-directory.js'
 import {
   createSnapshotDirectory,
-  findOccupant,
+  findDataFolderOccupant,
   findStateFolder,
   isServiceEntry,
   joinPathBytes,
@@ -24,7 +30,7 @@ import {
   listServiceEntries,
   maybeRenameEntry,
   recordMoveComplete,
-  setOccupant,
+  setDataFolderOccupant,
   snapshotPathOf,
   type DataFolderOccupant
 } from './directories.js'
@@ -40,7 +46,7 @@ import { continueSnapshotSwap, discardSnapshotSwap, reserveDiskSpaceForSwap, Sna
 import { CompareThreadPool } from './write-differences.js'
 
 /** A request to bring one state's files into the data folder. `space` is the name of that state. */
-export interface OccupantRequest {
+export interface StateMoveRequest {
   readonly space: string
   /** The states that are still needed. The files now in the data folder are deleted unless their state is one of these. Default: all states. */
   readonly keep?: readonly string[] | undefined
@@ -67,23 +73,23 @@ const prepared = new Map<string, PreparedWork>()
 
 /** Whether all files of a state are in the data folder. */
 export function isStateInDataFolder(stateDirectory: string, space: string): boolean {
-  const occupant = findOccupant(stateDirectory)
+  const occupant = findDataFolderOccupant(stateDirectory)
   return occupant?.phase === 'at' && occupant.space === space
 }
 
 /** Brings a state's files into the data folder. If the state has no files, the folder becomes empty. @throws InstarError StateDamaged */
 export async function moveStateIntoDataFolder(
   stateDirectory: string,
-  occupation: OccupantRequest,
+  occupation: StateMoveRequest,
   signal: AbortSignal
 ): Promise<void> {
   if (fileHelper) return fileHelper.call('moveStateIntoDataFolder', stateDirectory, occupation, signal)
   const { space, keep, failed = [] } = occupation
-  const interrupted = findOccupant(stateDirectory)
+  const interrupted = findDataFolderOccupant(stateDirectory)
   if (interrupted?.phase === 'in' || interrupted?.phase === 'out')
     await moveStateEntries(stateDirectory, interrupted, signal)
   else if (interrupted && interrupted.phase !== 'at') await continueSnapshotSwap(stateDirectory, interrupted, signal)
-  const before = findOccupant(stateDirectory)?.space
+  const before = findDataFolderOccupant(stateDirectory)?.space
   // Delete any snapshot directory of the state that is in the data folder. A crash can leave an outdated one.
   if (before !== undefined) await symlinkSafeFs.remove(snapshotPathOf(stateDirectory, before))
   if (before === space) return
@@ -122,7 +128,7 @@ export async function moveStateIntoDataFolder(
  * Runs steps that each restore one folder, and retries those that failed on a full disk at the end. A later step may delete the files that
  * have filled the disk.
  */
-export async function runStepsRetryingOnFullDisk(steps: ReadonlyArray<() => Promise<void>>): Promise<void> {
+export async function runStepsWithDiskFullRetry(steps: ReadonlyArray<() => Promise<void>>): Promise<void> {
   const failed: Array<() => Promise<void>> = []
   for (const step of steps)
     await step().catch((thrown: unknown) => {
@@ -140,8 +146,9 @@ export async function prepareSnapshotRestore(
   openFiles?: DirectoryCopyInit['openFiles']
 ): Promise<void> {
   if (fileHelper) return fileHelper.call('prepareSnapshotRestore', stateDirectory, space, signal, openFiles)
-  await discardSnapshot(stateDirectory)
-  if (findOccupant(stateDirectory)?.phase !== 'at' || !existsSync(snapshotPathOf(stateDirectory, space))) return
+  await discardPendingSnapshot(stateDirectory)
+  if (findDataFolderOccupant(stateDirectory)?.phase !== 'at' || !existsSync(snapshotPathOf(stateDirectory, space)))
+    return
   const swap = await new SnapshotSwap(stateDirectory, space, signal, openFiles).open()
   if (swap.isNeeded) await swap.prepare()
   prepared.set(stateDirectory, { swap, atMs: performance.now() })
@@ -155,7 +162,7 @@ async function findOrOpenSwap(
 ): Promise<SnapshotSwap> {
   const { swap } = takePrepared(stateDirectory) ?? {}
   if (swap?.space === space) return swap
-  await discardSnapshot(stateDirectory)
+  await discardPendingSnapshot(stateDirectory)
   return new SnapshotSwap(stateDirectory, space, signal).open(savesRoom)
 }
 
@@ -183,7 +190,7 @@ export async function prepareSnapshot(
     if (how.isDurable && done.files > 0) await reserveDiskSpaceForSwap(stateDirectory, 256 * 1024 + 16 * done.files)
     return done
   } catch (thrown) {
-    await discardSnapshot(stateDirectory)
+    await discardPendingSnapshot(stateDirectory)
     throw thrown
   }
 }
@@ -193,7 +200,7 @@ async function findOrBeginCopy(stateDirectory: string, isLive: boolean, signal: 
   const [from, to] = [dataFolderOf(stateDirectory), pendingSnapshotPathOf(stateDirectory)]
   const begun = prepared.get(stateDirectory)?.copy
   if (begun !== undefined && existsSync(to)) return begun
-  await discardSnapshot(stateDirectory)
+  await discardPendingSnapshot(stateDirectory)
   await symlinkSafeFs.makeFolder(to)
   const [base, reserved] = [SnapshotBase.find(stateDirectory), listReservedNames(stateDirectory)]
   return new DirectoryCopy({ from, to, reserved, signal, isLive, leavesRoom: true, base })
@@ -203,8 +210,8 @@ async function findOrBeginCopy(stateDirectory: string, isLive: boolean, signal: 
 export async function isDataFolderLarge(directory: string): Promise<boolean> {
   if (isImageRootVolume(basename(directory))) return false
   return (
-    ((await measureTreeBytes(dataFolderOf(directory), { left: largeFolderThresholds.entries })) ?? Infinity) >
-    largeFolderThresholds.bytes
+    ((await measureFolderBytesWithinBudget(dataFolderOf(directory), { left: largeFolderThresholds.entries })) ??
+      Infinity) > largeFolderThresholds.bytes
   )
 }
 
@@ -226,7 +233,7 @@ export async function measureSnapshotSizes(stateDirectory: string, spaces: reado
     // The root file system of an earlier image has no snapshot. Its files stay in that volume's own data folder until their state is deleted.
     const isInFolder = isImageRootVolume(basename(stateDirectory)) && isStateInDataFolder(stateDirectory, space)
     const path = isInFolder ? dataFolderOf(stateDirectory) : snapshotPathOf(stateDirectory, space)
-    sizes.push((await measureTreeBytes(path, { left: Infinity }, seen)) ?? 0)
+    sizes.push((await measureFolderBytesWithinBudget(path, { left: Infinity }, seen)) ?? 0)
   }
   return sizes
 }
@@ -238,14 +245,14 @@ export async function measureDataFolderBytes(stateDirectory: string): Promise<nu
   return (await measureFolderBytes(data)) - (isInsideFolder(data, store) ? await measureFolderBytes(dirname(store)) : 0)
 }
 
-/** Deletes an unfinished snapshot, and the work of `prepareReturn`. @param keptMs a snapshot that was prepared within this time is not deleted */
-export async function discardSnapshot(stateDirectory: string, keptMs = 0): Promise<void> {
+/** Deletes an unfinished snapshot, and the work of `prepareSnapshotRestore`. @param keptMs a snapshot that was prepared within this time is not deleted */
+export async function discardPendingSnapshot(stateDirectory: string, keptMs = 0): Promise<void> {
   const { copy, atMs = 0 } = prepared.get(stateDirectory) ?? {}
   if (copy !== undefined && performance.now() - atMs < keptMs) return
   takePrepared(stateDirectory)
-  if (fileHelper) return fileHelper.call('discardSnapshot', stateDirectory, keptMs)
+  if (fileHelper) return fileHelper.call('discardPendingSnapshot', stateDirectory, keptMs)
   await symlinkSafeFs.remove(dirname(pendingSnapshotPathOf(stateDirectory)))
-  const occupant = findOccupant(stateDirectory)
+  const occupant = findDataFolderOccupant(stateDirectory)
   if (occupant === undefined || occupant.phase === 'at') await discardSnapshotSwap(stateDirectory)
   // If a snapshot was interrupted just before completion, its folder is already named after the current state. Delete that folder, because
   // the next snapshot needs the name.
@@ -275,12 +282,12 @@ export async function takeSnapshot(
     await copy.finish({ signal, onProgress: undefined, isDurable: prepared.get(stateDirectory)?.isLive ?? true })
     await symlinkSafeFs.rename(files, kept)
     await Promise.all([dirname(kept), snapshotStoreOf(stateDirectory)].map(symlinkSafeFs.sync))
-    await setOccupant(stateDirectory, { phase: 'at', space: to })
+    await setDataFolderOccupant(stateDirectory, { phase: 'at', space: to })
     // Do not delete the now empty folder in which the snapshot was prepared, because that would lengthen the pause for callers.
     takePrepared(stateDirectory)
     cacheSnapshotFingerprints(stateDirectory, kept, copy.fingerprints.values())
   } catch (thrown) {
-    await discardSnapshot(stateDirectory)
+    await discardPendingSnapshot(stateDirectory)
     throw thrown
   }
 }
@@ -337,7 +344,7 @@ async function moveStateEntries(
   const [from, to] = phase === 'in' ? [own, data] : [data, own]
   const reserved = listReservedNames(stateDirectory)
   for (const path of [dirname(own), snapshotStoreOf(stateDirectory)]) await symlinkSafeFs.sync(path)
-  await setOccupant(stateDirectory, { phase, space, move: id })
+  await setDataFolderOccupant(stateDirectory, { phase, space, move: id })
   await copyFolderPermissions(from, to, phase === 'in' ? 'target' : 'source')
   // Between file systems, the entries are copied. The copy is renamed once it is complete.
   const [unfinished, complete] = [join(to, `.instar-moving-${id}`), join(to, `.instar-moved-${id}`)]
@@ -357,7 +364,7 @@ async function moveStateEntries(
   }
   if (phase === 'out') await excludeAsSnapshotBase(own)
   for (const path of [to, from]) await symlinkSafeFs.sync(path)
-  if (phase === 'out') return setOccupant(stateDirectory, { phase: 'gone', space })
+  if (phase === 'out') return setDataFolderOccupant(stateDirectory, { phase: 'gone', space })
   await recordMoveComplete(stateDirectory, space)
   await symlinkSafeFs.remove(own)
 }

@@ -14,10 +14,10 @@ import { listSetAsideFolders, SnapshotBase } from './snapshot-base.js'
 const comparedPairs = new Set<string>()
 
 /** Replaces identical files in the set-aside folders with hard links. Ends early when `signal` aborts. */
-export async function deduplicateAside(directory: string, signal: AbortSignal): Promise<void> {
+export async function deduplicateSetAsideFiles(directory: string, signal: AbortSignal): Promise<void> {
   const folders = listSetAsideFolders(directory).filter(each => basename(dirname(each)) === 'aside')
   if (folders.length < 2) return
-  if (fileHelper) return fileHelper.call('deduplicateAside', directory, signal)
+  if (fileHelper) return fileHelper.call('deduplicateSetAsideFiles', directory, signal)
   folders.sort((a, b) => a.localeCompare(b, 'en', { numeric: true }))
   for (const [i, later] of folders.entries()) {
     const earlier = folders[i - 1]

@@ -21,7 +21,7 @@ const ownerOnly = 0o700
 const occupantFolder = 'occupant'
 
 /** The folder in a state directory that holds one list for each old state. The list names the state's parts, such as volumes and databases. */
-export const partListsFolder = 'parts'
+export const statePartListsFolder = 'parts'
 
 /**
  * The state that occupies the data folder. Its files are in the folder (phase `at`), or are being moved `in` or `out`. In the phase `gone`,
@@ -79,7 +79,7 @@ export function isDataFolderUnused(stateDirectory: string): boolean {
 }
 
 /** Returns the state whose files are in the data folder, or are being moved into or out of it. Returns `undefined` if there is none. */
-export function findOccupant(stateDirectory: string): DataFolderOccupant | undefined {
+export function findDataFolderOccupant(stateDirectory: string): DataFolderOccupant | undefined {
   const [name = ''] = symlinkSafeFs.list(join(stateDirectory, occupantFolder))
   const [, phase, space, move] =
     /^(in|at|out|gather|place)\.([0-9a-z]+(?:\.[0-9a-z]+)*)(?:-([0-9a-f]+))?$/.exec(name) ?? []
@@ -90,7 +90,10 @@ export function findOccupant(stateDirectory: string): DataFolderOccupant | undef
  * Durably records which state is in the data folder. The record is the name of an empty file, because renaming that file is atomic, and
  * works on a full disk.
  */
-export async function setOccupant(stateDirectory: string, { phase, space, move }: DataFolderOccupant): Promise<void> {
+export async function setDataFolderOccupant(
+  stateDirectory: string,
+  { phase, space, move }: DataFolderOccupant
+): Promise<void> {
   const record = join(stateDirectory, occupantFolder)
   const path = join(
     record,
@@ -105,9 +108,9 @@ export async function setOccupant(stateDirectory: string, { phase, space, move }
 
 /** Records that all files of a state have arrived in the data folder. */
 export async function recordMoveComplete(stateDirectory: string, space: string): Promise<void> {
-  const parts = partListPathOf(stateDirectory, space)
+  const parts = statePartListPathOf(stateDirectory, space)
   if (existsSync(parts)) await symlinkSafeFs.remove(parts).then(() => symlinkSafeFs.sync(dirname(parts)))
-  await setOccupant(stateDirectory, { phase: 'at', space })
+  await setDataFolderOccupant(stateDirectory, { phase: 'at', space })
 }
 
 /** Returns the path of a state's files while they are not in the data folder. Validates the state's name to prevent path traversal. */
@@ -120,8 +123,8 @@ export function snapshotPathOf(stateDirectory: string, space: string): string {
  * Returns the path of the file that lists the parts of a program's state (data folder, volumes and databases). Only a state that is out of
  * use has such a file.
  */
-export function partListPathOf(stateDirectory: string, space: string): string {
-  return join(stateDirectory, partListsFolder, basename(snapshotPathOf(stateDirectory, space)))
+export function statePartListPathOf(stateDirectory: string, space: string): string {
+  return join(stateDirectory, statePartListsFolder, basename(snapshotPathOf(stateDirectory, space)))
 }
 
 /** Creates the empty directory for a state's snapshot, and returns its path. Only its owner can access it. Throws if the directory exists. */
@@ -134,7 +137,7 @@ export async function createSnapshotDirectory(stateDirectory: string, space: str
 
 /** Returns the directory of a state, or `undefined` if it has none. */
 export async function findStateFolder(stateDirectory: string, space: string): Promise<string | undefined> {
-  const isOccupant = findOccupant(stateDirectory)?.space === space
+  const isOccupant = findDataFolderOccupant(stateDirectory)?.space === space
   const path = isOccupant ? dataFolderOf(stateDirectory) : snapshotPathOf(stateDirectory, space)
   // Ignore a symbolic link, which could give the program access to files outside its directory.
   return (await lstat(path).catch(ignoreMissingFile))?.isDirectory() === true ? path : undefined

@@ -17,7 +17,7 @@ import { accessSync, constants, existsSync, realpathSync, statSync } from 'node:
 import { dirname, isAbsolute, join } from 'node:path'
 import { errorCodeOf, formatSize, InstarError, listFolderVolumes, withKeptVolumes, type Program } from '@instar/core'
 import { isInsideFolder, scratchSuffix, symlinkSafeFs, type DataPaths } from '@instar/disk'
-import { describeContainerUsingFolder, isSubordinateId } from '@instar/sandbox'
+import { findContainerMountConflict, isSubordinateId } from '@instar/sandbox'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import { listSetAsideData, type SetAsideData } from '@instar/simulator-runtime/host'
 import { setFilesAsideDeduplicated } from './aside.js'
@@ -30,31 +30,31 @@ import {
   snapshotStoreOf
 } from './binding.js'
 import {
-  discardSnapshot,
+  discardPendingSnapshot,
   isStateInDataFolder,
   moveStateIntoDataFolder,
   prepareSnapshot,
   prepareSnapshotRestore,
-  runStepsRetryingOnFullDisk,
+  runStepsWithDiskFullRetry,
   takeSnapshot,
-  type OccupantRequest
+  type StateMoveRequest
 } from './data-folder.js'
 import {
+  findDataFolderOccupant,
   findNextState,
-  findOccupant,
   isFolderUnreadable,
   isServiceEntry,
-  partListPathOf,
-  setOccupant,
-  snapshotPathOf
+  setDataFolderOccupant,
+  snapshotPathOf,
+  statePartListPathOf
 } from './directories.js'
 import { copyPermissionsToSnapshots } from './owners.js'
 import {
-  areRootsOfSameProcess,
+  areRootVolumesOfSameProcess,
   isImageRootVolume,
-  listFilesWrittenToRoot,
+  listFilesWrittenToRootVolume,
   listRootVolumeNames,
-  type WithImages
+  type ProgramImageFields
 } from './roots.js'
 import type { OpenInodeLookup } from './scan-directory.js'
 import { deleteSnapshot } from './snapshot-base.js'
@@ -69,7 +69,7 @@ import {
   mayStateHaveFiles
 } from './volume-states.js'
 
-type VolumeDeclarations = (Pick<Program, 'volumes'> & WithImages) | undefined
+type VolumeDeclarations = (Pick<Program, 'volumes'> & ProgramImageFields) | undefined
 
 interface Paths extends Pick<DataPaths, 'root' | 'state' | 'volumes'> {
   /** Folders with signing keys. No volume may contain such a folder, because the sandbox would not hide the keys in copies of the volume. */
@@ -155,7 +155,7 @@ export class FolderVolumes {
    * interrupted, this is false until that move has finished.
    */
   readonly isMarkedKept = (name: string): boolean =>
-    this.config()[`kept.${name}`] !== undefined && findOccupant(this.directoryOf(name))?.phase === 'at'
+    this.config()[`kept.${name}`] !== undefined && findDataFolderOccupant(this.directoryOf(name))?.phase === 'at'
 
   /** Lists the root file system volumes of images, except those that no state owns. */
   roots(): string[] {
@@ -200,7 +200,7 @@ export class FolderVolumes {
       if (values[folderSettingPrefix + name] === present[folderSettingPrefix + name]) continue
       const problem =
         this.#validateBinding(name, values) ??
-        describeContainerUsingFolder(this.#configuredFolderOf(name, values), 'writers')
+        findContainerMountConflict(this.#configuredFolderOf(name, values), 'writers')
       if (problem !== undefined)
         throw new InstarError('BadInput', `The folder of the volume ${name} was not changed, because ${problem}.`)
     }
@@ -217,7 +217,7 @@ export class FolderVolumes {
   /** Assigns the root file systems of a running program to another state. It moves no files. */
   async reassignRoots(program: VolumeDeclarations, space: string): Promise<void> {
     for (const directory of listRootVolumeNames(program).map(name => this.directoryOf(name)))
-      if (findVolumeOwnerState(directory) !== space) await setOccupant(directory, { phase: 'at', space })
+      if (findVolumeOwnerState(directory) !== space) await setDataFolderOccupant(directory, { phase: 'at', space })
   }
 
   /** Whether `restore` would move files. */
@@ -226,17 +226,17 @@ export class FolderVolumes {
   }
 
   /** Restores each volume from its snapshot of the state `space`, if the volume has such a snapshot. No command may be running. */
-  async restore({ space, keep, failed = [] }: OccupantRequest, signal: AbortSignal): Promise<void> {
+  async restore({ space, keep, failed = [] }: StateMoveRequest, signal: AbortSignal): Promise<void> {
     const names = this.#names().filter(
       each => !this.isMarkedKept(each) && hasVolumeSnapshot(this.directoryOf(each), space)
     )
     const stepOf = (name: string) => async () => {
       await this.applyBinding(name)
       const directory = this.directoryOf(name)
-      const isRecorded = findVersionInStateName(findOccupant(directory)?.space ?? '') === undefined
+      const isRecorded = findVersionInStateName(findDataFolderOccupant(directory)?.space ?? '') === undefined
       await moveStateIntoDataFolder(directory, isRecorded ? { space, keep, failed } : { space }, signal)
     }
-    await runStepsRetryingOnFullDisk(names.map(stepOf))
+    await runStepsWithDiskFullRetry(names.map(stepOf))
   }
 
   /** Prepares all volumes so that a command of `program` can run on the state `space`. No command may be running. */
@@ -260,7 +260,7 @@ export class FolderVolumes {
       if (isAbsent && from !== undefined && this.#isOfOtherState(directory, from, space)) continue
       if (!this.listRolledBackVolumes(program).includes(name))
         await detachVolumeFromState(directory, version, isAbsent ? 'dropped' : 'kept')
-      else if (from === undefined) await setOccupant(directory, { phase: 'at', space })
+      else if (from === undefined) await setDataFolderOccupant(directory, { phase: 'at', space })
       else {
         // This finishes an interrupted move, and deletes an interrupted snapshot.
         await moveStateIntoDataFolder(directory, { space: from }, signal)
@@ -292,7 +292,7 @@ export class FolderVolumes {
    */
   #isOfOtherState(directory: string, owner: string, space: string): boolean {
     const { state } = this.paths
-    if (findNextState([owner], space) !== undefined || existsSync(partListPathOf(state, owner))) return true
+    if (findNextState([owner], space) !== undefined || existsSync(statePartListPathOf(state, owner))) return true
     return !mayStateHaveFiles(state, owner) && findNextState(listVolumeSnapshots(directory), owner) !== undefined
   }
 
@@ -309,7 +309,7 @@ export class FolderVolumes {
     await this.#bindUnusedVolumes([program])
     for (const name of this.listRolledBackVolumes(program)) {
       const directory = this.directoryOf(name)
-      if (findVolumeOwnerState(directory) === undefined) await setOccupant(directory, { phase: 'at', space })
+      if (findVolumeOwnerState(directory) === undefined) await setDataFolderOccupant(directory, { phase: 'at', space })
       // Omit the lookup of open files for a root file system. Processes see its files through an overlay, so their inode numbers would not match.
       await prepareSnapshot(directory, this.isDurable, signal, isImageRootVolume(name) ? {} : { openFiles })
     }
@@ -361,7 +361,7 @@ export class FolderVolumes {
   async setAside(space: string, version: number, signal: AbortSignal): Promise<void> {
     for (const name of this.#names()) {
       const directory = this.directoryOf(name)
-      const isInFolder = findOccupant(directory)?.space === space
+      const isInFolder = findDataFolderOccupant(directory)?.space === space
       if (isInFolder && (!isImageRootVolume(name) || this.#inUse.includes(name))) continue
       if (isInFolder) await moveStateIntoDataFolder(directory, { space: 'none' }, signal)
       await setFilesAsideDeduplicated(directory, space, version, signal)
@@ -384,7 +384,8 @@ export class FolderVolumes {
         .filter(each => mayStateHaveFiles(state, each))
         .map(each => findSubstituteState(directory, each))
       for (const space of listVolumeSnapshots(directory)) {
-        if (findOccupant(directory)?.space === space || named.has(space) || mayStateHaveFiles(state, space)) continue
+        if (findDataFolderOccupant(directory)?.space === space || named.has(space) || mayStateHaveFiles(state, space))
+          continue
         const version =
           findVersionInStateName(space) ??
           listSetAsideData(snapshotStoreOf(state)).find(({ path }) => path.endsWith(`.${space}`))?.version
@@ -423,14 +424,15 @@ export class FolderVolumes {
    * on the same state, so that state would otherwise accumulate root file systems for ever.
    */
   #outdatedRoots(): string[] {
-    const space = findOccupant(this.paths.state)?.space
+    const space = findDataFolderOccupant(this.paths.state)?.space
     const unused = this.roots().filter(
       name => !this.#inUse.includes(name) && findVolumeOwnerState(this.#liveDirectoryOf(name)) === space
     )
     // Each overlay mount modifies the overlay's work folder, so that folder's modification time shows when the root file system was last used.
     const usedMs = (name: string) =>
       statSync(join(this.#liveDirectoryOf(name), 'work'), { throwIfNoEntry: false })?.mtimeMs ?? 0
-    const isLater = (other: string, name: string) => areRootsOfSameProcess(other, name) && usedMs(other) > usedMs(name)
+    const isLater = (other: string, name: string) =>
+      areRootVolumesOfSameProcess(other, name) && usedMs(other) > usedMs(name)
     return unused
       .filter(name => usedMs(name) > 0 && unused.some(other => isLater(other, name)))
       .map(name => this.#liveDirectoryOf(name))
@@ -447,7 +449,7 @@ export class FolderVolumes {
     backup: { readonly version: number; readonly space: string | undefined }
   ): Promise<void> {
     for (const directory of this.#names().map(name => this.#liveDirectoryOf(name))) {
-      const space = findOccupant(directory)?.space ?? ''
+      const space = findDataFolderOccupant(directory)?.space ?? ''
       const isDroppedLater =
         findVolumeDetachReason(directory) === 'dropped' && (findVersionInStateName(space) ?? 0) > backup.version
       if (findVolumeOwnerState(directory) === undefined && !isDroppedLater) continue
@@ -470,7 +472,7 @@ export class FolderVolumes {
       for (const path of [directory, this.paths.volumes, this.paths.root]) await symlinkSafeFs.sync(path)
     }
     if (folder === this.#currentFolderOf(name)) return symlinkSafeFs.makeFolder(snapshotStoreOf(directory))
-    await discardSnapshot(directory)
+    await discardPendingSnapshot(directory)
     await bindDataFolder(directory, folder)
     await copyPermissionsToSnapshots(directory)
   }
@@ -532,7 +534,7 @@ function listVolumesAndRoots(program: VolumeDeclarations, which?: 'rolled back')
 }
 
 async function describeLeftBehind(root: string): Promise<string | undefined> {
-  const files = await listFilesWrittenToRoot(root)
+  const files = await listFilesWrittenToRootVolume(root)
   if (files.length === 0) return undefined
   const size = formatSize(files.reduce((sum, each) => sum + each.bytes, 0))
   const some = files.slice(0, 3).map(each => JSON.stringify(each.path.slice(0, 200)))

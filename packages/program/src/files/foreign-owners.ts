@@ -6,17 +6,17 @@ import { lstatSync, readdirSync, type Stats } from 'node:fs'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { errorCodeOf } from '@instar/core'
 import { fileHelper, symlinkSafeFs } from '@instar/disk'
-import { containerIdMax, currentUser, findIdMaps } from '@instar/sandbox'
+import { containerIdMax, currentUser, findUidAndGidMaps } from '@instar/sandbox'
 import { dataFolderOf } from './binding.js'
 import { isServiceEntry } from './directories.js'
-import type { VolumesJob } from './mounted-volumes.js'
+import type { ProgramVolumeContext } from './mounted-volumes.js'
 import { isEntryReplacedError, latin1PathToBuffer, toLatin1Path } from './scan-directory.js'
 
 const entriesPerBatch = 100
 
 /** Returns a warning for each folder of a program's state that contains files whose owner a copy cannot preserve. Ends early when `signal` aborts. */
-export async function findOwnerWarnings(
-  { stateDirectory, volumes, program }: Pick<VolumesJob, 'stateDirectory' | 'volumes' | 'program'>,
+export async function listFileOwnershipWarnings(
+  { stateDirectory, volumes, program }: Pick<ProgramVolumeContext, 'stateDirectory' | 'volumes' | 'program'>,
   signal: AbortSignal
 ): Promise<string[]> {
   if (currentUser().uid === 0) return []
@@ -37,7 +37,7 @@ export async function findOwnerWarnings(
 
 function createOwnerTest(): (stats: Stats) => boolean {
   const [user, groups] = [currentUser(), process.getgroups?.() ?? []]
-  const maps = fileHelper && findIdMaps(user)
+  const maps = fileHelper && findUidAndGidMaps(user)
   if (maps === undefined) return ({ uid, gid }) => uid !== user.uid || !groups.includes(gid)
   const isMapped = (id: number, { own, first }: (typeof maps)[0]) =>
     id === own || (id >= first && id < first + containerIdMax)

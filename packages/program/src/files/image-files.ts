@@ -44,9 +44,9 @@ export interface MountedVolume {
 const fillingIdName = 'filling-id'
 
 /** Creates the overlay layer with all entries of an image that do not belong to root. It is renamed into place only when it is complete. */
-export async function createNonRootLayer(image: string, layer: string): Promise<void> {
+export async function createLayerForNonRootFiles(image: string, layer: string): Promise<void> {
   if (existsSync(layer)) return
-  if (fileHelper) return fileHelper.call('createNonRootLayer', image, layer)
+  if (fileHelper) return fileHelper.call('createLayerForNonRootFiles', image, layer)
   const [wanted, next] = [new Set<string>(), `${layer}.new`]
   for (const each of loadImageEntries(image))
     if (each.kind === 'hardlink' ? wanted.has(each.target) : each.owner !== undefined)

@@ -6,7 +6,7 @@ import { dataFolderOf } from './binding.js'
 import type { FolderVolumes } from './folder-volumes.js'
 
 /** A program, together with the folders and volumes on which it runs. */
-export interface VolumesJob {
+export interface ProgramVolumeContext {
   readonly program: ProgramPlan
   readonly stateDirectory: string
   readonly outsideAccess: 'write' | 'read'
@@ -17,13 +17,13 @@ export interface VolumesJob {
 }
 
 /** Returns the folders that a job may change, keyed by volume name. */
-export function listJobWritableFolders({
+export function listFoldersWritableByJob({
   program,
   stateDirectory,
   outsideAccess,
   volumes,
   overlays
-}: VolumesJob): Map<string, string> {
+}: ProgramVolumeContext): Map<string, string> {
   const folders = new Map([['data', dataFolderOf(stateDirectory)]])
   for (const { name, path, copy } of volumes?.mountsOf(program) ?? [])
     if (outsideAccess === 'write' || copy !== undefined) folders.set(name, copy ?? path)
@@ -35,8 +35,8 @@ export function listJobWritableFolders({
  * Lists the container mounts of the folders that a job may change, except mounts of subpaths. If a volume has several mounts, a mount comes
  * first if its image provides files or an owner at the mount's path.
  */
-export async function listMountedVolumes(job: VolumesJob, { root, images }: DataPaths) {
-  const folders = listJobWritableFolders(job)
+export async function listMountedVolumes(job: ProgramVolumeContext, { root, images }: DataPaths) {
+  const folders = listFoldersWritableByJob(job)
   const mounted = []
   for (const process of listProgramProcesses(job.program)) {
     const { mounts = {}, uid = 0, gid = 0, container } = process.image ?? {}

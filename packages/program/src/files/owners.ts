@@ -139,8 +139,8 @@ function loadShiftMark(folder: Buffer): string {
  * Records the owners, modes and ACLs of the files that were copied for a backup in a list. Then makes all these files readable for the
  * peer's user, who archives them.
  */
-export async function moveOwnersToList(copy: DataPaths): Promise<void> {
-  if (fileHelper) return fileHelper.call('moveOwnersToList', copy)
+export async function recordAndResetFileOwners(copy: DataPaths): Promise<void> {
+  if (fileHelper) return fileHelper.call('recordAndResetFileOwners', copy)
   // The helper process runs as root of the containers. Without it, an ordinary user has copied only its own files, so there are no owners to record.
   if (process.geteuid?.() !== 0) return
   for (const volume of ['', ...symlinkSafeFs.list(copy.volumes)]) {
@@ -166,10 +166,10 @@ export async function moveOwnersToList(copy: DataPaths): Promise<void> {
   }
 }
 
-/** Undoes {@link moveOwnersToList} in a restored peer, and deletes the list. */
-export async function applyOwnersList(paths: DataPaths): Promise<void> {
+/** Undoes {@link recordAndResetFileOwners} in a restored peer, and deletes the list. */
+export async function restoreRecordedFileOwners(paths: DataPaths): Promise<void> {
   if (!existsSync(paths.owners)) return
-  if (fileHelper) return fileHelper.call('applyOwnersList', paths)
+  if (fileHelper) return fileHelper.call('restoreRecordedFileOwners', paths)
   const folders = new Map<string, string | undefined>()
   for await (const line of (await open(paths.owners)).readLines()) {
     const [volume, space, path, ...access] = JSON.parse(line) as OwnersListEntry

@@ -13,10 +13,10 @@ import type { ProcessPlan, ProgramPlan } from '@instar/core'
 import { fileHelper, symlinkSafeFs } from '@instar/disk'
 
 /** The fields of a program, or of its plan, that name container images. */
-export type WithImages = Pick<ProgramPlan, 'name'> &
-  WithImage & { readonly processes?: Readonly<Record<string, WithImage>> | undefined }
+export type ProgramImageFields = Pick<ProgramPlan, 'name'> &
+  ProcessImageFields & { readonly processes?: Readonly<Record<string, ProcessImageFields>> | undefined }
 
-type WithImage = Pick<ProcessPlan, 'image'> & { readonly bundle?: string }
+type ProcessImageFields = Pick<ProcessPlan, 'image'> & { readonly bundle?: string }
 
 /**
  * Whether a volume is the root file system of an image. The name of such a volume begins with an underscore, while the name of a declared
@@ -31,8 +31,8 @@ export function isImageRootVolume(name: string): boolean {
  * files shares the main process's root file system.
  */
 export function computeRootVolumeName(
-  program: WithImages,
-  { name, image, bundle = '' }: WithImage & Pick<ProcessPlan, 'name'>
+  program: ProgramImageFields,
+  { name, image, bundle = '' }: ProcessImageFields & Pick<ProcessPlan, 'name'>
 ): string | undefined {
   if (image === undefined) return undefined
   const owner = program.processes?.[name]?.image === undefined ? (program.name ?? 'main') : name
@@ -42,12 +42,12 @@ export function computeRootVolumeName(
 }
 
 /** Whether two root file system volumes belong to processes with the same name. */
-export function areRootsOfSameProcess(root: string, other: string): boolean {
+export function areRootVolumesOfSameProcess(root: string, other: string): boolean {
   return root.replace(/[^_]+$/, '') === other.replace(/[^_]+$/, '')
 }
 
 /** Lists the volume names of all root file systems of a program. */
-export function listRootVolumeNames(program: WithImages = {}): string[] {
+export function listRootVolumeNames(program: ProgramImageFields = {}): string[] {
   const all = Object.entries({ ...program.processes, [program.name ?? 'main']: program })
   return all.flatMap(([name, process]) => computeRootVolumeName(program, { ...process, name }) ?? [])
 }
@@ -75,8 +75,8 @@ const transientPaths = /^(\/var)?\/(tmp|run|cache|log)$|\/(\.cache|__pycache__)$
 const entriesMax = 10_000
 
 /** Lists the non-empty files that a program has written into a root file system, largest first. For a very large root, the list is incomplete. */
-export async function listFilesWrittenToRoot(root: string): Promise<Array<{ path: string; bytes: number }>> {
-  if (fileHelper) return fileHelper.call('listFilesWrittenToRoot', root)
+export async function listFilesWrittenToRootVolume(root: string): Promise<Array<{ path: string; bytes: number }>> {
+  if (fileHelper) return fileHelper.call('listFilesWrittenToRootVolume', root)
   const files = []
   const paths = ['']
   for (const path of paths) {

@@ -4,7 +4,7 @@
 // still hide a write, and each has a defence:
 // - With `mmap`, Linux updates the change time only at the first write to a page. So the copy flushes an open file before reading it. After
 //   the flush, the next write updates the change time again.
-// - This defence works only on some file systems. On all others, every file has the mark `unsureMark`, which means that it is always
+// - This defence works only on some file systems. On all others, every file has the mark `alwaysChangedMark`, which means that it is always
 //   treated as changed.
 // - The change time has a coarse resolution. So an entry that has only just changed also has that mark.
 // - A long write sets the change time only at its start. So a recently changed file also has that mark, unless the service has closed it.
@@ -78,7 +78,7 @@ interface ScanRound {
 }
 
 /** The mark (metadata summary) of a file whose changes the scan may miss. A file with this mark is always treated as changed. */
-export const unsureMark = 'f'
+export const alwaysChangedMark = 'f'
 /** The clock of file times ticks every 10 ms at the slowest, but a busy virtual machine can miss some ticks. */
 const timestampResolutionMs = 100
 const recentMs = 10_000
@@ -184,7 +184,7 @@ export class DirectoryScan {
     if (first !== undefined) return entry(`h${first}`, false)
     // Skip inode numbers above 2^53. JavaScript rounds them, so different files could look like the same file.
     if (nlink > 1 && Number.isSafeInteger(ino)) round.firstNames.set(inode, path)
-    return entry(isWhiteout(stats) ? 'w' : isSure || !isLive ? `f${inode}` : unsureMark, isSure && nlink === 1)
+    return entry(isWhiteout(stats) ? 'w' : isSure || !isLive ? `f${inode}` : alwaysChangedMark, isSure && nlink === 1)
   }
 }
 

@@ -12,11 +12,11 @@ import { hash } from 'node:crypto'
 import { existsSync, lstatSync, readFileSync, type Stats } from 'node:fs'
 import { statfs, utimes } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { fileHelper, maybeSyncFileSystem, replaceFileAtomically, symlinkSafeFs } from '@instar/disk'
+import { fileHelper, replaceFileAtomically, symlinkSafeFs, trySyncFileSystem } from '@instar/disk'
 import { loadExtendedAttributes } from './attributes.js'
 import { dataFolderOf, snapshotStoreOf } from './binding.js'
 import { hasSameContent } from './compare-folders.js'
-import { partListsFolder } from './directories.js'
+import { statePartListsFolder } from './directories.js'
 import { latin1PathToBuffer, toLatin1Path, type ScannedEntry } from './scan-directory.js'
 
 /** The thresholds above which a folder is treated as large. Exceeding one of them is enough. A plain copy of a smaller folder takes only a moment. */
@@ -130,7 +130,7 @@ export function excludeAsSnapshotBase(folder: string): Promise<void> {
  * Marks the folder of a state that a rollback has abandoned. The folder is treated as set-aside data at once, because the next snapshot may
  * be taken before the folder is moved to `aside`.
  */
-export function markAsRolledBack(folder: string): Promise<void> {
+export function markFolderAsRolledBack(folder: string): Promise<void> {
   return symlinkSafeFs.on(folder, pinned => utimes(pinned, 0, rolledBackMtimeMs / 1000))
 }
 
@@ -138,7 +138,7 @@ export function markAsRolledBack(folder: string): Promise<void> {
 export async function saveFingerprints(directory: string): Promise<void> {
   if (fileHelper) return fileHelper.call('saveFingerprints', directory)
   const bytes = new Uint8Array(cachedFingerprints.get(directory)?.buffer ?? new ArrayBuffer(0))
-  if (bytes.length > 0 && (await maybeSyncFileSystem(dataFolderOf(directory))))
+  if (bytes.length > 0 && (await trySyncFileSystem(dataFolderOf(directory))))
     await symlinkSafeFs.at(join(directory, 'fingerprints'), path =>
       replaceFileAtomically(path.toString(), bytes, 0o600)
     )
@@ -187,7 +187,7 @@ export async function deleteUnreferencedSnapshots(
   named: ReadonlySet<string>,
   signal: AbortSignal
 ): Promise<void> {
-  for (const parent of [join(snapshotStoreOf(stateDirectory), 'files'), join(stateDirectory, partListsFolder)])
+  for (const parent of [join(snapshotStoreOf(stateDirectory), 'files'), join(stateDirectory, statePartListsFolder)])
     for (const space of symlinkSafeFs.list(parent)) {
       if (signal.aborted) return
       if (!named.has(space)) await deleteSnapshot(stateDirectory, join(parent, space))

@@ -46,7 +46,7 @@ export async function writeStamp(stateDirectory: string, service: 'running' | 's
   const [folder, data] = [join(stateDirectory, 'stamp'), dataFolderOf(stateDirectory)]
   const count = (findStamp(stateDirectory)?.count ?? 0) + 1
   const { identity, hasFiles } = observeFolder(data)
-  if (isAdopted(stateDirectory)) await writeClaim(data, await realpath(stateDirectory), count)
+  if (isAdopted(stateDirectory)) await writeFolderClaim(data, await realpath(stateDirectory), count)
   // Recreate the folder for snapshots. It is missing if the operator has told the peer to use a new disk as it is.
   for (const each of [folder, snapshotStoreOf(stateDirectory)]) await symlinkSafeFs.makeFolder(each)
   const stamp: Stamp = { count, hasFiles, identity: service === 'running' ? identity : undefined }
@@ -112,8 +112,8 @@ export function findFolderClaim(folder: string): { readonly owner: string; reado
  * Writes the file that records which peer uses an adopted folder. The file is overwritten in place, because a temporary file would look
  * like a file of the service.
  */
-export async function writeClaim(folder: string, owner: string, count: number): Promise<void> {
-  if (fileHelper) return fileHelper.call('writeClaim', folder, owner, count)
+export async function writeFolderClaim(folder: string, owner: string, count: number): Promise<void> {
+  if (fileHelper) return fileHelper.call('writeFolderClaim', folder, owner, count)
   const bytes = Buffer.from(`${owner}\n${count}\n`)
   const path = join(folder, claimFileName)
   // Recreate the file unless it is a regular one. The service may have put a link, a pipe or a folder there.

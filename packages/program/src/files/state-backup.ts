@@ -10,7 +10,13 @@ import { removeDirectory, symlinkSafeFs } from '@instar/disk'
 import { copyDatabase } from '@instar/disk/level'
 import { DirectoryCopy } from './copy-directory.js'
 import { moveStateIntoDataFolder } from './data-folder.js'
-import { findOccupant, isServiceEntry, listReservedNames, partListsFolder, snapshotPathOf } from './directories.js'
+import {
+  findDataFolderOccupant,
+  isServiceEntry,
+  listReservedNames,
+  snapshotPathOf,
+  statePartListsFolder
+} from './directories.js'
 import { findFolderClaim } from './stamp.js'
 import { writeStateMarkerFile } from '@instar/simulator-runtime/host'
 import { assertFolderUnused, assertNoOpenFiles, claimFolder } from './adopted.js'
@@ -40,7 +46,7 @@ export async function beginStateBackup(
   const sources = {
     data: path,
     files: join(snapshotStoreOf(from), 'files'),
-    [partListsFolder]: join(from, partListsFolder)
+    [statePartListsFolder]: join(from, statePartListsFolder)
   }
   const copies = Object.entries(sources).map(([name, source]) => {
     const init = { from: source, to: join(to, name), reserved: listReservedNames(from), signal, isLive: true }
@@ -54,7 +60,7 @@ export async function beginStateBackup(
   return async () => {
     await copyDatabase(from, to)
     for (const each of copies) if (existsSync(each.from)) await each.copy.finish()
-    const occupant = findOccupant(from)
+    const occupant = findDataFolderOccupant(from)
     if (occupant === undefined) return undefined
     const { phase, space } = occupant
     if (phase !== 'at' || !existsSync(path))

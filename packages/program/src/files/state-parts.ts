@@ -8,11 +8,11 @@
 import { existsSync, lstatSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { InstarError, maybeParseJson, type HostPlan, type StateMeta } from '@instar/core'
-import { measureTreeBytes, replaceFileAtomically, symlinkSafeFs } from '@instar/disk'
-import { toStateDatabaseError, useRetainedStateForRollback } from '@instar/simulator-runtime/host'
+import { measureFolderBytesWithinBudget, replaceFileAtomically, symlinkSafeFs } from '@instar/disk'
+import { selectRetainedStateAsRollbackTarget, toStateDatabaseError } from '@instar/simulator-runtime/host'
 import { findFolderBinding, findMountPoint, snapshotStoreOf } from './binding.js'
 import { measureSnapshotSizes } from './data-folder.js'
-import { findOccupant, partListPathOf, snapshotPathOf } from './directories.js'
+import { findDataFolderOccupant, snapshotPathOf, statePartListPathOf } from './directories.js'
 
 /**
  * The folders in which a peer stores the parts of its states: the data folder, the volumes and the database dumps. The fields have the same
@@ -47,9 +47,9 @@ interface StatePartSizes {
 export async function recordStateParts(paths: StatePartPaths, left?: string): Promise<void> {
   const { state } = paths
   try {
-    const inUse = findOccupant(state)?.space
+    const inUse = findDataFolderOccupant(state)?.space
     for (const space of symlinkSafeFs.list(join(snapshotStoreOf(state), 'files'))) {
-      const file = partListPathOf(state, space)
+      const file = statePartListPathOf(state, space)
       if (space === inUse || (space !== left && existsSync(file))) continue
       await symlinkSafeFs.makeFolder(dirname(file))
       const list = JSON.stringify(measureParts(paths, space))
@@ -76,7 +76,7 @@ export function assertRollbackStateComplete(
   meta: StateMeta
 ): void {
   if (rollBack !== 'copy') return
-  const { before } = useRetainedStateForRollback(meta, object)
+  const { before } = selectRetainedStateAsRollbackTarget(meta, object)
   if (before?.current === object.version) assertStateComplete(paths, before.spaces.object)
 }
 
@@ -86,7 +86,7 @@ export function assertRollbackStateComplete(
  * @throws InstarError StateDamaged if a part's disk is not mounted, and HostFailed if a part is gone
  */
 export function assertStateComplete(paths: StatePartPaths, space: string): void {
-  const file = partListPathOf(paths.state, space)
+  const file = statePartListPathOf(paths.state, space)
   const listed = maybeParseJson(symlinkSafeFs.text(file) ?? '') as Partial<StatePartSizes> | undefined
   const { data = 0, folders = {}, databases = {} } = listed ?? {}
   const refuse = (part: string, path: string, isUnmounted = false): never => {
@@ -102,7 +102,7 @@ export function assertStateComplete(paths: StatePartPaths, space: string): void 
   const assertFolder = (part: string, directory: string, count: number): void => {
     if (!hasFolder(directory, space, count)) refuse(part, snapshotPathOf(directory, space), isUnmounted(directory))
   }
-  if (findOccupant(paths.state) !== undefined) assertFolder('the data folder', paths.state, data)
+  if (findDataFolderOccupant(paths.state) !== undefined) assertFolder('the data folder', paths.state, data)
   for (const [name, count] of Object.entries(folders))
     if (paths.isMarkedKept?.(name) !== true) assertFolder(`the folder ${name}`, join(paths.volumes, name), count)
   for (const [name, bytes] of Object.entries(databases)) {
@@ -124,7 +124,9 @@ export async function measureStateSizes(
   const [ofDumps, seen] = [new Array<number>(), new Set<number>()]
   if (databases !== undefined)
     for (const space of spaces)
-      ofDumps.push((await measureTreeBytes(dumpFolderOf({ databases }, space), { left: Infinity }, seen)) ?? 0)
+      ofDumps.push(
+        (await measureFolderBytesWithinBudget(dumpFolderOf({ databases }, space), { left: Infinity }, seen)) ?? 0
+      )
   const parts = [ofDumps]
   for (const each of directories) parts.push(await measureSnapshotSizes(each, spaces))
   return spaces.map((_, i) => parts.reduce((sum, sizes) => sum + (sizes[i] ?? 0), 0))
@@ -145,7 +147,7 @@ function measureParts(paths: StatePartPaths, space: string): StatePartSizes {
 }
 
 function hasFolder(directory: string, space: string, count: number): boolean {
-  if (findOccupant(directory)?.space === space) return true
+  if (findDataFolderOccupant(directory)?.space === space) return true
   const path = snapshotPathOf(directory, space)
   return lstatSync(path, { throwIfNoEntry: false })?.isDirectory() === true && symlinkSafeFs.list(path).length >= count
 }

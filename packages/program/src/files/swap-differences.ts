@@ -31,7 +31,7 @@ import {
   listReservedNames,
   maybeRenameEntry,
   recordMoveComplete,
-  setOccupant,
+  setDataFolderOccupant,
   snapshotPathOf,
   type DataFolderOccupant
 } from './directories.js'
@@ -47,7 +47,7 @@ import {
   cacheSnapshotFingerprints,
   computeFileFingerprint,
   largeFolderThresholds,
-  markAsRolledBack,
+  markFolderAsRolledBack,
   SnapshotBase
 } from './snapshot-base.js'
 
@@ -193,7 +193,7 @@ export class SnapshotSwap {
       reserveDiskSpaceForSwap(directory, 0)
     )
     const occupant = { phase: 'gather', space: this.space, move } as const
-    await setOccupant(directory, occupant)
+    await setDataFolderOccupant(directory, occupant)
     await continueSnapshotSwap(directory, occupant, signal)
     cacheSnapshotFingerprints(directory, snapshotPathOf(directory, to), this.#fingerprints.values())
   }
@@ -304,7 +304,7 @@ export async function continueSnapshotSwap(
       changed.push(dirname(path))
     }
     await syncAll([...new Set(changed)].map(latin1PathToBuffer))
-    await setOccupant(directory, { phase: 'place', space, move })
+    await setDataFolderOccupant(directory, { phase: 'place', space, move })
   }
   if (existsSync(snapshot)) {
     await symlinkSafeFs.remove(join(work, 'copies'))
@@ -313,7 +313,7 @@ export async function continueSnapshotSwap(
     const changed = [...(await placeEntries(data, coming, plan, 1)), ...(await placeEntries(snapshot, coming, plan, 2))]
     await syncAll([...new Set(changed)].map(latin1PathToBuffer))
     for (const root of [data, snapshot]) await symlinkSafeFs.remove(join(root, coming))
-    if (plan.to !== `unused.${move}`) await markAsRolledBack(snapshot)
+    if (plan.to !== `unused.${move}`) await markFolderAsRolledBack(snapshot)
     await syncAll([data, snapshot])
     await symlinkSafeFs.rename(snapshot, snapshotPathOf(directory, plan.to))
   }

@@ -7,7 +7,13 @@ import { basename, dirname, join } from 'node:path'
 import { symlinkSafeFs } from '@instar/disk'
 import { snapshotStoreOf } from './binding.js'
 import { isStateInDataFolder } from './data-folder.js'
-import { findNextState, findOccupant, partListPathOf, setOccupant, snapshotPathOf } from './directories.js'
+import {
+  findDataFolderOccupant,
+  findNextState,
+  setDataFolderOccupant,
+  snapshotPathOf,
+  statePartListPathOf
+} from './directories.js'
 import { isImageRootVolume } from './roots.js'
 
 const loosePrefix = 'loose.'
@@ -20,7 +26,7 @@ type VolumeDetachReason = 'kept' | 'dropped' | 'newer'
 
 /** Returns the state to which the files in a volume's folder belong. */
 export function findVolumeOwnerState(directory: string): string | undefined {
-  const space = findOccupant(directory)?.space
+  const space = findDataFolderOccupant(directory)?.space
   return space?.startsWith(loosePrefix) === true ? undefined : space
 }
 
@@ -43,8 +49,8 @@ export async function detachVolumeFromState(
   why: VolumeDetachReason
 ): Promise<void> {
   const before = findVolumeDetachReason(directory)
-  if (findOccupant(directory) === undefined || before === why || before === 'kept') return
-  await setOccupant(directory, {
+  if (findDataFolderOccupant(directory) === undefined || before === why || before === 'kept') return
+  await setDataFolderOccupant(directory, {
     phase: 'at',
     space: `${loosePrefix}${version}.${randomBytes(4).toString('hex')}.${why}`
   })
@@ -55,7 +61,7 @@ export async function detachVolumeFromState(
  * detached files from their state, so the result for those files is `kept`.
  */
 export function findVolumeDetachReason(directory: string): VolumeDetachReason | undefined {
-  const space = findOccupant(directory)?.space
+  const space = findDataFolderOccupant(directory)?.space
   if (space?.startsWith(loosePrefix) !== true) return undefined
   return (['dropped', 'newer'] as const).find(each => space.endsWith(`.${each}`)) ?? 'kept'
 }
@@ -65,7 +71,7 @@ export function findVolumeDetachReason(directory: string): VolumeDetachReason | 
  * files instead.
  */
 export function findSubstituteState(directory: string, space: string): string | undefined {
-  const occupant = findOccupant(directory)?.space
+  const occupant = findDataFolderOccupant(directory)?.space
   // If no state occupies the folder, an image's root file system is permanently out of use. An ordinary volume is then only in the middle of a move.
   if (occupant === undefined ? isImageRootVolume(basename(directory)) : findVolumeDetachReason(directory) === 'kept')
     return undefined
@@ -83,15 +89,15 @@ export function listVolumeSnapshots(directory: string): string[] {
  * or left from an interrupted move.
  */
 export function hasVolumeSnapshot(directory: string, space: string): boolean {
-  const isArriving = findOccupant(directory)?.space === space
+  const isArriving = findDataFolderOccupant(directory)?.space === space
   return !isStateInDataFolder(directory, space) && (isArriving || existsSync(snapshotPathOf(directory, space)))
 }
 
 /** Whether the state directory may still have the files of a state. Returns true if that is uncertain. */
 export function mayStateHaveFiles(state: string, space: string): boolean {
-  const [path, isInFolder] = [snapshotPathOf(state, space), () => findOccupant(state)?.space === space]
+  const [path, isInFolder] = [snapshotPathOf(state, space), () => findDataFolderOccupant(state)?.space === space]
   // If the peer has recorded a list of a state's parts, the state is still needed, even if its snapshot of the data folder is missing for now.
-  if (existsSync(partListPathOf(state, space))) return true
+  if (existsSync(statePartListPathOf(state, space))) return true
   // Check the data folder twice, because the host process may move the state's files into it between the checks. A missing parent folder
   // may only mean that a disk is not mounted, so the files may still exist.
   return isInFolder() || existsSync(path) || isInFolder() || !existsSync(dirname(path))

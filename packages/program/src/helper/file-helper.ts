@@ -2,7 +2,7 @@ import { spawn, spawnSync, type ChildProcess } from 'node:child_process'
 import { fileURLToPath } from 'node:url'
 import { InstarError } from '@instar/core'
 import { fileHelper, setFileHelper, type FileHelper } from '@instar/disk'
-import { assertSpawned, ensureUserNamespacePrefix, systemPath } from '@instar/sandbox'
+import { assertSpawned, prepareUserNamespaceCommandPrefix, systemPath } from '@instar/sandbox'
 import { maskInheritedFileDescriptors } from '@instar/simulator-runtime/confinement'
 import { IpcChannel, type IpcMessage } from './ipc-channel.js'
 
@@ -12,7 +12,7 @@ import { IpcChannel, type IpcMessage } from './ipc-channel.js'
  * @throws with advice for the operator
  */
 export async function enableFileHelper(): Promise<string[]> {
-  const users = await ensureUserNamespacePrefix()
+  const users = await prepareUserNamespaceCommandPrefix()
   if (fileHelper === undefined && process.geteuid?.() !== 0) setFileHelper(new HelperProcess(users))
   return users
 }
@@ -29,7 +29,7 @@ class HelperProcess implements FileHelper {
   }
 
   async call<T>(name: string, ...args: unknown[]): Promise<T> {
-    this.#users = await ensureUserNamespacePrefix()
+    this.#users = await prepareUserNamespaceCommandPrefix()
     const { child, channel } = (this.#running ??= this.#start())
     child.ref()
     return (await channel.call(name, args).finally(() => channel.isIdle && child.unref())) as T

@@ -21,14 +21,14 @@ interface CommandLineValues {
   readonly config: ConfigValues
   /** The names of all values that the program has declared, including optional ones that are not set. */
   readonly configNames: readonly string[]
-  readonly databases: DatabaseValues
+  readonly databases: DatabaseVariables
   /** The dump file, for a command that saves or restores a database. */
   readonly file?: string | undefined
   /** Fills in the placeholders that stand for the network's members, such as `{members}`. */
   readonly fillMembers?: (text: string) => string
 }
 
-interface DatabaseValues {
+interface DatabaseVariables {
   readonly placeholders: Record<string, string>
   readonly env: Record<string, string>
 }
@@ -79,7 +79,7 @@ export function buildCommandLine(
     argv: words.map(fill),
     env: {
       // An image gets neither the peer's variables nor `PORT`, unless its `env` names them. Some images would let `PORT` override their own options.
-      ...(image === undefined && inheritedEnvironment()),
+      ...(image === undefined && getInheritedEnvironment()),
       ...values.databases.env,
       ...(image === undefined && implied),
       ...Object.fromEntries(
@@ -110,7 +110,7 @@ function fillPlaceholders(
 }
 
 /** Returns the peer's environment variables that a program's commands inherit, such as `PATH`. */
-export function inheritedEnvironment(): LaunchCommand['env'] {
+export function getInheritedEnvironment(): LaunchCommand['env'] {
   return Object.fromEntries(inheritedVariables.map(name => [name, process.env[name]]))
 }
 
@@ -118,8 +118,8 @@ export function inheritedEnvironment(): LaunchCommand['env'] {
  * Returns the placeholders and environment variables with the URLs of a program's databases. Passwords go only into the environment,
  * because all users can read a command line.
  */
-export function buildDatabaseValues(program: ProgramPlan, values: ConfigValues): DatabaseValues {
-  const { placeholders, env }: DatabaseValues = { placeholders: {}, env: {} }
+export function buildDatabaseVariables(program: ProgramPlan, values: ConfigValues): DatabaseVariables {
+  const { placeholders, env }: DatabaseVariables = { placeholders: {}, env: {} }
   const databases = listDatabaseVolumes(program)
   for (const [name, { kind }] of databases) {
     const binding = toDatabaseBinding(values[`database.${name}`])

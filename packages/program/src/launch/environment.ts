@@ -2,20 +2,20 @@
 // `createLiveEnvironment` here, or the one in rehearsal/rehearsal-environment.ts. All other code only reads the environment's fields.
 
 import type { HostPlan, ProcessPlan, ProgramPlan } from '@instar/core'
-import type { Launcher, RootLayers } from '@instar/sandbox'
+import type { Launcher, OverlayLayers } from '@instar/sandbox'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import type { ContainerFileOwnership } from '../files/containers.js'
 import type { FolderVolumes } from '../files/folder-volumes.js'
 import type { StatePartPaths } from '../files/state-parts.js'
-import type { DatabaseWatch } from '../network/database-watch.js'
-import type { MemberSource, ProgramMemberList } from '../network/member-view.js'
+import type { DatabaseHealthChecker } from '../network/database-watch.js'
+import type { MemberListProvider, ProgramMemberList } from '../network/member-view.js'
 import { PortAllocator, type BoundEndpoint } from '../network/ports.js'
 import type { DatabaseCopy } from '../network/program-network.js'
 import type { ProcessSpecsInit } from '../supervisor/process-specs.js'
 import type { ProcessHistory } from './process-history.js'
 
 /** The last lines of output of a program or migration that failed. */
-export interface ProgramOutput {
+export interface ProgramFailureOutput {
   readonly version: number
   readonly source: 'program' | 'migration'
   /** The process that has failed, if the program has several. */
@@ -37,7 +37,7 @@ interface PeerDependencies {
   readonly stateDirectory: string
   /** The folder for dumps of the program's own (not shared) databases. If it is absent, the peer saves and restores no database. */
   readonly databases?: string | undefined
-  readonly databaseWatch?: DatabaseWatch | undefined
+  readonly databaseWatch?: DatabaseHealthChecker | undefined
   /** The folders that hold the parts of each state, such as the data folder and the volumes. */
   readonly parts?: StatePartPaths | undefined
   readonly volumes?: FolderVolumes | undefined
@@ -45,9 +45,9 @@ interface PeerDependencies {
   readonly history?: ProcessHistory | undefined
   /** Lists the names of the configuration values that any version declares. */
   readonly declaredNames?: (() => readonly string[]) | undefined
-  readonly members?: MemberSource | undefined
+  readonly members?: MemberListProvider | undefined
   /** Receives the last lines of output of a program or migration that has failed. */
-  readonly onFailed?: ((output: Omit<ProgramOutput, 'at'>) => void) | undefined
+  readonly onFailed?: ((output: Omit<ProgramFailureOutput, 'at'>) => void) | undefined
 }
 
 /** Where a program's commands run and what they can access: either the live data, or the isolated copy of a rehearsal. */
@@ -63,7 +63,7 @@ export interface ProgramEnvironment extends PeerDependencies {
    */
   readonly outsideAccess: 'write' | 'read'
   /** The volumes that are mounted as overlays, by name. The folder of such a volume holds only the overlay's upper (writable) layer. */
-  readonly overlays?: ReadonlyMap<string, RootLayers> | undefined
+  readonly overlays?: ReadonlyMap<string, OverlayLayers> | undefined
   /** Whether the data must survive a power cut. */
   readonly isDurable: boolean
   /** Whether commands may reach the machine's network and its name servers. */

@@ -3,7 +3,7 @@
 import {
   formatRaiseTimeoutHint,
   InstarError,
-  listInStartOrder,
+  listProcessesInStartOrder,
   listProgramProcesses,
   omitUndefined
 } from '@instar/core'
@@ -11,7 +11,7 @@ import type { ProcessExit, RunningCommand } from '@instar/sandbox'
 import { toStateBuildError, toStateDatabaseError } from '@instar/simulator-runtime/host'
 import { dataFolderOf } from '../files/binding.js'
 import { syncChangedEntries } from '../files/directories.js'
-import type { ProgramEnvironment, ProgramJob, ProgramOutput } from './environment.js'
+import type { ProgramEnvironment, ProgramFailureOutput, ProgramJob } from './environment.js'
 
 /** Returns the name of a job's process for use in messages, or undefined if the program has only one process. */
 export function findProcessLabel({ program, process }: ProgramJob): string | undefined {
@@ -20,13 +20,13 @@ export function findProcessLabel({ program, process }: ProgramJob): string | und
 
 /** Lists the names of the processes on which a job's process depends, directly or indirectly. */
 export function listDependencies({ program, process }: ProgramJob): string[] {
-  return listInStartOrder([process], listProgramProcesses(program)).flatMap(({ name }) =>
+  return listProcessesInStartOrder([process], listProgramProcesses(program)).flatMap(({ name }) =>
     name === process.name ? [] : name
   )
 }
 
 /** Lists the directories that hold a program's files: the state directory, and the directory of each volume. */
-export function listPartDirectories({ stateDirectory, volumes }: ProgramEnvironment): string[] {
+export function listStateAndVolumeDirectories({ stateDirectory, volumes }: ProgramEnvironment): string[] {
   return [stateDirectory, ...(volumes?.directories() ?? [])]
 }
 
@@ -70,7 +70,7 @@ export async function prepareVolumes(job: ProgramJob, space: string): Promise<vo
  */
 export function reportFailureOutput(
   job: ProgramJob,
-  source: ProgramOutput['source'],
+  source: ProgramFailureOutput['source'],
   { lastLines = [] }: ProcessExit
 ): void {
   const named = omitUndefined({ process: source === 'program' ? findProcessLabel(job) : undefined })

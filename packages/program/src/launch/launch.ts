@@ -15,14 +15,14 @@ import { hasPrivateNetwork } from '../network/ports.js'
 import {
   assertAddressesAndDevicesUsable,
   buildEtcNetworkFiles,
-  openCommandNetwork,
+  openNetworkForCommand,
   type ProgramNetwork
 } from '../network/program-network.js'
-import { buildCommandLine, buildDatabaseValues } from './command-line.js'
+import { buildCommandLine, buildDatabaseVariables } from './command-line.js'
 import type { ProgramJob } from './environment.js'
 import { findProcessLabel } from './job.js'
 import { collectOperatorVariables, findMachineTimeZone } from './operator-settings.js'
-import { assertMountsUsable, buildProgramView } from './program-view.js'
+import { assertMountsUsable, buildCommandFolderView } from './program-view.js'
 
 interface LaunchOptions extends Pick<LaunchCommand, 'source' | 'group' | 'afterwards' | 'inside' | 'terminal'> {
   /** The value of `{file}`. The command may write to its folder. */
@@ -37,7 +37,7 @@ export async function launchProgramCommand(
   words: readonly string[],
   options: LaunchOptions
 ): Promise<RunningCommand> {
-  const own = options.network === undefined ? await openCommandNetwork(job) : undefined
+  const own = options.network === undefined ? await openNetworkForCommand(job) : undefined
   if (own === undefined) return job.launcher.start(await buildLaunchCommand(job, words, options))
   try {
     return await job.launcher.start(
@@ -93,14 +93,14 @@ async function buildLaunchCommand(
   const { version, config } = job
   assertConfigured(job)
   const members = await buildMemberView(job, () => job.listMembers(job))
-  const { cwd, data, folders, previous, reach } = await buildProgramView(
+  const { cwd, data, folders, previous, reach } = await buildCommandFolderView(
     job,
     words,
     file && dirname(file),
     members.read
   )
   const bindings = Object.entries(job.values).filter(([name]) => name.startsWith('database.'))
-  const databases = buildDatabaseValues(job.program, job.bindDatabases(job.values))
+  const databases = buildDatabaseVariables(job.program, job.bindDatabases(job.values))
   const { argv, env } = buildCommandLine(words, {
     process: job.process,
     data,

@@ -13,7 +13,7 @@ import { findMachineTimeZone, listOperatorMounts, validateOperatorMount } from '
 
 const previousPath = '/instar/previous'
 
-interface ProgramViewInit {
+interface CommandFolderViewInit {
   readonly launcher: Pick<Launcher, 'sandbox'>
   readonly program: ProgramPlan
   readonly process: ProcessPlan
@@ -27,7 +27,7 @@ interface ProgramViewInit {
 }
 
 /** The folders that one command of a program can access. Each path is the one that the command sees. */
-interface ProgramView {
+interface CommandFolderView {
   readonly cwd: string
   readonly data: string
   readonly folders: readonly VolumeMount[]
@@ -40,12 +40,12 @@ interface ProgramView {
  * @param work an additional folder in which the command may write
  * @param shown additional folders that the command may read
  */
-export async function buildProgramView(
-  place: ProgramViewInit,
+export async function buildCommandFolderView(
+  place: CommandFolderViewInit,
   words: readonly string[],
   work?: string,
   shown: ReadonlyArray<{ readonly from: string; readonly to: string }> = []
-): Promise<ProgramView> {
+): Promise<CommandFolderView> {
   const { launcher, program, folderOf, stateDirectory, shownDirectory } = place
   const isNamed = JSON.stringify([words, place.process.env]).includes('{previous}')
   const release = await folderOf(place.process.bundle)
@@ -96,7 +96,7 @@ export async function buildProgramView(
 }
 
 /** Validates the operator's mounts for a process. @throws InstarError ProcessNotStarted */
-export function assertMountsUsable({ process, values, volumes, launcher }: ProgramViewInit): void {
+export function assertMountsUsable({ process, values, volumes, launcher }: CommandFolderViewInit): void {
   for (const each of listOperatorMounts(values, process.name)) {
     const problem = validateOperatorMount(each, values, volumes?.listPrivateFolders() ?? [], launcher.sandbox?.write)
     if (problem !== undefined)
@@ -105,7 +105,7 @@ export function assertMountsUsable({ process, values, volumes, launcher }: Progr
 }
 
 /** Lists the operator's mounts and, for a container, a mount of the machine's time zone file. @throws InstarError ProcessNotStarted */
-function listExtraMounts(place: ProgramViewInit) {
+function listExtraMounts(place: CommandFolderViewInit) {
   assertMountsUsable(place)
   const { process, values } = place
   const mounts = listOperatorMounts(values, process.name)
@@ -118,11 +118,11 @@ function listExtraMounts(place: ProgramViewInit) {
  * the command names it in a placeholder.
  */
 function mapViewIntoImage(
-  view: ProgramView,
+  view: CommandFolderView,
   command: ProcessPlan & { words: readonly string[]; work: string | undefined; files: string },
   further: ImageRoot['mounts'],
   root: Pick<ImageRoot, 'name' | 'uid' | 'gid'>
-): ProgramView {
+): CommandFolderView {
   const { image, env, words, work, files } = command
   const { cwd = '/', stopSignal = '', mounts: declared = {} } = image ?? {}
   const volumes = [{ name: 'data', path: view.data, copy: undefined }, ...view.folders]

@@ -28,7 +28,7 @@ const responseTimeoutMs = 5000
 const localErrorCodes = new Set<unknown>(['EMFILE', 'ENFILE', 'ENOMEM', 'ENOBUFS', 'EACCES', 'EPERM'])
 
 /** Finds the databases of a program that are down. */
-export class DatabaseWatch {
+export class DatabaseHealthChecker {
   readonly #config: () => ConfigValues
   /** The addresses of servers that responded while the program was not running. The program therefore does not start these servers itself. */
   readonly #outside = new Set<string>()

@@ -20,7 +20,7 @@ export interface ProgramMember {
 }
 
 /** Provides the list of the members that a program can call, and the local addresses through which it calls them. */
-export interface MemberSource {
+export interface MemberListProvider {
   /** The folder that contains the file {@link membersFileName}. */
   readonly folder: string
   /**

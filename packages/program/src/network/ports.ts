@@ -29,7 +29,7 @@ import { readProc } from '@instar/sandbox'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import pLimit from 'p-limit'
 import * as z from 'zod'
-import { listRootVolumeNames, type WithImages } from '../files/roots.js'
+import { listRootVolumeNames, type ProgramImageFields } from '../files/roots.js'
 import { type EndpointBinding, resolveEndpointSettings } from './endpoint-binding.js'
 
 /** An IP address or a host name, and a port. */
@@ -56,7 +56,7 @@ const [portFirst, portsCount] = [20_000, 10_000]
 const msPerPort = 250
 const fileSchema = z.record(z.string(), z.int().min(1).max(65_535))
 
-type ProgramNetworkFields = WithImages & Pick<Program, 'endpoints' | 'privateNetwork'>
+type ProgramNetworkFields = ProgramImageFields & Pick<Program, 'endpoints' | 'privateNetwork'>
 
 /** Whether the processes of a program run in their own network namespace. */
 export function hasPrivateNetwork(program: ProgramNetworkFields): boolean {
@@ -72,7 +72,7 @@ export function innerPortOf({ inside, port }: BoundEndpoint): number {
  * Whether these endpoints use their secondary ports. Each endpoint can have two ports, so that an old and a new release can listen at once.
  * Successive releases alternate between them.
  */
-export function hasSecondPorts(endpoints: readonly BoundEndpoint[]): boolean {
+export function usesSecondaryPorts(endpoints: readonly BoundEndpoint[]): boolean {
   return endpoints.some(each => each.isSecond)
 }
 

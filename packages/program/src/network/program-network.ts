@@ -26,7 +26,7 @@ import {
   type ProcessPlan,
   type ProgramPlan
 } from '@instar/core'
-import type { ForwardedPort, Launcher, RootLayers, RunningCommand, SharedNamespaces } from '@instar/sandbox'
+import type { ForwardedPort, Launcher, OverlayLayers, RunningCommand, SharedNamespaces } from '@instar/sandbox'
 import type { ContainerFileOwnership } from '../files/containers.js'
 import type { FolderVolumes } from '../files/folder-volumes.js'
 import { computeRootVolumeName } from '../files/roots.js'
@@ -71,7 +71,7 @@ interface NetworkJob extends PortForwardsInit {
   readonly hasUplink: boolean
   readonly publish: (endpoints: readonly BoundEndpoint[]) => readonly BoundEndpoint[]
   readonly databaseCopies: readonly DatabaseCopy[]
-  readonly overlays?: ReadonlyMap<string, RootLayers> | undefined
+  readonly overlays?: ReadonlyMap<string, OverlayLayers> | undefined
   readonly volumes?: FolderVolumes | undefined
   readonly containers?: ContainerFileOwnership | undefined
 }
@@ -103,7 +103,7 @@ export async function openProgramNetwork(job: NetworkJob): Promise<ProgramNetwor
 }
 
 /** Like {@link openProgramNetwork}, but for a single command such as a migration, which needs no endpoints. */
-export async function openCommandNetwork(job: NetworkJob): Promise<ProgramNetwork | undefined> {
+export async function openNetworkForCommand(job: NetworkJob): Promise<ProgramNetwork | undefined> {
   const { program, databaseCopies, overlays = new Map() } = job
   const isNeeded = hasPrivateNetwork(program) || databaseCopies.length + overlays.size > 0
   return isNeeded ? openPrivateNetwork(job, [], await collectRootLayers(job)) : undefined
@@ -143,7 +143,7 @@ export async function assertAddressesAndDevicesUsable(
 async function openPrivateNetwork(
   job: NetworkJob,
   endpoints: readonly BoundEndpoint[],
-  roots: ReadonlyMap<string, RootLayers>
+  roots: ReadonlyMap<string, OverlayLayers>
 ): Promise<ProgramNetwork> {
   const { program, hasUplink, databaseCopies } = job
   const fail = (cause: unknown): never => {
@@ -201,7 +201,7 @@ async function openPrivateNetwork(
 async function openNamespaces(
   { launcher, program, hasUplink }: NetworkJob,
   endpoints: readonly BoundEndpoint[],
-  roots: ReadonlyMap<string, RootLayers>
+  roots: ReadonlyMap<string, OverlayLayers>
 ): Promise<readonly [SharedNamespaces, ReadonlyMap<string, SharedNamespaces>]> {
   const direct = endpoints.filter(each => isDirectEndpoint(each) && !isUdpRelayedByPeer(program, each))
   const portsAt = (address: string) =>

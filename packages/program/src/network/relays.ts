@@ -7,7 +7,7 @@ import { hasContainers, type ProgramPlan } from '@instar/core'
 import type { SharedNamespaces } from '@instar/sandbox'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import { listDatabaseAddresses } from './database-watch.js'
-import type { MemberSource } from './member-view.js'
+import type { MemberListProvider } from './member-view.js'
 import { innerPortOf, loopback, type BoundEndpoint, type HostAndPort } from './ports.js'
 import { relayConnections } from './sockets.js'
 import { isInternalContainer } from './topology.js'
@@ -17,7 +17,7 @@ export interface PortForwardsInit {
   readonly program: ProgramPlan
   readonly values: ConfigValues
   readonly endpoints: () => Promise<readonly BoundEndpoint[]>
-  readonly members?: Pick<MemberSource, 'addresses'> | undefined
+  readonly members?: Pick<MemberListProvider, 'addresses'> | undefined
 }
 
 const updateEveryMs = 1000

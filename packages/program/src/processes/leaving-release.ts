@@ -9,12 +9,12 @@ import type { ReadinessFailure } from './readiness.js'
  * Limits for stopping the old release of an overlap: how long it may keep running, and whether the peer also waits for its `settled` check
  * (no unfinished work).
  */
-export interface LeaveOptions {
+export interface ReleaseDrainOptions {
   readonly limitMs: number
   readonly mustSettle: boolean
 }
 
-interface LeavingInit extends LeaveOptions {
+interface DrainingReleaseInit extends ReleaseDrainOptions {
   readonly job: ProgramJob
   readonly processes: ProgramProcesses
   readonly gate: ProgramGate
@@ -23,14 +23,14 @@ interface LeavingInit extends LeaveOptions {
 const settledEveryMs = 1000
 
 /** The old release of an overlap. It takes no new callers, and stops when its running work has ended. */
-export class LeavingRelease {
+export class DrainingRelease {
   readonly processes: ProgramProcesses
   readonly #mustSettle: boolean
   readonly #forceStop = new AbortController()
   readonly #exited: Promise<void>
 
   /** @param onExited called when all processes of the release have exited */
-  constructor(init: LeavingInit, onExited: () => void) {
+  constructor(init: DrainingReleaseInit, onExited: () => void) {
     this.processes = init.processes
     this.#mustSettle = init.mustSettle
     this.#exited = this.#drainAndStop(init).then(onExited)
@@ -62,7 +62,7 @@ export class LeavingRelease {
     return this.#exited
   }
 
-  async #drainAndStop({ job, processes, gate, limitMs, mustSettle }: LeavingInit): Promise<void> {
+  async #drainAndStop({ job, processes, gate, limitMs, mustSettle }: DrainingReleaseInit): Promise<void> {
     const [{ signal }, untilMs] = [this.#forceStop, performance.now() + limitMs]
     // Workers (processes that serve no requests) normally stop at once. If the authors have defined a `settled` check, the workers must
     // finish their jobs first.

@@ -2,7 +2,7 @@
 // not run yet, and the `onUpgrade` command.
 
 import { delimiter, dirname, posix } from 'node:path'
-import { endpointsOf, InstarError, isStepFile, type ProgramPlan, type UpgradeStep } from '@instar/core'
+import { endpointsOf, InstarError, isMigrationStepFileName, type ProgramPlan, type UpgradeStep } from '@instar/core'
 import { describeProcessExit } from '@instar/sandbox'
 import type { ProgramJob } from '../launch/environment.js'
 import {
@@ -13,7 +13,7 @@ import {
   reportFailureOutput
 } from '../launch/job.js'
 import { launchProgramCommand } from '../launch/launch.js'
-import { findPossiblyStartingProcess, selectProcessesToStopAfterSteps } from '../supervisor/queries.js'
+import { findPossiblyStartingProcess, selectProcessesToStopAfterMigration } from '../supervisor/queries.js'
 import { ProgramProcesses } from './program-processes.js'
 
 /** One command that converts a program's data. `job` belongs to the release that provides the command's files. */
@@ -32,7 +32,7 @@ export function listMigrationCommands(
   const own = jobOf({ version: to, program })
   const steps = missing.flatMap(each => {
     const job = each.version === to ? own : jobOf(each)
-    if (!isStepFile(each.name)) return selectMigrationCommand(job, 'migrate')
+    if (!isMigrationStepFileName(each.name)) return selectMigrationCommand(job, 'migrate')
     const path = posix.join(job.program.migrations ?? '', each.name)
     return { job, words: [posix.isAbsolute(path) ? path : `./${path}`], step: each.name }
   })
@@ -85,7 +85,7 @@ export async function runMigrations(
     await processes?.start(job, needed)
     for (const each of migrations.slice(0, count)) await runMigrationCommand({ ...each, job }, processes)
     if (processes !== undefined && upgrade === 'withSnapshot') {
-      const stopping = selectProcessesToStopAfterSteps(processes.state)
+      const stopping = selectProcessesToStopAfterMigration(processes.state)
       if (stopping !== 'all' && other === -1 && job.version === target.version) {
         await processes.stop(stopping)
         await flushChangedFiles(job, begunMs)

@@ -10,7 +10,7 @@ import {
   InstarError,
   invariant,
   listensAtEndpoint,
-  listInStartOrder,
+  listProcessesInStartOrder,
   listProgramProcesses,
   mainEndpointName,
   omitUndefined,
@@ -212,7 +212,9 @@ export class ProgramProcesses {
   /** Lists the names of the processes that no request can need: they have no port, and no process with a port depends on them. */
   async listWorkers(): Promise<string[]> {
     const servers = [...(await this.#observePorts())].flatMap(([process, { listens }]) => (listens ? process : []))
-    return this.#all.filter(each => !listInStartOrder(servers, this.#all).includes(each)).map(each => each.name)
+    return this.#all
+      .filter(each => !listProcessesInStartOrder(servers, this.#all).includes(each))
+      .map(each => each.name)
   }
 
   /**

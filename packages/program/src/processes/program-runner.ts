@@ -19,19 +19,19 @@ import { ProgramDatabases } from '../databases/databases.js'
 import {
   isStateInDataFolder,
   moveStateIntoDataFolder,
-  runStepsRetryingOnFullDisk,
-  type OccupantRequest
+  runStepsWithDiskFullRetry,
+  type StateMoveRequest
 } from '../files/data-folder.js'
 import { assertStateComplete, recordStateParts } from '../files/state-parts.js'
 import { selectDeclaredConfig } from '../launch/command-line.js'
 import type { ProgramEnvironment, ProgramJob } from '../launch/environment.js'
 import { findProcessLabel, prepareVolumes, withTransformTimeout } from '../launch/job.js'
 import { assertLaunchable } from '../launch/launch.js'
-import { assertPortsFree, hasSecondPorts, type BoundEndpoint } from '../network/ports.js'
+import { assertPortsFree, usesSecondaryPorts, type BoundEndpoint } from '../network/ports.js'
 import { ProgramGate } from '../network/program-gate.js'
 import { assertPrivateNetworkAvailable } from '../network/program-network.js'
 import { canServeRequests, decideRestartScope, hasRunningProcess } from '../supervisor/queries.js'
-import { LeavingRelease, type LeaveOptions } from './leaving-release.js'
+import { DrainingRelease, type ReleaseDrainOptions } from './leaving-release.js'
 import { runMigrations, selectMigrationCommand, type MigrationCommand, type MigrationResult } from './migrations.js'
 import { ProgramProcesses, type CheckName, type ReadyProcess } from './program-processes.js'
 import type { ProgramWatchdog } from './program-watchdog.js'
@@ -85,7 +85,7 @@ export class ProgramRunner {
   readonly #folders = new Map<string, string>()
   #current: CurrentProgram | undefined
   #beside: NextRelease | undefined
-  #leaving: LeavingRelease | undefined
+  #leaving: DrainingRelease | undefined
   /** The plan for which `release` last let requests through the gate. */
   #released: HostPlan | undefined
   /** The processes that the operator wants to restart. */
@@ -186,7 +186,7 @@ export class ProgramRunner {
     const [current, marked] = [this.#current, this.#restarts.splice(0)]
     if (current?.job.version !== wanted.version) return false
     const { processes } = current
-    const job = { ...wanted, endpoints: this.#createEndpointBinder(wanted, hasSecondPorts(processes.endpoints)) }
+    const job = { ...wanted, endpoints: this.#createEndpointBinder(wanted, usesSecondaryPorts(processes.endpoints)) }
     const [isSame, names] = [
       current.key === (await computeRestartKey(job)),
       [...marked, ...processes.listOutdated(job)]
@@ -228,13 +228,13 @@ export class ProgramRunner {
    * Moves the files of a state into the data folder and the volumes. If the program runs on another state's files, it is stopped first.
    * During an overlap it keeps running, because overlapping releases use none of those files.
    */
-  async activateStateFiles(occupation: OccupantRequest, signal: AbortSignal): Promise<void> {
+  async activateStateFiles(occupation: StateMoveRequest, signal: AbortSignal): Promise<void> {
     const { stateDirectory, volumes, parts } = this.environment
     if (isStateInDataFolder(stateDirectory, occupation.space) && volumes?.mustRestore(occupation.space) !== true) return
     try {
       if (parts !== undefined) assertStateComplete(parts, occupation.space)
       if (this.#beside === undefined) await this.stop()
-      await runStepsRetryingOnFullDisk([
+      await runStepsWithDiskFullRetry([
         () => moveStateIntoDataFolder(stateDirectory, occupation, signal),
         async () => volumes?.restore(occupation, signal)
       ])
@@ -296,7 +296,7 @@ export class ProgramRunner {
     spaces: { readonly current: string; readonly next: string },
     isUpgrade: boolean
   ): Promise<void> {
-    await this.stopLeavingRelease()
+    await this.stopDrainingRelease()
     const current = this.#current
     invariant(current !== undefined, 'only a program that was started can overlap')
     const { volumes } = this.environment
@@ -304,7 +304,7 @@ export class ProgramRunner {
     const job = {
       ...next,
       ...(isUpgrade && upgrade),
-      endpoints: this.#createEndpointBinder(next, !hasSecondPorts(current.processes.endpoints))
+      endpoints: this.#createEndpointBinder(next, !usesSecondaryPorts(current.processes.endpoints))
     }
     const beside: NextRelease = (this.#beside = { currentSpace: spaces.current })
     volumes?.excludeRunningRoots(current.job.program)
@@ -329,7 +329,7 @@ export class ProgramRunner {
    * Makes the release from `startBeside` the current one. New requests are queued until `release` is called. The old release drains and
    * stops in the background.
    */
-  async handOver(leave: LeaveOptions): Promise<void> {
+  async handOver(leave: ReleaseDrainOptions): Promise<void> {
     const [old, next] = [this.#current, this.#beside?.ready]
     invariant(old !== undefined && next !== undefined, 'two releases run')
     await this.onEndpoints?.(next.job.program, next.processes.endpoints)
@@ -341,7 +341,7 @@ export class ProgramRunner {
     old.processes.resume()
     this.environment.volumes?.excludeRunningRoots(old.job.program)
     this.#watchAll(next)
-    this.#leaving = new LeavingRelease({ ...old, ...leave, gate: this.gate }, () => {
+    this.#leaving = new DrainingRelease({ ...old, ...leave, gate: this.gate }, () => {
       this.#leaving = undefined
       this.environment.volumes?.excludeRunningRoots()
       this.onLeft?.()
@@ -349,7 +349,7 @@ export class ProgramRunner {
   }
 
   /** Drains the old release of an overlap, if there is one, and waits until its processes have exited. */
-  async stopLeavingRelease(): Promise<void> {
+  async stopDrainingRelease(): Promise<void> {
     await this.#leaving?.end()
   }
 
@@ -428,7 +428,7 @@ export class ProgramRunner {
 
   /** Queues new requests, drains the running ones, and waits until all processes of the program have exited. */
   async stop(): Promise<void> {
-    await Promise.all([this.#stopCurrent(), this.stopBeside(), this.stopLeavingRelease()])
+    await Promise.all([this.#stopCurrent(), this.stopBeside(), this.stopDrainingRelease()])
   }
 
   async #stopCurrent(): Promise<void> {

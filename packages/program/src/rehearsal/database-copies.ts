@@ -20,9 +20,9 @@ import {
 import { computeDiskReserveBytes, measureFreeDiskBytes, symlinkSafeFs } from '@instar/disk'
 import type { RunningCommand, SharedNamespaces } from '@instar/sandbox'
 import type { ConfigValues } from '@instar/simulator-runtime'
-import { type OwnDatabase, ProgramDatabases } from '../databases/databases.js'
+import { ProgramDatabases, type UnsharedDatabase } from '../databases/databases.js'
 import { assertDatabaseCommandSucceeded, createPostgresqlTools } from '../databases/postgresql.js'
-import { inheritedEnvironment } from '../launch/command-line.js'
+import { getInheritedEnvironment } from '../launch/command-line.js'
 import type { ProgramJob } from '../launch/environment.js'
 import { awaitCommandExit, withTransformTimeout } from '../launch/job.js'
 import { listDatabaseAddresses } from '../network/database-watch.js'
@@ -77,7 +77,7 @@ export function findDatabaseCopyBlocker(programs: readonly ProgramPlan[], values
 export async function copyDatabases(job: ProgramJob, data: RehearsalData, obstacle?: string) {
   await discardDatabaseCopies(data)
   let checkMs = 0
-  const copy = async (database: OwnDatabase, dump: string): Promise<void> => {
+  const copy = async (database: UnsharedDatabase, dump: string): Promise<void> => {
     if (obstacle !== undefined) return
     await withTransformTimeout(job, async limited => {
       try {
@@ -98,7 +98,7 @@ export async function copyDatabases(job: ProgramJob, data: RehearsalData, obstac
  * Replaces the database copies, which a failed release may have changed, with fresh ones. If that is impossible, returns the reason to skip
  * the rehearsal.
  */
-export async function renewDatabaseCopies(job: ProgramJob, data: RehearsalData): Promise<string | undefined> {
+export async function recreateDatabaseCopies(job: ProgramJob, data: RehearsalData): Promise<string | undefined> {
   if (data.databaseCopies.length === 0) return undefined
   return (await discardDatabaseCopies(data)) ?? (await copyDatabases(job, data)).obstacle
 }
@@ -137,7 +137,7 @@ function serversFolderOf(stateDirectory: string): string {
  * Starts one temporary server, and restores the dump into it. It then times the schema check that a real switch also runs, and returns that
  * duration in milliseconds.
  */
-async function startCopy(job: ProgramJob, data: RehearsalData, database: OwnDatabase, dump: string) {
+async function startCopy(job: ProgramJob, data: RehearsalData, database: UnsharedDatabase, dump: string) {
   const { launcher, version, signal } = job
   const { stateDirectory, databaseCopies } = data
   const described = await database.tools.query?.(describeServerQuery, `${dump}.json`)
@@ -151,7 +151,7 @@ async function startCopy(job: ProgramJob, data: RehearsalData, database: OwnData
   const namespaces = await launcher.openNamespaces({ roots: new Map(), isVolatile: true })
   const connect = (): Promise<Socket> => namespaces.connect(loopback, serverPort)
   const cwd = join(serversFolderOf(stateDirectory), database.name)
-  const { PATH = '' } = inheritedEnvironment()
+  const { PATH = '' } = getInheritedEnvironment()
   const env = { PATH, PGHOST: loopback, PGUSER: 'instar_rehearsal' }
   const reach = { write: [cwd], namespaces, isRehearsal: true, isUnprivileged: true }
   const startClient = (argv: readonly string[]) =>
@@ -204,7 +204,7 @@ async function startCopy(job: ProgramJob, data: RehearsalData, database: OwnData
  */
 function chooseCopyAddress(
   { values }: ProgramJob,
-  { name, address }: OwnDatabase,
+  { name, address }: UnsharedDatabase,
   real: RealServerInfo,
   others: readonly TemporaryServer[]
 ) {

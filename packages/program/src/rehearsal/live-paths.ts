@@ -6,20 +6,20 @@ import { existsSync, realpathSync } from 'node:fs'
 import { opendir, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { messageOf, type ProgramPlan } from '@instar/core'
-import { findIsolationFailure, systemPath } from '@instar/sandbox'
+import { extractIsolationFailureMessage, systemPath } from '@instar/sandbox'
 import type { ProgramJob } from '../launch/environment.js'
 import { awaitCommandExit } from '../launch/job.js'
 import { listOperatorMounts } from '../launch/operator-settings.js'
 
 /** How likely it is that a release failed in a rehearsal because it needs one of the machine's sockets or named pipes. */
-export type SocketNeedEstimate = 'likely' | 'possible' | 'none'
+export type MissingSocketLikelihood = 'likely' | 'possible' | 'none'
 
 /** The search for sockets ends after this many entries of one folder and its subfolders. */
 const searchedEntriesMax = 10_000
 const socketErrorPattern = /connection refused|ECONNREFUSED|ENXIO|no such device or address|\b(socket|sock|fifo)\b/i
 
 /** Lists the paths that both a rehearsal of these programs and the live processes can access. Symbolic links are resolved. */
-export function listSharedLivePaths(
+export function listPathsSharedWithLiveProcesses(
   { launcher, volumes, values }: ProgramJob,
   programs: readonly ProgramPlan[]
 ): string[] {
@@ -40,18 +40,18 @@ export async function findIsolationBlocker(job: ProgramJob, live: readonly strin
   const error = await launcher
     .start({ argv: ['true'], env: { PATH: systemPath() }, reach, version, source: 'check' })
     .then(async command => (await awaitCommandExit(command, signal)).lastStderr, messageOf)
-  return findIsolationFailure(error)
+  return extractIsolationFailureMessage(error)
 }
 
 /**
  * Estimates whether a release failed in a rehearsal because a socket or named pipe was unavailable. It checks whether a path that is shared
  * with live processes contains a socket or pipe, and whether the failure looks like a refused connection or a blocked pipe.
  */
-export async function estimateSocketNeed(
+export async function estimateMissingSocketLikelihood(
   live: readonly string[],
   failure: { readonly message: string; readonly isTimeout: boolean },
   entriesMax = searchedEntriesMax
-): Promise<SocketNeedEstimate> {
+): Promise<MissingSocketLikelihood> {
   const results = await Promise.all(live.map(path => searchSockets(path, entriesMax)))
   const isNamed = socketErrorPattern.test(failure.message)
   if (results.includes('found')) return isNamed ? 'likely' : 'possible'

@@ -7,7 +7,7 @@ type Launcher = ProgramEnvironment['launcher']
  * The launcher for all commands on a rehearsal's copy, which can suppress their output. A program can store replayed credentials in the
  * copy, and any later command could print them. So all commands on the copy are muted together (R23).
  */
-export interface MutingLauncher extends Launcher {
+export interface OutputSuppressingLauncher extends Launcher {
   /** Drops all further output of the running commands, and all output of later ones. No log, exit or error then quotes it. */
   mute(): void
   /** Restores the output of later commands. Call it only after the files and the databases of the copy have been replaced. */
@@ -16,7 +16,7 @@ export interface MutingLauncher extends Launcher {
 }
 
 /** Wraps the peer's launcher. Muting affects only the commands that are started through the wrapper. */
-export function createMutingLauncher(launcher: Launcher): MutingLauncher {
+export function createOutputSuppressingLauncher(launcher: Launcher): OutputSuppressingLauncher {
   const running = new Set<RunningCommand>()
   let isMuted = false
   return {

@@ -3,13 +3,13 @@
 
 import { noReplayReasons, type ReplayResult, type RouteOmissionCause } from '@instar/core'
 import {
-  addLeftOutRoutes,
+  addOmittedRoutesToResult,
   createSkippedReplay,
   defaultReplayTiming,
   isUpgradeAtFault,
-  reclassifyExpiredTokens,
+  reclassifyLockOutIfTokensExpired,
   recordReplayBaselines,
-  type ReadBaseline,
+  type ReadRequestBaseline,
   type ReplayTarget,
   type SampledRead
 } from '@instar/driver'
@@ -30,7 +30,7 @@ export interface OldReleaseBaseline {
    * The replayed reads that the old release served successfully, each with the old release's response. If the list is empty, `replay` may
    * say why the replay was skipped.
    */
-  readonly baselines: readonly ReadBaseline[]
+  readonly baselines: readonly ReadRequestBaseline[]
   readonly replay?: ReplayResult
   /**
    * Completes the result of the new release's replay. It adds the routes that the replay skipped. If the new release rejected some callers,
@@ -99,8 +99,11 @@ async function recordResponses(init: RehearsalContext): Promise<OldReleaseBaseli
   const complete = async (replay: ReplayResult): Promise<ReplayResult> => {
     // Run the old release again, to find out whether the rejected callers' tokens have simply expired. If the old release does not start,
     // keep the replay's result unchanged.
-    const confirmed = await ignoreReleaseFailure(init, reclassifyExpiredTokens(replay, baselines, onCopy(false), pace))
-    return addLeftOutRoutes({ ...(confirmed ?? replay), sampled: sample.length }, all, causes)
+    const confirmed = await ignoreReleaseFailure(
+      init,
+      reclassifyLockOutIfTokensExpired(replay, baselines, onCopy(false), pace)
+    )
+    return addOmittedRoutesToResult({ ...(confirmed ?? replay), sampled: sample.length }, all, causes)
   }
   const found =
     baselines.length > 0 ? { baselines } : withoutReplay('the running release answers no recent read well on the copy')

@@ -1,9 +1,9 @@
 // Copies a program's data for a rehearsal, and runs programs on that copy.
 
 import { InstarError, listPlanPrograms, rehearsalCommandOf, useAndClose } from '@instar/core'
-import { type ScratchFolder, symlinkSafeFs } from '@instar/disk'
-import { RehearsalNotRunError, type SampledRead, type ServedPlan, type StateRehearsalRequest } from '@instar/driver'
-import type { RootLayers } from '@instar/sandbox'
+import { type ScratchFolderManager, symlinkSafeFs } from '@instar/disk'
+import { RehearsalNotRunError, type SampledRead, type ServedHostPlan, type StateRehearsalRequest } from '@instar/driver'
+import type { OverlayLayers } from '@instar/sandbox'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import { keepOnlyCurrentState } from '@instar/simulator-runtime/host'
 import type { Logger } from 'pino'
@@ -11,25 +11,25 @@ import { ProgramRunner } from '../processes/program-runner.js'
 import { StateRecord } from '../switch/state-record.js'
 import { createVersionJob } from '../switch/switch-steps.js'
 import { copyDatabases, findDatabaseCopyBlocker, type RehearsalData } from './database-copies.js'
-import { findIsolationBlocker, listSharedLivePaths } from './live-paths.js'
-import type { MutingLauncher } from './muting-launcher.js'
+import { findIsolationBlocker, listPathsSharedWithLiveProcesses } from './live-paths.js'
+import type { OutputSuppressingLauncher } from './muting-launcher.js'
 import { createRehearsalEnvironment } from './rehearsal-environment.js'
 import { copyFilesForRehearsal } from './rehearsal-files.js'
-import type { WithIsolatedHost } from './replay-target.js'
+import type { RunWithIsolatedHost } from './replay-target.js'
 
 /** The inputs for rehearsing the upgrade of a program. */
 export interface ProgramRehearsalInit extends StateRehearsalRequest {
   /** The runner of the live program. */
   readonly runner: ProgramRunner
-  readonly serving: ServedPlan | undefined
+  readonly serving: ServedHostPlan | undefined
   readonly network: string
   readonly values: ConfigValues
   /**
    * The folder for the rehearsal's copy of the data. If the program's snapshots are stored on another disk, the copy is made on that disk
    * instead.
    */
-  readonly scratch: ScratchFolder
-  readonly visit: WithIsolatedHost
+  readonly scratch: ScratchFolderManager
+  readonly visit: RunWithIsolatedHost
   /** Returns the recent read requests that the rehearsal replays. Absent if the operator has switched the replay off. */
   readonly sample?: (() => readonly SampledRead[]) | undefined
   readonly log: Logger
@@ -37,13 +37,13 @@ export interface ProgramRehearsalInit extends StateRehearsalRequest {
 
 /** A rehearsal in progress: its inputs, the location of its copy, and the launcher for commands on that copy. */
 export interface RehearsalContext extends ProgramRehearsalInit, RehearsalData {
-  readonly serving: ServedPlan
+  readonly serving: ServedHostPlan
   /**
    * The folders that are mounted as overlays. Undefined in a thorough rehearsal, which copies all files and waits until each process has
    * finished its startup migration.
    */
-  readonly overlays: Map<string, RootLayers> | undefined
-  readonly launcher: MutingLauncher
+  readonly overlays: Map<string, OverlayLayers> | undefined
+  readonly launcher: OutputSuppressingLauncher
 }
 
 /** Makes a fresh copy of the program's files and databases. If no program may run on that copy, the result's `obstacle` gives the reason. */
@@ -99,7 +99,10 @@ async function findRehearsalBlocker(init: RehearsalContext): Promise<string | un
     return 'the author does not allow a second instance of the program'
   if (runner.environment.launcher.sandbox === undefined) return 'this peer has no sandbox'
   const job = createVersionJob(init, plan.object)
-  return findDatabaseCopyBlocker(programs, values) ?? findIsolationBlocker(job, listSharedLivePaths(job, programs))
+  return (
+    findDatabaseCopyBlocker(programs, values) ??
+    findIsolationBlocker(job, listPathsSharedWithLiveProcesses(job, programs))
+  )
 }
 
 /**

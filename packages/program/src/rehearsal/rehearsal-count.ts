@@ -5,14 +5,14 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { formatDuration, isDeclaredLoss, type DataCount, type DataCountRequest } from '@instar/core'
 import {
   findAbandonedDatabases,
-  isLargeEnoughForLoss,
-  listCountedParts,
-  type CountedUpgrade
+  isLargeEnoughToDetectLoss,
+  listFoldersToCount,
+  type UpgradeCountContext
 } from '../count/counted-parts.js'
 import { takeFileInventory } from '../count/file-inventory.js'
 import { compareInventories } from '../count/find-losses.js'
 import type { DataInventory } from '../count/inventory.js'
-import { listCrashGaps, takeServerInventory, type ServerInventory } from '../count/server-inventory.js'
+import { listGapsForCrashedServers, takeServerInventory, type ServerInventory } from '../count/server-inventory.js'
 import type { ProgramRunner } from '../processes/program-runner.js'
 import { isInFirstStart } from '../supervisor/queries.js'
 import { createVersionJob, runSettledCheck } from '../switch/switch-steps.js'
@@ -41,8 +41,8 @@ const abandonedDatabasesMax = 100
 /** Whether the rehearsal should count rows and files. It should if counting is enabled, and the copy holds data that a release could lose. */
 export async function shouldCountData(init: RehearsalContext): Promise<boolean> {
   if (init.counts === undefined) return false
-  const { parts } = await listCountedParts(toCountedUpgrade(init), 'before')
-  const results = await Promise.all(parts.map(each => isLargeEnoughForLoss(each).catch(() => true)))
+  const { parts } = await listFoldersToCount(toCountedUpgrade(init), 'before')
+  const results = await Promise.all(parts.map(each => isLargeEnoughToDetectLoss(each).catch(() => true)))
   return init.databaseCopies.length > 0 || results.includes(true)
 }
 
@@ -102,7 +102,7 @@ export async function beginDataCount(
     const unmatched =
       old === undefined
         ? next.databases.map(({ name }) => ({ name, cause }))
-        : [...listCrashGaps(old, next), ...listCrashGaps(next, old)]
+        : [...listGapsForCrashedServers(old, next), ...listGapsForCrashedServers(next, old)]
     const after = await takeInventory(init, 'after', { ...next, gaps: [...next.gaps, ...unmatched] })
     return compareInventories(before, after, order)
   }
@@ -146,13 +146,16 @@ export function hasUnconfirmedDataLoss(count: DataCount | undefined, order: Data
  * Whether a rehearsal's data count shows a loss that the authors have not declared, but was taken while the new release may still have been
  * migrating (its first start). An unfinished migration can look like data loss.
  */
-export function hasLossDuringFirstStart(count: DataCount | undefined, order: DataCountRequest | undefined): boolean {
+export function hasDataLossDuringFirstStart(
+  count: DataCount | undefined,
+  order: DataCountRequest | undefined
+): boolean {
   return count?.gaps.includes(earlyGap) === true && hasUnconfirmedDataLoss(count, order)
 }
 
-async function listOnlyGaps(upgrade: CountedUpgrade, order: DataCountRequest): Promise<DataCount> {
+async function listOnlyGaps(upgrade: UpgradeCountContext, order: DataCountRequest): Promise<DataCount> {
   const empty: DataInventory = { databases: [], folders: new Map(), gaps: [] }
-  return compareInventories({ ...empty, gaps: (await listCountedParts(upgrade, 'before')).gaps }, empty, order)
+  return compareInventories({ ...empty, gaps: (await listFoldersToCount(upgrade, 'before')).gaps }, empty, order)
 }
 
 async function takeInventory(
@@ -162,7 +165,7 @@ async function takeInventory(
 ): Promise<DataInventory> {
   const { launcher, signal, plan } = init
   init.onProgress({ stage: 'counting the data' })
-  const { parts, gaps } = await listCountedParts(toCountedUpgrade(init), moment)
+  const { parts, gaps } = await listFoldersToCount(toCountedUpgrade(init), moment)
   const files = await takeFileInventory({ launcher, signal, version: plan.object.version }, parts)
   return {
     databases: [...files.databases, ...(observed?.databases ?? [])],
@@ -182,7 +185,7 @@ async function awaitSettled(runner: ProgramRunner, limitMs: number, signal: Abor
   return true
 }
 
-function toCountedUpgrade(init: RehearsalContext): CountedUpgrade {
+function toCountedUpgrade(init: RehearsalContext): UpgradeCountContext {
   const { stateDirectory, overlays, serving, plan } = init
   const { volumes, folderOf, program: next } = createVersionJob(init, plan.object)
   return { stateDirectory, overlays, volumes, folderOf, next, old: createVersionJob(init, serving.plan.object).program }

@@ -11,7 +11,7 @@ import { dataFolderOf } from '../files/binding.js'
 import { FolderVolumes, type VolumeMount } from '../files/folder-volumes.js'
 import type { ProgramEnvironment, ProgramJob } from '../launch/environment.js'
 import { withTransformTimeout } from '../launch/job.js'
-import { membersFileName, type MemberSource, type ProgramMemberList } from '../network/member-view.js'
+import { type MemberListProvider, membersFileName, type ProgramMemberList } from '../network/member-view.js'
 import { innerPortOf, loopback } from '../network/ports.js'
 
 type CopyFields = Pick<ProgramEnvironment, 'stateDirectory' | 'overlays' | 'databaseCopies'>
@@ -109,7 +109,7 @@ function isolateCommand({ reach, env, source, ...command }: LaunchCommand): Laun
 }
 
 /** Returns a member list in which the rehearsed program is the only member. The listed addresses point directly to that program's own ports. */
-async function listOnlySelf(members: MemberSource, job: ProgramJob): Promise<ProgramMemberList> {
+async function listOnlySelf(members: MemberListProvider, job: ProgramJob): Promise<ProgramMemberList> {
   const folder = join(dirname(job.stateDirectory), 'members')
   const ports = new Map((await job.endpoints()).map(each => [each.name, innerPortOf(each)]))
   const list = members.listAlone(job.version, name => `${loopback}:${ports.get(name)}`)

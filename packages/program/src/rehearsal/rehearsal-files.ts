@@ -6,8 +6,8 @@ import { existsSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { listPlanPrograms } from '@instar/core'
 import { measureFolderBytes, symlinkSafeFs } from '@instar/disk'
-import type { ServedPlan, StateRehearsalRequest } from '@instar/driver'
-import type { RootLayers } from '@instar/sandbox'
+import type { ServedHostPlan, StateRehearsalRequest } from '@instar/driver'
+import type { OverlayLayers } from '@instar/sandbox'
 import { dataFolderOf } from '../files/binding.js'
 import { DirectoryCopy, type DirectoryCopyResult } from '../files/copy-directory.js'
 import {
@@ -17,21 +17,21 @@ import {
   pendingSnapshotPathOf,
   prepareSnapshot
 } from '../files/data-folder.js'
-import { listReservedNames, setOccupant } from '../files/directories.js'
+import { listReservedNames, setDataFolderOccupant } from '../files/directories.js'
 import type { ProgramEnvironment } from '../launch/environment.js'
-import { listPartDirectories } from '../launch/job.js'
+import { listStateAndVolumeDirectories } from '../launch/job.js'
 import type { ProgramRunner, RunningProgram } from '../processes/program-runner.js'
 
 interface CopyFilesInit extends Pick<StateRehearsalRequest, 'plan' | 'onProgress'> {
   readonly runner: ProgramRunner
-  readonly serving: ServedPlan
+  readonly serving: ServedHostPlan
   /** The state directory of the rehearsal's copy of the data. */
   readonly stateDirectory: string
   /**
    * A map that the copy step fills with the overlay mounts that it sets up. If the map is undefined, no overlays are used and all folders
    * are copied.
    */
-  readonly overlays: Map<string, RootLayers> | undefined
+  readonly overlays: Map<string, OverlayLayers> | undefined
 }
 
 /**
@@ -70,7 +70,7 @@ export async function copyFilesForRehearsal(init: CopyFilesInit, { processes }: 
     const plain = new DirectoryCopy({ from, to, reserved, signal, isLive: true, leavesRoom: true, onProgress })
     rounds.set(name, isSuspended => (isSuspended ? plain.finish() : plain.catchUp()))
   }
-  await setOccupant(stateDirectory, { phase: 'at', space: serving.meta.spaces.object })
+  await setDataFolderOccupant(stateDirectory, { phase: 'at', space: serving.meta.spaces.object })
   const run = async (isSuspended: boolean) => {
     let last = { files: 0, bytes: 0, overlaidBytes: 0, lastRoundMs: 0 }
     for (const [name, each] of rounds) {
@@ -91,9 +91,9 @@ export async function copyFilesForRehearsal(init: CopyFilesInit, { processes }: 
 }
 
 /** Returns the total size in bytes of a copy's data folder and volumes (R26). */
-export async function sizeOfCopiedData(copy: ProgramEnvironment): Promise<number> {
+export async function measureCopiedDataBytes(copy: ProgramEnvironment): Promise<number> {
   let bytes = 0
-  for (const each of listPartDirectories(copy)) bytes += await measureDataFolderBytes(each)
+  for (const each of listStateAndVolumeDirectories(copy)) bytes += await measureDataFolderBytes(each)
   return bytes
 }
 
@@ -101,10 +101,10 @@ export async function sizeOfCopiedData(copy: ProgramEnvironment): Promise<number
  * Returns how many bytes a rehearsal's copy and its snapshots use on the disk that holds the data folder. Other disks are ignored, because
  * the peer's core logic checks the free space of only that disk.
  */
-export async function sizeOfCopyOnDisk(copy: ProgramEnvironment): Promise<number> {
+export async function measureCopyDiskUsage(copy: ProgramEnvironment): Promise<number> {
   const { dev } = statSync(copy.stateDirectory)
   let bytes = 0
-  for (const each of listPartDirectories(copy))
+  for (const each of listStateAndVolumeDirectories(copy))
     if (existsSync(each) && statSync(each).dev === dev) bytes += await measureFolderBytes(each)
   return bytes
 }

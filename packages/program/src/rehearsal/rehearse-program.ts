@@ -5,12 +5,12 @@
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import {
+  defaultModuleBundleId,
   errorCodeOf,
   listPlanPrograms,
   listRequiredGrants,
   messageOf,
   omitUndefined,
-  routelessBundleId,
   stripFullStop,
   type DataCountRequest,
   type HostPlan,
@@ -20,33 +20,33 @@ import {
   type RollbackTestResult,
   type StateMeta
 } from '@instar/core'
-import { ScratchFolder } from '@instar/disk'
+import { ScratchFolderManager } from '@instar/disk'
 import {
   defaultReplayTiming,
   isUpgradeAtFault,
-  rehearseOnCopy,
+  rehearseInScratchFolder,
   replayReads,
   SwitchStageTimer,
-  type ReadBaseline,
+  type ReadRequestBaseline,
   type StateRehearsalReport,
   type StateRehearsalResult
 } from '@instar/driver'
-import { createRedactor, type RootLayers } from '@instar/sandbox'
+import { createRedactor, type OverlayLayers } from '@instar/sandbox'
 import { toRollbackRehearsalError } from '@instar/simulator-runtime/host'
 import { dataFolderOf, findFolderBinding, snapshotStoreOf } from '../files/binding.js'
-import { countDifferences } from '../files/compare-folders.js'
-import { discardSnapshot } from '../files/data-folder.js'
+import { countFolderDifferences } from '../files/compare-folders.js'
+import { discardPendingSnapshot } from '../files/data-folder.js'
 import { snapshotPathOf } from '../files/directories.js'
-import { listPartDirectories } from '../launch/job.js'
+import { listStateAndVolumeDirectories } from '../launch/job.js'
 import { assertPrivateNetworkAvailable } from '../network/program-network.js'
 import { createJobDatabases, type ProgramRunner } from '../processes/program-runner.js'
 import { decideOverlap } from '../switch/overlap.js'
 import { hasTranslators } from '../switch/state-record.js'
 import { switchProgram } from '../switch/switch-program.js'
 import { createVersionJob } from '../switch/switch-steps.js'
-import { discardDatabaseCopies, renewDatabaseCopies, type RehearsalData } from './database-copies.js'
-import { estimateSocketNeed, listSharedLivePaths } from './live-paths.js'
-import { createMutingLauncher } from './muting-launcher.js'
+import { discardDatabaseCopies, recreateDatabaseCopies, type RehearsalData } from './database-copies.js'
+import { estimateMissingSocketLikelihood, listPathsSharedWithLiveProcesses } from './live-paths.js'
+import { createOutputSuppressingLauncher } from './muting-launcher.js'
 import { runOldRelease, type OldReleaseBaseline } from './old-release.js'
 import {
   assertNoCopyBlocker,
@@ -63,13 +63,13 @@ import {
   beginDataCount,
   completeDataCount,
   countNewReleaseRows,
-  hasLossDuringFirstStart,
+  hasDataLossDuringFirstStart,
   hasUnconfirmedDataLoss,
   shouldCountData
 } from './rehearsal-count.js'
-import { sizeOfCopiedData, sizeOfCopyOnDisk } from './rehearsal-files.js'
+import { measureCopiedDataBytes, measureCopyDiskUsage } from './rehearsal-files.js'
 import { withReplayTarget } from './replay-target.js'
-import { nothingComparedMessage, testExactRollback, type WithProgram } from './round-trip.js'
+import { nothingComparedMessage, type RunWithProgram, testExactRollback } from './round-trip.js'
 
 /**
  * A partial report of a rehearsal. `isEarly` means that the data was counted during the new release's first start, when a process may still
@@ -87,7 +87,7 @@ const overlayPauseMsMax = 30_000
 export async function rehearseProgram(init: ProgramRehearsalInit): Promise<StateRehearsalResult> {
   const { runner, serving, back, signal } = init
   const [overlays, end, stateVersion] = [
-    new Map<string, RootLayers>(),
+    new Map<string, OverlayLayers>(),
     new AbortController(),
     serving?.meta.current ?? 0
   ]
@@ -99,7 +99,8 @@ export async function rehearseProgram(init: ProgramRehearsalInit): Promise<State
     // If the machine does not support overlays, delete the prepared snapshots to free disk space for plain copies. If the deletion fails,
     // the next cleanup retries it.
     if (!isFinal && !result.ok && result.error.code === 'ProcessNotStarted')
-      for (const each of listPartDirectories(runner.environment)) await discardSnapshot(each).catch(() => undefined)
+      for (const each of listStateAndVolumeDirectories(runner.environment))
+        await discardPendingSnapshot(each).catch(() => undefined)
     runner.rehearsal = undefined
     return [result, isFinal] as const
   })
@@ -144,7 +145,7 @@ const emptyMeasurements = {
  * use a plain copy instead of overlays, and would wait until each process has finished its startup migration.
  */
 function isResultFinal(result: StateRehearsalResult, { counts }: ProgramRehearsalInit, isOnOverlay: boolean): boolean {
-  if (!isOnOverlay) return !result.ok || !hasLossDuringFirstStart(result.report.count, counts)
+  if (!isOnOverlay) return !result.ok || !hasDataLossDuringFirstStart(result.report.count, counts)
   if (!result.ok) return ['Stopped', 'DatabaseFailed'].includes(result.error.code)
   const { doubt, replay, count, pauseMs, portWaitMs = 0, skipped } = result.report
   if (skipped === undefined && pauseMs - portWaitMs > overlayPauseMsMax) return false
@@ -158,18 +159,18 @@ async function rehearseOnce(
 ): Promise<StateRehearsalResult> {
   const { runner, serving, plan, log } = init
   const { stateDirectory, volumes } = runner.environment
-  const scratch = (): ScratchFolder => {
+  const scratch = (): ScratchFolderManager => {
     const store = findFolderBinding(stateDirectory)?.store
-    return store === undefined ? init.scratch : new ScratchFolder(join(store, 'scratch'))
+    return store === undefined ? init.scratch : new ScratchFolderManager(join(store, 'scratch'))
   }
   const others = () =>
     (
       volumes?.listRolledBackVolumes(plan.object.program).map(name => snapshotStoreOf(volumes.directoryOf(name))) ?? []
     ).filter(existsSync)
-  const result = await rehearseOnCopy({ scratch, others, log }, init, (folder, signal) => {
+  const result = await rehearseInScratchFolder({ scratch, others, log }, init, (folder, signal) => {
     if (serving === undefined) throw createProgramDownError()
     const copy: RehearsalData = { stateDirectory: join(folder, 'state'), databaseCopies: [] }
-    const launcher = createMutingLauncher(runner.environment.launcher)
+    const launcher = createOutputSuppressingLauncher(runner.environment.launcher)
     return runRehearsal({ ...init, serving, signal, overlays, launcher, ...copy }).finally(() =>
       discardDatabaseCopies(copy)
     )
@@ -258,7 +259,7 @@ async function attributeFailureToIsolation(init: RehearsalContext, thrown: unkno
     skipped: `${summary}: ${stripFullStop(createRedactor(init.values)(cause))}`,
     doubt
   })
-  const skipped = await renewDatabaseCopies(job, init)
+  const skipped = await recreateDatabaseCopies(job, init)
   if (skipped !== undefined) return { skipped }
   const failure = await findOldReleaseFailure(init)
   // A grant is the operator's permission to use, for example, a device. If the old release starts in isolation, its grants are not
@@ -273,7 +274,10 @@ async function attributeFailureToIsolation(init: RehearsalContext, thrown: unkno
   if (/read-only file system/i.test(message))
     return inconclusive('writesOutside', 'the new version cannot write outside its data folder in isolation', message)
   const isTimeout = errorCodeOf(thrown) === 'TransformTimeout'
-  const need = await estimateSocketNeed(listSharedLivePaths(job, listPlanPrograms(init.plan)), { message, isTimeout })
+  const need = await estimateMissingSocketLikelihood(
+    listPathsSharedWithLiveProcesses(job, listPlanPrograms(init.plan)),
+    { message, isTimeout }
+  )
   if (need === 'none') throw thrown
   const summary = "the new version fails without the machine's sockets and named pipes"
   return need === 'likely' ? { skipped: summary } : inconclusive('writesOutside', summary, message)
@@ -288,7 +292,7 @@ async function upgradeCopy(
   const run = async (
     plan: HostPlan,
     meta?: StateMeta,
-    replayed: readonly ReadBaseline[] = [],
+    replayed: readonly ReadRequestBaseline[] = [],
     counts?: DataCountRequest
   ) => {
     const clock = new SwitchStageTimer()
@@ -308,20 +312,20 @@ async function upgradeCopy(
   }
   const endCount = init.counts && (await beginDataCount(init, init.counts, observed))
   init.onProgress({ stage: 'rehearsing' })
-  const before = await sizeOfCopyOnDisk(runner.environment)
+  const before = await measureCopyDiskUsage(runner.environment)
   await runner.activateStateFiles({ space: serving.meta.spaces.object }, signal)
   const { pauseMs, stagesMs, replay, portWaitMs, next } = await run(plan, serving.meta, baselines, init.counts)
   const { transformed = 0, transforming = transformed } = stagesMs
   const sizes = {
-    bytesAfter: await sizeOfCopiedData(runner.environment),
-    diskBytes: (await sizeOfCopyOnDisk(runner.environment)) - before
+    bytesAfter: await measureCopiedDataBytes(runner.environment),
+    diskBytes: (await measureCopyDiskUsage(runner.environment)) - before
   }
   const found = omitUndefined({ replay, portWaitMs, count: next && (await endCount?.(next)), isEarly: next?.isEarly })
   const outcome = { pauseMs, transformMs: transformed - transforming, ...sizes, ...found }
   if (back === undefined) return outcome
   const timings = await run(back).catch((error: unknown) => Promise.reject(toRollbackRehearsalError(error, back)))
   const old = snapshotPathOf(stateDirectory, serving.meta.spaces.object)
-  const differs = await countDifferences(old, dataFolderOf(stateDirectory), signal)
+  const differs = await countFolderDifferences(old, dataFolderOf(stateDirectory), signal)
   return { ...outcome, back: { pauseMs: timings.pauseMs, entries: 0, differs } }
 }
 
@@ -329,7 +333,7 @@ async function upgradeCopy(
 async function replayOnNewRelease(
   init: RehearsalContext,
   runner: ProgramRunner,
-  baselines: readonly ReadBaseline[]
+  baselines: readonly ReadRequestBaseline[]
 ): Promise<ReplayResult | undefined> {
   const { plan, serving, signal } = init
   if (baselines.length === 0) return undefined
@@ -355,17 +359,17 @@ async function findOldReleaseFailure(init: RehearsalContext): Promise<string | u
 async function testRoundTripOnCopy(
   init: RehearsalContext,
   plans: RollbackTestPlans,
-  baselines: readonly ReadBaseline[]
+  baselines: readonly ReadRequestBaseline[]
 ): Promise<RollbackTestResult> {
   const { signal } = init
   const reads = baselines.map(each => each.read)
-  const hasQueries = plans.before.object.bundle !== routelessBundleId || hasTranslators(plans.before)
+  const hasQueries = plans.before.object.bundle !== defaultModuleBundleId || hasTranslators(plans.before)
   if (!hasQueries && reads.length === 0) return { calls: 0, unchecked: [], failures: [nothingComparedMessage] }
   // Make a fresh copy of the data, because the new version has already run on the first copy.
   const blocker = await recreateRehearsalCopy(init)
   if (blocker !== undefined) return { calls: 0, unchecked: [], failures: [blocker] }
   init.onProgress({ stage: 'rehearsing old → new → old' })
-  const withProgram: WithProgram = async (plan, work) => {
+  const withProgram: RunWithProgram = async (plan, work) => {
     const runner = createRehearsalRunner(init)
     try {
       await switchProgram({ ...init, tables: undefined, plan, runner, clock: new SwitchStageTimer() })

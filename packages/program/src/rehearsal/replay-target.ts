@@ -8,13 +8,13 @@ import type { SharedNamespaces } from '@instar/sandbox'
 import { loopback } from '../network/ports.js'
 import { forwardFromNamespace } from '../network/relays.js'
 import { withProgramPort, type ProgramRunner } from '../processes/program-runner.js'
-import type { MutingLauncher } from './muting-launcher.js'
+import type { OutputSuppressingLauncher } from './muting-launcher.js'
 
 /**
  * Loads the code of a plan in an isolated host process, runs `work`, and stops that process. If `isMuted` is set, the output and the errors
  * of that process are suppressed.
  */
-export type WithIsolatedHost = <T>(
+export type RunWithIsolatedHost = <T>(
   plan: HostPlan,
   signal: AbortSignal,
   work: (code: IsolatedHost) => T | Promise<T>,
@@ -23,8 +23,8 @@ export type WithIsolatedHost = <T>(
 ) => Promise<T>
 
 interface ReplayTargetInit {
-  readonly visit: WithIsolatedHost
-  readonly launcher: MutingLauncher
+  readonly visit: RunWithIsolatedHost
+  readonly launcher: OutputSuppressingLauncher
   readonly signal: AbortSignal
 }
 
@@ -65,7 +65,7 @@ export async function withReplayTarget<T>(
 
 /** Gives `work` a private network that reaches only one port of the machine's loopback (R23). @throws InstarError ProcessNotStarted */
 async function withNetworkTo<T>(
-  launcher: MutingLauncher,
+  launcher: OutputSuppressingLauncher,
   port: number | undefined,
   work: (network: SharedNamespaces) => Promise<T>
 ): Promise<T> {

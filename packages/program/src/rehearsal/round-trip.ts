@@ -39,7 +39,7 @@ import { compareQueryResults, formatJsonExcerpt, isObjectOrArray, type QueryOutc
 export const nothingComparedMessage = 'no query returned data that could be compared'
 
 /** Starts the program of a plan on the rehearsal's copy of the data, runs `work`, and stops the program. */
-export type WithProgram = <T>(plan: HostPlan, work: (target: ReplayTarget) => Promise<T>) => Promise<T>
+export type RunWithProgram = <T>(plan: HostPlan, work: (target: ReplayTarget) => Promise<T>) => Promise<T>
 
 const queryTimeoutMs = 30_000
 const failuresMax = 5
@@ -54,7 +54,7 @@ const machineErrors: ReadonlySet<ErrorCode> = new Set(['DiskFull', 'ProcessNotSt
 export async function testExactRollback(
   plans: RollbackTestPlans,
   reads: readonly SampledRead[],
-  withProgram: WithProgram,
+  withProgram: RunWithProgram,
   signal: AbortSignal
 ): Promise<RollbackTestResult> {
   const { before, upgraded, back, probe } = plans

@@ -11,7 +11,7 @@ import {
   hasCustomReadyCheck,
   isDirectEndpoint,
   listensAtEndpoint,
-  listInStartOrder,
+  listProcessesInStartOrder,
   listProgramProcesses,
   type ProcessPlan,
   type ProgramPlan
@@ -104,7 +104,7 @@ function buildProcessSpec(facts: ProcessSpecsInit, process: ProcessPlan, all: re
   // An optional endpoint becomes required if its port was open under the previous version.
   const optional = endpoints.filter(each => each.optional && previous?.endpoints?.[each.name] !== true)
   const expected = optional.filter(each => own?.endpoints?.[each.name] ?? previous?.endpoints?.[each.name] ?? true)
-  const withNeeds = listInStartOrder([process], all)
+  const withNeeds = listProcessesInStartOrder([process], all)
   // Even an unchanged process may migrate if a dependency has changed, because that dependency can put new code into a shared volume.
   const mayMigrate = facts.upgrade !== undefined && !withNeeds.every(each => facts.previous(each)?.isSame)
   const kind: ProcessTraits = {

@@ -30,7 +30,7 @@ export function isInFirstStart({ state }: SupervisedProcess): boolean {
  * Whether a process that may migrate data has failed or crashed before all processes of the program were ready. Such a process must not be
  * restarted, so the upgrade fails (R25).
  */
-export function hasFailedMigratingStart({ hasStarted }: SupervisorState, process: SupervisedProcess): boolean {
+export function hasFailedDuringStartupMigration({ hasStarted }: SupervisorState, process: SupervisedProcess): boolean {
   return !hasStarted && process.spec.mayMigrate && isProcessInPhase(process, 'failed', 'crashed')
 }
 
@@ -39,7 +39,7 @@ export function findFailedProcess(state: SupervisorState): SupervisedProcess | u
   const { processes } = state
   return (
     processes.find(each => isProcessInPhase(each, 'failed')) ??
-    processes.find(each => hasFailedMigratingStart(state, each))
+    processes.find(each => hasFailedDuringStartupMigration(state, each))
   )
 }
 
@@ -53,7 +53,7 @@ export function findPossiblyStartingProcess({ processes }: SupervisorState, nowM
  * writes to disk. A process without a health check may still be migrating by itself, and must not be restarted. Such a process keeps
  * running, and so do its dependencies (R25).
  */
-export function selectProcessesToStopAfterSteps({ processes }: SupervisorState): 'all' | string[] {
+export function selectProcessesToStopAfterMigration({ processes }: SupervisorState): 'all' | string[] {
   const staying = processes
     .filter(each => each.spec.mayMigrate && !each.spec.hasCheck && !isProcessInPhase(each, 'stopped', 'finished'))
     .flatMap(({ spec }) => [spec.name, ...spec.needs])

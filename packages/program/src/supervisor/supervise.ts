@@ -7,7 +7,7 @@
 
 import { invariant } from '@instar/core'
 import type { ProcessSpec } from './process-specs.js'
-import { findFailedProcess, hasFailedMigratingStart, isInFirstStart, isStartingOrStopping } from './queries.js'
+import { findFailedProcess, hasFailedDuringStartupMigration, isInFirstStart, isStartingOrStopping } from './queries.js'
 import {
   isProcessInPhase,
   isProcessUp,
@@ -84,7 +84,8 @@ function applyEvent(turn: SupervisionContext, event: SupervisorEvent): void {
 
 function enqueue({ state, nowMs }: SupervisionContext, spec: ProcessSpec): void {
   const process = lookUpProcess(state, spec.name)
-  if (!isProcessInPhase(process, 'stopped', 'failed', 'crashed') || hasFailedMigratingStart(state, process)) return
+  if (!isProcessInPhase(process, 'stopped', 'failed', 'crashed') || hasFailedDuringStartupMigration(state, process))
+    return
   process.spec = spec
   process.state = { phase: 'queued' }
   process.unsureUntilMs = nowMs + spec.readyMs

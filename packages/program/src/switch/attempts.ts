@@ -19,12 +19,16 @@ import {
   type StateMeta
 } from '@instar/core'
 import { computeDiskReserveBytes, measureFreeDiskBytes } from '@instar/disk'
-import { collectReferencedKeySpaces, listStatesToSetAside, markUniqueWrites } from '@instar/simulator-runtime/host'
-import { assertSpaceToSetAsideAgain } from '../files/aside.js'
+import {
+  collectReferencedKeySpaces,
+  listStatesToSetAside,
+  markStatesWithUniqueWrites
+} from '@instar/simulator-runtime/host'
+import { assertDiskSpaceForUpgradeRetry } from '../files/aside.js'
 import { snapshotStoreOf } from '../files/binding.js'
-import type { OccupantRequest } from '../files/data-folder.js'
+import type { StateMoveRequest } from '../files/data-folder.js'
 import type { ProgramEnvironment, ProgramJob } from '../launch/environment.js'
-import { listPartDirectories } from '../launch/job.js'
+import { listStateAndVolumeDirectories } from '../launch/job.js'
 import { listOperatorMounts } from '../launch/operator-settings.js'
 
 interface JobAccess extends Pick<ProgramJob, 'program' | 'values'> {
@@ -36,8 +40,8 @@ interface JobAccess extends Pick<ProgramJob, 'program' | 'values'> {
  * failure, such a state is set aside instead of deleted. The mark is also set in `walked`, the checkpoint from which a multi-version
  * upgrade resumes.
  */
-export function markAttemptAsUnique(meta: StateMeta, { spaces, current }: StateMeta): StateMeta {
-  const mark = (each: StateMeta): StateMeta => markUniqueWrites(each, [spaces.object], current)
+export function protectAttemptStateFromDeletion(meta: StateMeta, { spaces, current }: StateMeta): StateMeta {
+  const mark = (each: StateMeta): StateMeta => markStatesWithUniqueWrites(each, [spaces.object], current)
   return meta.walked === undefined
     ? mark(meta)
     : { ...mark(meta), walked: { ...meta.walked, meta: mark(meta.walked.meta) } }
@@ -49,17 +53,17 @@ export function markAttemptAsUnique(meta: StateMeta, { spaces, current }: StateM
  *
  * @returns undefined if the record needs no change
  */
-export function markUnfinishedAsUnique(meta: StateMeta): StateMeta | undefined {
+export function protectUnfinishedUpgradeState(meta: StateMeta): StateMeta | undefined {
   const { spaces, current } = meta.walked?.meta ?? meta
   if (spaces.object === meta.spaces.object || meta.unique?.[spaces.object] !== undefined) return undefined
-  return markUniqueWrites(meta, [spaces.object], current)
+  return markStatesWithUniqueWrites(meta, [spaces.object], current)
 }
 
 /**
  * Returns which files to activate, keep and set aside in order to return to the state that the state record names.
  * @param discarded a state whose files are deleted, even though it is marked as holding writes that no other state has
  */
-export function planReturnToRecordedState(meta: StateMeta, discarded?: string): OccupantRequest {
+export function planReturnToRecordedState(meta: StateMeta, discarded?: string): StateMoveRequest {
   const { walked, ...own } = meta
   const failed = listStatesToSetAside(own).flatMap(([space]) => (space === walked?.meta.spaces.object ? [] : space))
   return {
@@ -74,10 +78,10 @@ export function planReturnToRecordedState(meta: StateMeta, discarded?: string): 
  * cover), and requests from callers that connect to the program directly. Outgoing connections are ignored, because every migration may
  * open some.
  */
-export function canConsumeOutsideData(job: JobAccess): boolean {
+export function canConsumeDataOutsideSnapshot(job: JobAccess): boolean {
   const { program } = job
   return (
-    canWriteOutsideState(job) ||
+    canWriteOutsideSnapshot(job) ||
     listKeptVolumes(job).length > 0 ||
     listRequiredGrants(program).length > 0 ||
     endpointsOf(program).some(isDirectEndpoint)
@@ -85,7 +89,7 @@ export function canConsumeOutsideData(job: JobAccess): boolean {
 }
 
 /** Whether a program can write to a folder or a declared database that a rollback would not restore. */
-export function canWriteOutsideState(job: JobAccess): boolean {
+export function canWriteOutsideSnapshot(job: JobAccess): boolean {
   const { program, values } = job
   const { sandbox } = job.launcher
   const mounts = listProgramProcesses(program).flatMap(each => Object.values(each.image?.mounts ?? {}))
@@ -109,7 +113,7 @@ function listKeptVolumes({ program, values }: JobAccess): string[] {
 
 /** Whether any disk with data of the program has less free space than the reserve that the peer leaves for the running service. */
 export async function isAnyDiskFull(environment: ProgramEnvironment): Promise<boolean> {
-  for (const store of listPartDirectories(environment).map(snapshotStoreOf).filter(existsSync))
+  for (const store of listStateAndVolumeDirectories(environment).map(snapshotStoreOf).filter(existsSync))
     if ((await measureFreeDiskBytes(store)) < (await computeDiskReserveBytes(store))) return true
   return false
 }
@@ -122,11 +126,11 @@ export async function assertDiskSpaceForRetry(
 ): Promise<void> {
   if (rollBack !== undefined) return
   const directories = [
-    ...listPartDirectories(environment),
+    ...listStateAndVolumeDirectories(environment),
     ...(environment.databases === undefined ? [] : [environment.databases])
   ]
   for (const { to } of steps.filter(each => each.from >= meta.current)) {
     const due = planReturnToRecordedState(meta).failed?.filter(space => meta.unique?.[space] === to) ?? []
-    await assertSpaceToSetAsideAgain(directories, to, due)
+    await assertDiskSpaceForUpgradeRetry(directories, to, due)
   }
 }

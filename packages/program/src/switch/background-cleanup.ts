@@ -1,7 +1,7 @@
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import type { StateMeta } from '@instar/core'
 import type { Logger } from 'pino'
-import { findOwnerWarnings } from '../files/foreign-owners.js'
+import { listFileOwnershipWarnings } from '../files/foreign-owners.js'
 import type { ProgramJob } from '../launch/environment.js'
 import { describeUnenforcedLimits } from '../launch/limit-warnings.js'
 import { listExposedPortWarnings } from '../network/ports.js'
@@ -54,7 +54,7 @@ export class BackgroundCleanup {
   /** Updates the warnings about file owners that a snapshot cannot preserve (R26). Never rejects. */
   async checkOwners(job: ProgramJob, signal: AbortSignal): Promise<void> {
     // Errors are ignored here, because taking the snapshot will report an unreadable folder.
-    const found = await findOwnerWarnings(job, signal).catch(() => [])
+    const found = await listFileOwnershipWarnings(job, signal).catch(() => [])
     if (!signal.aborted) this.#ownerWarnings = found
   }
 

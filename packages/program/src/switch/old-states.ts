@@ -2,18 +2,18 @@
 // state as unique if that state holds writes that no other state has. The files of unique states are set aside (moved to a separate
 // folder). The files of states that the record does not list are deleted.
 
-import type { OldState, StateMeta } from '@instar/core'
+import type { OldStateBackup, StateMeta } from '@instar/core'
 import {
+  clearUniqueWritesMark,
   collectReferencedKeySpaces,
   exportStateToAsideFolder,
   listOldStatesWithSizes,
-  listStatesToSetAside,
-  unmarkUniqueWrites
+  listStatesToSetAside
 } from '@instar/simulator-runtime/host'
 import { setFilesAsideDeduplicated } from '../files/aside.js'
 import { snapshotStoreOf } from '../files/binding.js'
-import { discardSnapshot, isDataFolderLarge } from '../files/data-folder.js'
-import { deduplicateAside } from '../files/deduplicate-aside.js'
+import { discardPendingSnapshot, isDataFolderLarge } from '../files/data-folder.js'
+import { deduplicateSetAsideFiles } from '../files/deduplicate-aside.js'
 import {
   deleteUnreferencedSnapshots,
   hasSpaceForSnapshotBase,
@@ -22,7 +22,7 @@ import {
 } from '../files/snapshot-base.js'
 import { measureStateSizes } from '../files/state-parts.js'
 import type { ProgramEnvironment, ProgramJob } from '../launch/environment.js'
-import { listPartDirectories } from '../launch/job.js'
+import { listStateAndVolumeDirectories } from '../launch/job.js'
 import { createJobDatabases } from '../processes/program-runner.js'
 import type { StateRecord } from './state-record.js'
 
@@ -48,10 +48,10 @@ export async function pruneOldStates(
 ): Promise<void> {
   const { db, directory, signal } = record.init
   await record.replace({ ...record.meta, kept: selectRetainedStates(record.meta, stay) })
-  await setUniqueFilesAside(environment, record.meta, signal)
+  await setAsideStatesWithUniqueWrites(environment, record.meta, signal)
   for (const [space, version] of listStatesToSetAside(record.meta)) {
     await exportStateToAsideFolder({ db, directory: snapshotStoreOf(directory) }, space, version, signal)
-    await record.replace(unmarkUniqueWrites(record.meta, space))
+    await record.replace(clearUniqueWritesMark(record.meta, space))
   }
 }
 
@@ -59,7 +59,7 @@ export async function pruneOldStates(
  * Sets aside (moves to a separate folder) the files of each unused state that holds writes that no other state has. This covers the data
  * folder and all volumes (R24). The function is idempotent.
  */
-export async function setUniqueFilesAside(
+export async function setAsideStatesWithUniqueWrites(
   environment: ProgramEnvironment,
   meta: StateMeta,
   signal: AbortSignal
@@ -78,20 +78,20 @@ export async function deleteUnusedStateFiles(job: ProgramJob, meta: StateMeta, s
   await deleteUnreferencedSnapshots(job.stateDirectory, collectReferencedKeySpaces(meta), signal)
   if (signal.aborted) return
   await job.volumes?.tidy(collectReferencedKeySpaces(meta), signal)
-  for (const each of listPartDirectories(job)) await maybeDeleteSnapshotBase(each)
+  for (const each of listStateAndVolumeDirectories(job)) await maybeDeleteSnapshotBase(each)
   await job.containers?.tidy()
   await createJobDatabases(job)?.dropUnused()
-  await setUniqueFilesAside(job, meta, signal)
-  for (const each of listPartDirectories(job)) await deduplicateAside(each, signal)
+  await setAsideStatesWithUniqueWrites(job, meta, signal)
+  for (const each of listStateAndVolumeDirectories(job)) await deduplicateSetAsideFiles(each, signal)
 }
 
 /**
  * Deletes the cached snapshots, whose only purpose is to speed up the next upgrade. They are deleted if they are old, if disk space is
  * short, or if the operator requests it.
  */
-export async function deleteCachedCopies(environment: ProgramEnvironment, isAsked: boolean): Promise<void> {
-  for (const each of listPartDirectories(environment)) {
-    await discardSnapshot(each, isAsked || !(await hasSpaceForSnapshotBase(each)) ? 0 : preparedSnapshotTtlMs)
+export async function deleteCachedSnapshots(environment: ProgramEnvironment, isAsked: boolean): Promise<void> {
+  for (const each of listStateAndVolumeDirectories(environment)) {
+    await discardPendingSnapshot(each, isAsked || !(await hasSpaceForSnapshotBase(each)) ? 0 : preparedSnapshotTtlMs)
     await maybeDeleteSnapshotBase(each, !isAsked)
   }
 }
@@ -100,17 +100,21 @@ export async function deleteCachedCopies(environment: ProgramEnvironment, isAske
  * Saves the cached file fingerprints of large folders, which show whether a file has changed. The peer then need not read those folders
  * again after its next start. Do not run any program after this call.
  */
-export async function saveAllFingerprints(environment: ProgramEnvironment): Promise<void> {
-  for (const each of listPartDirectories(environment)) if (await isDataFolderLarge(each)) await saveFingerprints(each)
+export async function saveAllFileFingerprints(environment: ProgramEnvironment): Promise<void> {
+  for (const each of listStateAndVolumeDirectories(environment))
+    if (await isDataFolderLarge(each)) await saveFingerprints(each)
 }
 
 /**
  * Lists the old states, each with the total size of its folders and dumps (R26). If several states share a file, its size is attributed
  * only to the newest of those states.
  */
-export async function listOldStates(environment: ProgramEnvironment, meta: StateMeta): Promise<readonly OldState[]> {
+export async function listOldStates(
+  environment: ProgramEnvironment,
+  meta: StateMeta
+): Promise<readonly OldStateBackup[]> {
   const spaces = (meta.kept ?? []).toSorted((a, b) => b.generation - a.generation).map(each => each.spaces.object)
-  const sizes = await measureStateSizes(listPartDirectories(environment), environment.databases, spaces)
+  const sizes = await measureStateSizes(listStateAndVolumeDirectories(environment), environment.databases, spaces)
   return listOldStatesWithSizes(meta, ({ object }) => Promise.resolve(sizes[spaces.indexOf(object)] ?? 0))
 }
 

@@ -2,12 +2,12 @@ import { type HostPlan, omitUndefined, type StateMeta } from '@instar/core'
 import type { BinaryLevelDatabase, TableVerifier } from '@instar/disk/level'
 import {
   createInitialMetaRecord,
-  finaliseMetaRecord,
   openStateDatabase,
+  prepareMetaRecordForServing,
   readValidatedMetaRecord,
   toStateDatabaseError,
   writeMetaRecord,
-  type MetaRecordContext,
+  type HostDatabaseContext,
   type StateVersionChange,
   type StoredMetaRecord
 } from '@instar/simulator-runtime/host'
@@ -44,11 +44,11 @@ export function hasTranslators({ past, future }: HostPlan): boolean {
  * that folder.
  */
 export class StateRecord {
-  readonly init: MetaRecordContext
+  readonly init: HostDatabaseContext
   readonly #onRecord: StateRecordInit['onRecord']
   #stored: StoredMetaRecord
 
-  private constructor(init: MetaRecordContext, stored: StoredMetaRecord, onRecord: StateRecordInit['onRecord']) {
+  private constructor(init: HostDatabaseContext, stored: StoredMetaRecord, onRecord: StateRecordInit['onRecord']) {
     this.init = init
     this.#stored = stored
     this.#onRecord = onRecord
@@ -103,7 +103,10 @@ export class StateRecord {
    */
   async settle(): Promise<StateMeta> {
     this.#noteWritten(
-      await finaliseMetaRecord(this.init, hasTranslators(this.init.plan) ? undefined : { past: [], future: [] })
+      await prepareMetaRecordForServing(
+        this.init,
+        hasTranslators(this.init.plan) ? undefined : { past: [], future: [] }
+      )
     )
     return this.meta
   }
@@ -118,7 +121,7 @@ export class StateRecord {
   }
 }
 
-async function createFirstRecord(init: MetaRecordContext): Promise<StoredMetaRecord> {
+async function createFirstRecord(init: HostDatabaseContext): Promise<StoredMetaRecord> {
   const adopted = findAdoptedState(init.directory, init.plan)
   const first = createInitialMetaRecord(init, adopted)
   if (adopted === undefined) await createSnapshotDirectory(init.directory, first.meta.spaces.object)

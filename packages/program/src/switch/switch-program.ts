@@ -6,7 +6,11 @@
 
 import { randomBytes } from 'node:crypto'
 import { invariant, type StateMeta } from '@instar/core'
-import { addFailedStepToError, toStateDatabaseError, useRetainedStateForRollback } from '@instar/simulator-runtime/host'
+import {
+  addFailedStepToError,
+  selectRetainedStateAsRollbackTarget,
+  toStateDatabaseError
+} from '@instar/simulator-runtime/host'
 import { prepareSandboxes } from '../launch/launch.js'
 import { decideOverlap } from './overlap.js'
 import type { StateRecord } from './state-record.js'
@@ -15,13 +19,13 @@ import {
   assertSettledCheckPassed,
   awaitInFlightWork,
   buildUpgradeJobFields,
-  convertProgramData,
   copyFilesAheadOfSwitch,
   createVersionJob,
   discardPreparedSnapshots,
   finishProgramSwitch,
   listStepMigrations,
-  openRecordForSwitch,
+  migrateProgramData,
+  openStateRecordForSwitch,
   prepareProgramSwitch,
   runSettledCheck,
   type ProgramSwitchContext,
@@ -66,7 +70,7 @@ async function stopThenStart(init: ProgramSwitchContext): Promise<StateMeta> {
   await copyFilesAheadOfSwitch(init)
   await awaitInFlightWork(init, 'all')
   clock.markPauseStart()
-  const record = await openRecordForSwitch(init, () => runner.stop())
+  const record = await openStateRecordForSwitch(init, () => runner.stop())
   // In an upgrade through several versions, start each intermediate version once too, because many programs convert their files at startup.
   await applyVersionChanges(init, record, async (change, version) => {
     const next = { ...version, ...buildUpgradeJobFields(init, change) }
@@ -83,7 +87,7 @@ async function stopThenStart(init: ProgramSwitchContext): Promise<StateMeta> {
       // not interrupt it (R25).
       await runner.started?.processes.awaitMigrations(init.signal)
       await runner.stop()
-      await runner.start(next, space, await convertProgramData(init, change, record.meta, migrations))
+      await runner.start(next, space, await migrateProgramData(init, change, record.meta, migrations))
     }
   })
   return finishProgramSwitch(init, record)
@@ -101,9 +105,9 @@ async function startThenStop(init: ProgramSwitchContext): Promise<StateMeta> {
   // The remaining steps are short, so they get a signal that never aborts. If halting the upgrade could interrupt them, the old program
   // would have to restart.
   const rest = { ...init, signal: new AbortController().signal }
-  const record = await openRecordForSwitch(rest)
+  const record = await openStateRecordForSwitch(rest)
   await applyVersionChanges(rest, record, async change => {
-    if (change.made !== undefined) await convertProgramData(rest, change, record.meta, [])
+    if (change.made !== undefined) await migrateProgramData(rest, change, record.meta, [])
     await runner.prepareStateBeside(change.to.spaces.object)
   })
   const meta = await finishProgramSwitch(init, record)
@@ -127,7 +131,7 @@ async function startBeside(init: ProgramSwitchContext): Promise<boolean> {
   clock.reached('loaded', { startsBeside: true })
   const current = meta.spaces.object
   const before =
-    plan.rollBack === 'copy' ? useRetainedStateForRollback(meta, plan.object).before?.spaces.object : current
+    plan.rollBack === 'copy' ? selectRetainedStateAsRollbackTarget(meta, plan.object).before?.spaces.object : current
   // An upgrade uses a temporary name for its state, because the real name is known only once the state record is open.
   const next = (plan.rollBack && before) ?? `beside.${job.version}.${randomBytes(4).toString('hex')}`
   try {

@@ -17,22 +17,22 @@ import {
   addFailedStepToError,
   collectReferencedKeySpaces,
   planStateVersionChanges,
+  selectRetainedStateAsRollbackTarget,
   toStateBuildError,
-  useRetainedStateForRollback,
   type StateVersionChange
 } from '@instar/simulator-runtime/host'
 import {
-  discardSnapshot,
+  discardPendingSnapshot,
   listPathsAddedSinceSnapshot,
   prepareSnapshot,
   prepareSnapshotRestore,
   takeSnapshot
 } from '../files/data-folder.js'
-import { findOccupant, findStateFolder, requireStateFolder } from '../files/directories.js'
+import { findDataFolderOccupant, findStateFolder, requireStateFolder } from '../files/directories.js'
 import { deleteUnreferencedSnapshots, loadFingerprints } from '../files/snapshot-base.js'
 import { assertRollbackStateComplete, recordStateParts } from '../files/state-parts.js'
 import type { ProgramJob } from '../launch/environment.js'
-import { listPartDirectories, prepareVolumes, withTransformTimeout } from '../launch/job.js'
+import { listStateAndVolumeDirectories, prepareVolumes, withTransformTimeout } from '../launch/job.js'
 import { assertLaunchable } from '../launch/launch.js'
 import type { GateRequestScope } from '../network/program-gate.js'
 import { assertPrivateNetworkAvailable } from '../network/program-network.js'
@@ -46,13 +46,13 @@ import {
 import { createJobDatabases, type ProgramRunner } from '../processes/program-runner.js'
 import {
   assertDiskSpaceForRetry,
-  canConsumeOutsideData,
+  canConsumeDataOutsideSnapshot,
   isAnyDiskFull,
-  markAttemptAsUnique,
-  markUnfinishedAsUnique,
-  planReturnToRecordedState
+  planReturnToRecordedState,
+  protectAttemptStateFromDeletion,
+  protectUnfinishedUpgradeState
 } from './attempts.js'
-import { setUniqueFilesAside } from './old-states.js'
+import { setAsideStatesWithUniqueWrites } from './old-states.js'
 import { StateRecord, type StateRecordLocation } from './state-record.js'
 
 export interface ProgramSwitchInit extends StateRecordLocation {
@@ -159,9 +159,10 @@ export async function copyFilesAheadOfSwitch({ plan, runner, meta, clock, signal
     const rehearsal = runner.rehearsal?.version === plan.object.version ? undefined : runner.rehearsal
     rehearsal?.end.abort()
     await rehearsal?.ended
-    for (const each of listPartDirectories(runner.environment)) await loadFingerprints(each)
+    for (const each of listStateAndVolumeDirectories(runner.environment)) await loadFingerprints(each)
     await discardPreparedSnapshots(runner, Infinity)
-    const before = meta && plan.rollBack === 'copy' ? useRetainedStateForRollback(meta, plan.object).before : undefined
+    const before =
+      meta && plan.rollBack === 'copy' ? selectRetainedStateAsRollbackTarget(meta, plan.object).before : undefined
     if (before?.current === plan.object.version) {
       await volumes?.prepareRestore(before.spaces.object, signal, openFiles)
       await prepareSnapshotRestore(stateDirectory, before.spaces.object, signal, openFiles)
@@ -169,7 +170,7 @@ export async function copyFilesAheadOfSwitch({ plan, runner, meta, clock, signal
     if (meta === undefined || step === undefined || step.program?.replicated === true) return
     await assertDiskSpaceForRetry(runner.environment, plan, meta)
     await volumes?.prepareSnapshots(plan.object.program, meta.spaces.object, signal, openFiles)
-    if (findOccupant(stateDirectory) === undefined) return
+    if (findDataFolderOccupant(stateDirectory) === undefined) return
     await prepareSnapshot(stateDirectory, isDurable, signal, { onProgress, openFiles })
   } catch (thrown) {
     throw toStateBuildError(thrown, stateDirectory)
@@ -221,7 +222,7 @@ export function assertSettledCheckPassed(failure: string | undefined): void {
  * Stops the translators (simulation objects), and opens the state record. The callback `stop` stops the old program. It is called as late
  * as possible, so that the old program serves for as long as possible.
  */
-export async function openRecordForSwitch(
+export async function openStateRecordForSwitch(
   init: ProgramSwitchContext,
   stop?: () => Promise<void>
 ): Promise<StateRecord> {
@@ -256,7 +257,7 @@ export async function applyVersionChanges(
 ): Promise<void> {
   const { plan, clock, job } = init
   await restoreRecordedFiles(init, record.meta)
-  const unfinished = markUnfinishedAsUnique(record.meta)
+  const unfinished = protectUnfinishedUpgradeState(record.meta)
   if (unfinished !== undefined) await record.replace(unfinished)
   if (init.meta === undefined) await assertDiskSpaceForRetry(job, plan, record.meta)
   for (const change of planStateVersionChanges(record.init, record.stored)) {
@@ -266,7 +267,8 @@ export async function applyVersionChanges(
     const traces = plan.rollBack === 'exact' ? await collectTrialTraces(job, from, to) : undefined
     // Before new code runs, durably mark the state as unique (it may hold data that no other state has). A failure then sets the state
     // aside instead of deleting it (R24). A rehearsal skips the mark, because its data is only a copy.
-    if (change.made !== undefined && job.isDurable) await record.replace(markAttemptAsUnique(record.meta, to))
+    if (change.made !== undefined && job.isDurable)
+      await record.replace(protectAttemptStateFromDeletion(record.meta, to))
     try {
       await apply(change, next)
     } catch (error) {
@@ -297,7 +299,7 @@ export async function finishProgramSwitch(
   } catch (error) {
     // Set the data of a failed upgrade attempt aside now, so that the peer's status lists that data even if no program can start. If moving
     // the data fails, the next start retries the move.
-    await setUniqueFilesAside(job, meta, job.signal).catch(() => undefined)
+    await setAsideStatesWithUniqueWrites(job, meta, job.signal).catch(() => undefined)
     throw error
   }
   await record.close()
@@ -309,7 +311,8 @@ export async function finishProgramSwitch(
  * @param keptMs a snapshot that was prepared within this time is not deleted
  */
 export async function discardPreparedSnapshots({ environment, rehearsal }: ProgramRunner, keptMs = 0): Promise<void> {
-  if (rehearsal === undefined) for (const each of listPartDirectories(environment)) await discardSnapshot(each, keptMs)
+  if (rehearsal === undefined)
+    for (const each of listStateAndVolumeDirectories(environment)) await discardPendingSnapshot(each, keptMs)
 }
 
 /**
@@ -325,7 +328,7 @@ async function restoreRecordedFiles({ runner }: ProgramSwitchInit, meta: StateMe
  * Takes a snapshot, and runs the migrations of one version change. A migration and its reverse both run with the program files of the newer
  * version.
  */
-export async function convertProgramData(
+export async function migrateProgramData(
   init: ProgramSwitchInit,
   change: StateVersionChange,
   recorded: StateMeta,
@@ -348,7 +351,7 @@ export async function convertProgramData(
       migrations
     )
   } catch (error) {
-    if (![newer, ...migrations.map(each => each.job)].some(canConsumeOutsideData))
+    if (![newer, ...migrations.map(each => each.job)].some(canConsumeDataOutsideSnapshot))
       await undoFailedMigration(init, recorded, to.spaces.object)
     throw error
   }

@@ -3,22 +3,22 @@ import { dirname, join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
 import { expect, it } from 'vitest'
 import { countFilesAndRows } from '../../src/count/count-files.js'
-import { parseCounterLine, toInventory, type CounterLine } from '../../src/count/counter-output.js'
+import { parseCounterOutputLine, toDataInventory, type CounterOutputLine } from '../../src/count/counter-output.js'
 import { compareInventories } from '../../src/count/find-losses.js'
 import { createTree } from '../jobs.js'
 
 const numbers = (count: number) =>
   `WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT ${count}) SELECT i FROM n`
 
-function listLines(path: string, foldersMax = 100): CounterLine[] {
-  const lines: CounterLine[] = []
+function listLines(path: string, foldersMax = 100): CounterOutputLine[] {
+  const lines: CounterOutputLine[] = []
   countFilesAndRows({ folders: [{ name: 'data', path }], databases: [], searchMs: 60_000, foldersMax }, line =>
-    lines.push(parseCounterLine(JSON.stringify(line))!)
+    lines.push(parseCounterOutputLine(JSON.stringify(line))!)
   )
   return lines
 }
 
-const count = (path: string, foldersMax?: number) => toInventory(listLines(path, foldersMax), ['data'])
+const count = (path: string, foldersMax?: number) => toDataInventory(listLines(path, foldersMax), ['data'])
 const listTables = (path: string) => count(path).databases.flatMap(each => each.tables)
 const listRows = (path: string) => listTables(path).map(({ name, rows }) => `${name} ${rows}`)
 
@@ -97,7 +97,7 @@ it('reports an unreadable database as a gap, and counts the others', () => {
 
 it('loses only the cells of the largest table if the time ends there', () => {
   const lines = listLines(crashAfter(`CREATE TABLE a AS ${numbers(100_001)}; CREATE TABLE b AS ${numbers(2)}`))
-  expect(toInventory(lines.slice(0, -1), ['data'], 'it was late')).toMatchObject({
+  expect(toDataInventory(lines.slice(0, -1), ['data'], 'it was late')).toMatchObject({
     databases: [{ tables: [{ rows: 100_001, columns: [] }, { columns: [{ filled: 2 }] }] }],
     gaps: [{ name: 'data/app/a.*', cause: 'it was late' }]
   })

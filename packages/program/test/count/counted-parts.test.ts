@@ -3,7 +3,7 @@ import { dirname, join } from 'node:path'
 import type { ProgramPlan } from '@instar/core'
 import { dataPaths } from '@instar/disk'
 import { expect, it } from 'vitest'
-import { findAbandonedDatabases, isLargeEnoughForLoss, listCountedParts } from '../../src/count/counted-parts.js'
+import { findAbandonedDatabases, isLargeEnoughToDetectLoss, listFoldersToCount } from '../../src/count/counted-parts.js'
 import { FolderVolumes } from '../../src/files/folder-volumes.js'
 import { listRootVolumeNames } from '../../src/files/roots.js'
 import { createTree, minimalImage, minimalProgram } from '../jobs.js'
@@ -57,7 +57,7 @@ it('counts a dropped volume only before the migration, and reports a kept one as
   const volumes = { media: { kind: 'folder' }, films: { kind: 'folder', kept: true } } as const
   const upgrade = { ...createUpgrade(minimalProgram), old: { ...minimalProgram, volumes } }
   mkdirSync(upgrade.volumes.copyDirectoryOf('media'), { recursive: true })
-  expect([await listCountedParts(upgrade, 'before'), await listCountedParts(upgrade, 'after')]).toMatchObject([
+  expect([await listFoldersToCount(upgrade, 'before'), await listFoldersToCount(upgrade, 'after')]).toMatchObject([
     { parts: [{ name: 'data' }, { name: 'media' }], gaps: [{ name: 'films' }] },
     { parts: [{ name: 'data' }], gaps: [] }
   ])
@@ -65,6 +65,6 @@ it('counts a dropped volume only before the migration, and reports a kept one as
 
 it('needs three files or the size of a database for a loss', async () => {
   const folders = [{ a: 'x', b: 'x' }, { a: '', b: '', c: '' }, { a: sqlite() }] as Files[]
-  const answers = folders.map(files => isLargeEnoughForLoss({ name: 'data', folder: write(createTree(), files) }))
+  const answers = folders.map(files => isLargeEnoughToDetectLoss({ name: 'data', folder: write(createTree(), files) }))
   expect(await Promise.all(answers)).toEqual([false, true, true])
 })

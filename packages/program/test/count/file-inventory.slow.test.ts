@@ -7,14 +7,14 @@ import { pino } from 'pino'
 import { expect, it } from 'vitest'
 import { needs } from '../../../../test/fixtures/needs.js'
 import { takeFileInventory } from '../../src/count/file-inventory.js'
-import { createMutingLauncher } from '../../src/rehearsal/muting-launcher.js'
+import { createOutputSuppressingLauncher } from '../../src/rehearsal/muting-launcher.js'
 import { createTree } from '../jobs.js'
 
 async function createMutedJob() {
   const paths = dataPaths(createTree())
   const { sandbox } = await detectSandbox(paths)
   const log = pino({ level: 'silent' })
-  const launcher = createMutingLauncher(new Launcher({ directory: paths.commands, log, sandbox }))
+  const launcher = createOutputSuppressingLauncher(new Launcher({ directory: paths.commands, log, sandbox }))
   launcher.mute()
   return { launcher, version: 2, signal: new AbortController().signal }
 }

@@ -1,6 +1,10 @@
 import { PassThrough, Readable } from 'node:stream'
 import { expect, it } from 'vitest'
-import { countDatabase, type DatabaseServerAccess, listCrashGaps } from '../../src/count/server-inventory.js'
+import {
+  countDatabase,
+  type DatabaseServerAccess,
+  listGapsForCrashedServers
+} from '../../src/count/server-inventory.js'
 import { postgresqlDialect } from '../../src/count/sql-dialects.js'
 
 const catalog = '["column","","notes","text","text"]\n["table","","notes"]\n["parent","","notes","auth","users"]\n'
@@ -64,7 +68,7 @@ it('reads the tables of PostgreSQL on an overlay only if their copy fits', async
 
 it('a crash is a gap only for a process that had databases at the other count', () => {
   const other = { databases: ['db/shop', 'db2/shop'].map(name => ({ name, tables: [] })), gaps: [] }
-  expect(listCrashGaps({ databases: [], gaps: [], crashed: ['db', 'worker'] }, other)).toEqual([
+  expect(listGapsForCrashedServers({ databases: [], gaps: [], crashed: ['db', 'worker'] }, other)).toEqual([
     { name: 'db/shop', cause: 'the database server has crashed' }
   ])
 })

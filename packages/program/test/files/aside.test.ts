@@ -4,10 +4,14 @@ import { listSetAsideData } from '@instar/simulator-runtime/host'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { needs } from '../../../../test/fixtures/needs.js'
 import { mountSmallDisk } from '../../../../test/fixtures/small-disk.js'
-import { assertSpaceToSetAsideAgain, estimateChangedBytes, setFilesAsideDeduplicated } from '../../src/files/aside.js'
+import {
+  assertDiskSpaceForUpgradeRetry,
+  estimateChangedBytes,
+  setFilesAsideDeduplicated
+} from '../../src/files/aside.js'
 import { moveStateIntoDataFolder, prepareSnapshot, takeSnapshot } from '../../src/files/data-folder.js'
-import { deduplicateAside } from '../../src/files/deduplicate-aside.js'
-import { setOccupant } from '../../src/files/directories.js'
+import { deduplicateSetAsideFiles } from '../../src/files/deduplicate-aside.js'
+import { setDataFolderOccupant } from '../../src/files/directories.js'
 import { createTree } from '../jobs.js'
 import { shell } from './folders.js'
 
@@ -19,7 +23,7 @@ async function create(script: string, diskMiB?: number) {
   const disk = diskMiB === undefined ? undefined : await mountSmallDisk(state, diskMiB)
   onTestFinished(() => disk?.unmount())
   shell(state, `mkdir data; cd data; ${script}`)
-  await setOccupant(state, { phase: 'at', space: 'old' })
+  await setDataFolderOccupant(state, { phase: 'at', space: 'old' })
   let count = 0
   const attempt = async (changes: string): Promise<void> => {
     const to = `new${++count}`
@@ -28,7 +32,7 @@ async function create(script: string, diskMiB?: number) {
     shell(join(state, 'data'), changes)
     await moveStateIntoDataFolder(state, { space: 'old', failed: [to] }, signal)
     await setFilesAsideDeduplicated(state, to, 2, signal)
-    await deduplicateAside(state, signal)
+    await deduplicateSetAsideFiles(state, signal)
   }
   return { state, attempt, paths: () => listSetAsideData(state).map(each => each.path) }
 }
@@ -62,7 +66,7 @@ describe('a failed attempt (R24)', () => {
       )
       await setFilesAsideDeduplicated(state, `${n}`, 2, signal)
     }
-    await deduplicateAside(state, signal)
+    await deduplicateSetAsideFiles(state, signal)
     expect(paths().map(path => [statSync(join(path, 'large')).nlink, shell(path, 'cat note')])).toEqual([
       [2, '1\n'],
       [2, '2\n']
@@ -79,9 +83,9 @@ describe('a failed attempt (R24)', () => {
   it('makes a retry wait before the disk is full, but no other version', needs('root'), async () => {
     const { state, attempt } = await create(':', 8)
     await attempt('head -c 2M /dev/urandom > converted')
-    await assertSpaceToSetAsideAgain([state], 2, [])
+    await assertDiskSpaceForUpgradeRetry([state], 2, [])
     await attempt('head -c 2M /dev/urandom > converted')
-    await expect(assertSpaceToSetAsideAgain([state], 2, [])).rejects.toMatchObject({ code: 'DiskFull' })
-    await assertSpaceToSetAsideAgain([state], 3, [])
+    await expect(assertDiskSpaceForUpgradeRetry([state], 2, [])).rejects.toMatchObject({ code: 'DiskFull' })
+    await assertDiskSpaceForUpgradeRetry([state], 3, [])
   })
 })

@@ -12,7 +12,7 @@ import { needs } from '../../../../test/fixtures/needs.js'
 import { listAcls, loadExtendedAttributes, setExtendedAttributes } from '../../src/files/attributes.js'
 import { snapshotPathOf } from '../../src/files/directories.js'
 import { populateVolumeFromImage } from '../../src/files/image-files.js'
-import { applyOwnersList, moveOwnersToList, shiftOwnerIds } from '../../src/files/owners.js'
+import { recordAndResetFileOwners, restoreRecordedFileOwners, shiftOwnerIds } from '../../src/files/owners.js'
 import { createTemporaryFolder, shell } from './folders.js'
 import { initialFilesScript, SnapshotFixture } from './states.js'
 
@@ -92,9 +92,9 @@ it('a backup restores ACLs with the ids that the containers have seen (R26)', ne
   const folder = join(paths.state, 'files/s0')
   shell(paths.root, `mkdir -p ${folder}`)
   admit(folder, 33)
-  await moveOwnersToList(paths)
+  await recordAndResetFileOwners(paths)
   admit(folder, 200_032)
-  await applyOwnersList(paths)
+  await restoreRecordedFileOwners(paths)
   expect(listAcls(Buffer.from(folder))).toEqual(aclsFor(33))
 })
 
@@ -106,7 +106,7 @@ it('an ordinary user keeps groups, and warns of an owner that it cannot keep (R2
     files.preloadXattrAddon()
     process.setgroups([50]), process.setgid(1234), process.setuid(1234)
     const [stateDirectory, { signal }] = ['${root}/state', new AbortController()]
-    const warn = async () => console.log(String(await files.findOwnerWarnings({ stateDirectory }, signal)))
+    const warn = async () => console.log(String(await files.listFileOwnershipWarnings({ stateDirectory }, signal)))
     await files.adoptDirectory('${root}/data', stateDirectory, { version: 1, copies: false })
     await warn()
     await files.takeSnapshot(stateDirectory, { from: 'adopted.1', to: 'new' }, signal)

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { getAttributeSync, listAttributesSync, removeAttributeSync, setAttributeSync } from '@napi-rs/xattr'
 import { describe, expect, it } from 'vitest'
-import { createSnapshotDirectory, findStateFolder, setOccupant } from '../../src/files/directories.js'
+import { createSnapshotDirectory, findStateFolder, setDataFolderOccupant } from '../../src/files/directories.js'
 import { adoptDirectory } from '../../src/files/adopted.js'
 import { dataFolderOf, writeFolderBinding } from '../../src/files/binding.js'
 import {
@@ -115,7 +115,7 @@ describe.each(budget([tmpdir()], [tmpdir(), '/dev/shm'].filter(existsSync)))(
       const { state, data, snapshot } = await create('mkdir repos; echo old > repos/file')
       await snapshot()
       shell(data, 'rm -r repos')
-      await setOccupant(state, { phase: 'in', space: 'old' })
+      await setDataFolderOccupant(state, { phase: 'in', space: 'old' })
       shell(data, 'mkdir repos; echo stray > repos/log')
       await moveStateIntoDataFolder(state, { space: 'old' }, signal)
       expect(shell(data, 'cat repos/file repos.stray-*/log')).toBe('old\nstray\n')

@@ -7,7 +7,7 @@ import { describe, expect, it, onTestFinished } from 'vitest'
 import { needs } from '../../../../test/fixtures/needs.js'
 import { mountSmallDisk } from '../../../../test/fixtures/small-disk.js'
 import { beginStateBackup, emptyAdoptedFolder, restoreDataFolder } from '../../src/files/state-backup.js'
-import { setOccupant } from '../../src/files/directories.js'
+import { setDataFolderOccupant } from '../../src/files/directories.js'
 import { FolderVolumes } from '../../src/files/folder-volumes.js'
 import { listRootVolumeNames } from '../../src/files/roots.js'
 import { crashAt } from './folders.js'
@@ -159,7 +159,7 @@ it('gives a new image an empty root, and keeps the old root as long as its state
 
 it('keeps only the last unused root if upgrades keep their state', async () => {
   const { paths, volumes } = create()
-  await setOccupant(paths.state, { phase: 'at', space: 'same' })
+  await setDataFolderOccupant(paths.state, { phase: 'at', space: 'same' })
   const programs = ['a', 'b', 'c'].map(digest => ({ image: { digest } }))
   for (const [version, program] of programs.entries()) {
     await volumes.enter(program, { version, space: 'same' }, signal)

@@ -5,15 +5,20 @@ import { execFileSync } from 'node:child_process'
 import fs from 'node:fs'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
-import { removeDirectory, ScratchFolder } from '@instar/disk'
+import { removeDirectory, ScratchFolderManager } from '@instar/disk'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { needs } from '../../../../test/fixtures/needs.js'
 import { setFilesAside } from '../../src/files/aside.js'
 import { deleteUnreferencedSnapshots } from '../../src/files/snapshot-base.js'
-import { findFolderClaim, writeClaim, writeStamp } from '../../src/files/stamp.js'
+import { findFolderClaim, writeFolderClaim, writeStamp } from '../../src/files/stamp.js'
 import { beginStateBackup } from '../../src/files/state-backup.js'
 import { dataFolderOf } from '../../src/files/binding.js'
-import { discardSnapshot, moveStateIntoDataFolder, prepareSnapshot, takeSnapshot } from '../../src/files/data-folder.js'
+import {
+  discardPendingSnapshot,
+  moveStateIntoDataFolder,
+  prepareSnapshot,
+  takeSnapshot
+} from '../../src/files/data-folder.js'
 import { exportStateToAsideFolder, listSetAsideData, openStateDatabase } from '@instar/simulator-runtime/host'
 
 const { signal } = new AbortController()
@@ -66,8 +71,8 @@ const operations: Record<string, Operation> = {
   'snapshot in advance': state => prepareSnapshot(state, true, signal).then(() => snapshot(state)),
   'rollback that deletes': state => moveStateIntoDataFolder(state, { space: 'old', keep: [] }, signal),
   restore: state => moveStateIntoDataFolder(state, { space: 'none' }, signal),
-  cleanup: state => deleteUnreferencedSnapshots(state, new Set(), signal).then(() => discardSnapshot(state)),
-  stamp: state => writeStamp(state, 'running').then(() => writeClaim(dataFolderOf(state), state, 1)),
+  cleanup: state => deleteUnreferencedSnapshots(state, new Set(), signal).then(() => discardPendingSnapshot(state)),
+  stamp: state => writeStamp(state, 'running').then(() => writeFolderClaim(dataFolderOf(state), state, 1)),
   start: state => openStateDatabase(state).then(db => db.close())
 }
 
@@ -165,7 +170,7 @@ describe('files that a service controls', needs('Linux'), () => {
 
   it('name no folder outside as data, as set aside, or as an owner', async () => {
     const made = create()
-    const copy = join(await new ScratchFolder(dirname(made.state)).make('copy-'), 'state')
+    const copy = join(await new ScratchFolderManager(dirname(made.state)).make('copy-'), 'state')
     put(`${copy}.binding`, JSON.stringify({ folder: made.outside }))
     expect(dataFolderOf(copy)).toBe(join(copy, 'data'))
     made.replace('aside', path => fs.symlinkSync(made.outside, path))

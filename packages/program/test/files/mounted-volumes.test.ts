@@ -1,12 +1,16 @@
 import { dataPaths } from '@instar/disk'
 import { expect, it } from 'vitest'
-import { listJobWritableFolders, listMountedVolumes, type VolumesJob } from '../../src/files/mounted-volumes.js'
+import {
+  listFoldersWritableByJob,
+  listMountedVolumes,
+  type ProgramVolumeContext
+} from '../../src/files/mounted-volumes.js'
 import { createJob, createTree, minimalImage } from '../jobs.js'
 
 const media = { name: 'media', path: '/media', copy: undefined }
 const data = '/peer/state/data'
 
-it.each<[string, Partial<VolumesJob>, string | undefined, object]>([
+it.each<[string, Partial<ProgramVolumeContext>, string | undefined, object]>([
   ['a program changes its data and its volumes', {}, undefined, { data, media: '/media' }],
   ['a program without volumes changes only its data', { volumes: undefined }, undefined, { data }],
   ['a rehearsal changes the copy of a volume', { outsideAccess: 'read' as const }, '/copy', { data, media: '/copy' }],
@@ -19,7 +23,7 @@ it.each<[string, Partial<VolumesJob>, string | undefined, object]>([
   ]
 ])('%s', (_, job, copy, expected) => {
   expect(
-    Object.fromEntries(listJobWritableFolders({ ...createJob('/peer', {}, [{ ...media, copy }]), ...job }))
+    Object.fromEntries(listFoldersWritableByJob({ ...createJob('/peer', {}, [{ ...media, copy }]), ...job }))
   ).toEqual(expected)
 })
 

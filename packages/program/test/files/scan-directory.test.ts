@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { removeDirectory } from '@instar/disk'
 import { beforeEach, describe, expect, it, vi } from 'vitest'
 import { needs } from '../../../../test/fixtures/needs.js'
-import { DirectoryScan, unsureMark, type OpenInodeLookup } from '../../src/files/scan-directory.js'
+import { alwaysChangedMark, DirectoryScan, type OpenInodeLookup } from '../../src/files/scan-directory.js'
 
 describe('a scan of a directory', needs('ext4, XFS or Btrfs'), () => {
   let from: string
@@ -36,7 +36,7 @@ describe('a scan of a directory', needs('ext4, XFS or Btrfs'), () => {
     ['is unsure of a recently changed file that is still open', 9000, open, false],
     ['is unsure of a recently changed file that may be open', 9000, () => Promise.resolve(undefined), false]
   ])('%s', async ([, ageMs, openFiles, isSure]) => {
-    expect((await markOf(createScan(ageMs, openFiles))) !== unsureMark).toBe(isSure)
+    expect((await markOf(createScan(ageMs, openFiles))) !== alwaysChangedMark).toBe(isSure)
   })
 
   it('finds a new entry, and a write that keeps the size and the modification time', async () => {

@@ -6,7 +6,7 @@ import { claimFileName } from '../../src/files/binding.js'
 import {
   assertNotOverwrittenByOlderCopy,
   findDataFolderProblem,
-  writeClaim,
+  writeFolderClaim,
   writeStamp
 } from '../../src/files/stamp.js'
 import { adoptDirectory } from '../../src/files/adopted.js'
@@ -28,7 +28,7 @@ it('accepts a stamp that a crash has interrupted, and no other difference', asyn
   expect(() => assertNotOverwrittenByOlderCopy(state)).not.toThrow()
   const found = []
   for (const count of [0, 1, 2, 3]) {
-    await writeClaim(data, state, count)
+    await writeFolderClaim(data, state, count)
     found.push(findDataFolderProblem(state)?.match(/ is (\w+)/)?.[1])
   }
   expect(found).toEqual(['older', undefined, undefined, 'newer'])

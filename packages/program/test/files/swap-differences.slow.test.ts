@@ -10,7 +10,7 @@ import { budget } from '../../../../test/property-budget.js'
 import { mountSmallDisk } from '../../../../test/fixtures/small-disk.js'
 import { dataFolderOf } from '../../src/files/binding.js'
 import * as folder from '../../src/files/data-folder.js'
-import { deduplicateAside } from '../../src/files/deduplicate-aside.js'
+import { deduplicateSetAsideFiles } from '../../src/files/deduplicate-aside.js'
 import { snapshotPathOf } from '../../src/files/directories.js'
 import { setFilesAside } from '../../src/files/aside.js'
 import {
@@ -145,7 +145,7 @@ it('a failed migration that has filled another folder does not block the rollbac
   ]
   all[0]!.run('rm large')
   all[1]!.run('cat /dev/zero > converted 2>&- || :')
-  await folder.runStepsRetryingOnFullDisk(all.map(each => () => each.enter('s2')))
+  await folder.runStepsWithDiskFullRetry(all.map(each => () => each.enter('s2')))
 })
 
 it('no snapshot shares a file that another process had open before a rollback', needs('Linux'), async () => {
@@ -198,7 +198,7 @@ describe('work on data that is set aside (R26)', needs('Linux', 'root'), () => {
     const aside = join(states.state, 'aside')
     const withoutLinkCounts = () => listFolderTree(aside).replaceAll(/^\S+ \d+$/gm, '')
     const before = withoutLinkCounts()
-    await deduplicateAside(states.state, signal)
+    await deduplicateSetAsideFiles(states.state, signal)
     expect([withoutLinkCounts(), shell(aside, 'stat -c %i */two | uniq | wc -l')]).toEqual([before, '1\n'])
   })
 

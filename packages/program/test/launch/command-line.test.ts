@@ -2,8 +2,8 @@ import { mainProcessOf, type ProgramPlan } from '@instar/core'
 import { afterEach, describe, expect, it, vi } from 'vitest'
 import {
   buildCommandLine,
-  buildDatabaseValues,
-  inheritedEnvironment,
+  buildDatabaseVariables,
+  getInheritedEnvironment,
   selectDeclaredConfig
 } from '../../src/launch/command-line.js'
 import { minimalImage, minimalProgram } from '../jobs.js'
@@ -61,7 +61,7 @@ describe('the environment', () => {
   it("has the values and the port, but none of the peer's secrets", () => {
     const inherited = { PATH: '/bin', HOME: '/home/ada', LANG: 'de', LC_ALL: 'C', TZ: 'UTC', TMPDIR: '/scratch' }
     for (const [name, value] of Object.entries({ ...inherited, TOKEN: 'secret' })) vi.stubEnv(name, value)
-    expect(inheritedEnvironment()).toEqual(inherited)
+    expect(getInheritedEnvironment()).toEqual(inherited)
     expect(build({}).env).toEqual({ ...inherited, SET: 'a', EMPTY: '', PORT: '20000', DB_URL: 'url' })
   })
 
@@ -97,7 +97,7 @@ describe('a database', () => {
     ['of another kind sets no PGPASSWORD', { db: other }, url, secrets],
     ['without a password sets only its URL', { db: postgresql }, address, { DB_URL: address }]
   ])('%s', (_, volumes, bound, env) => {
-    const values = buildDatabaseValues({ ...minimalProgram, volumes }, { 'database.db': `own:${bound}` })
+    const values = buildDatabaseVariables({ ...minimalProgram, volumes }, { 'database.db': `own:${bound}` })
     expect(values).toStrictEqual({ placeholders: { db: address }, env })
   })
 })

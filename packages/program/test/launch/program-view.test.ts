@@ -3,7 +3,7 @@ import type { ProgramPlan } from '@instar/core'
 import type { SandboxAccess } from '@instar/sandbox'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { writeFolderBinding } from '../../src/files/binding.js'
-import { buildProgramView } from '../../src/launch/program-view.js'
+import { buildCommandFolderView } from '../../src/launch/program-view.js'
 import { createJob, createTree, minimalImage } from '../jobs.js'
 
 let root: string
@@ -32,7 +32,7 @@ function listMounts({ read = [], write = [], image }: SandboxAccess) {
 describe('a program', () => {
   it('reads its release, and writes only to its data, its volumes and the mounts with :rw', async () => {
     const job = { ...createJob(root, { previous: 'old' }, [media]), values: ownMounts() }
-    const { reach, ...paths } = await buildProgramView(job, [], '/work', members)
+    const { reach, ...paths } = await buildCommandFolderView(job, [], '/work', members)
     expect(paths).toEqual({ cwd: '/instar/release', data: `${root}/state/data`, folders: [media] })
     expect(reach).toMatchObject({ overlays: [], hide: [] })
     expect(listMounts(reach)).toEqual({
@@ -43,7 +43,7 @@ describe('a program', () => {
 
   it('writes only to copies in a rehearsal, which it sees at the real paths', async () => {
     const job = createJob(root, {}, [media, { name: 'mail', path: '/mail', copy: '/copy' }])
-    const { reach } = await buildProgramView(
+    const { reach } = await buildCommandFolderView(
       {
         ...job,
         values: ownMounts(),
@@ -65,7 +65,7 @@ describe('a program', () => {
     ['reads the previous release if a variable names it', { previous: 'old', env: { A: '{previous}' } }, [], true],
     ['has no previous release in its first version', {}, ['{previous}'], false]
   ])('%s', async (_, fields, words, isShown) => {
-    const { previous, reach } = await buildProgramView(createJob(root, fields), words)
+    const { previous, reach } = await buildCommandFolderView(createJob(root, fields), words)
     expect(previous).toBe(isShown ? '/instar/previous' : undefined)
     expect(listMounts(reach).read).toEqual(isShown ? [release, '~/old /instar/previous'] : [release])
   })
@@ -76,7 +76,7 @@ describe('a program', () => {
     ['writes to a data folder with files during an overlap', 'serve', 'tables', 'write']
   ] as const)('%s', async (_, word, content, access) => {
     mkdirSync(`${root}/state/data/${content}`, { recursive: true })
-    const { reach } = await buildProgramView(createJob(root, { overlap: true, run: [word] }), [])
+    const { reach } = await buildCommandFolderView(createJob(root, { overlap: true, run: [word] }), [])
     expect(listMounts(reach)[access]).toContain('~/state/data ~/state/data')
   })
 
@@ -84,21 +84,21 @@ describe('a program', () => {
     const snapshots = ['state/data', 'photos'].map(folder => `${root}/${folder}/.instar-snapshots`)
     for (const path of snapshots) mkdirSync(path)
     const view = (isBound: boolean) =>
-      buildProgramView(createJob(root, {}, [{ ...media, path: `${root}/photos`, isBound }]), [])
+      buildCommandFolderView(createJob(root, {}, [{ ...media, path: `${root}/photos`, isBound }]), [])
     expect((await view(false)).reach.hide).toEqual([])
     await writeFolderBinding(`${root}/state`, `${root}/state/data`)
     expect((await view(true)).reach.hide).toEqual(snapshots)
   })
 
   it("does not start with a mount of the peer's keys", async () => {
-    const viewing = buildProgramView({ ...createJob(root), values: { 'mount.a': `${root}/keys:/a` } }, [])
+    const viewing = buildCommandFolderView({ ...createJob(root), values: { 'mount.a': `${root}/keys:/a` } }, [])
     await expect(viewing).rejects.toThrow(/^The mount at \/a cannot be used, because .* overlaps/)
     await expect(viewing).rejects.toHaveProperty('code', 'ProcessNotStarted')
   })
 
   it("uses the machine's paths without a sandbox", async () => {
     const job = { ...createJob(root), volumes: undefined, launcher: { sandbox: undefined } }
-    expect(await buildProgramView(job, [])).toEqual({
+    expect(await buildCommandFolderView(job, [])).toEqual({
       cwd: `${root}/new`,
       data: `${root}/state/data`,
       folders: [],
@@ -111,7 +111,7 @@ describe('an image', () => {
   it('can write neither to a read-only volume nor to a published file', async () => {
     symlinkSync('/etc', `${root}/new/conf`)
     const mounts = { '/db': { volume: 'data' }, '/media': { volume: 'media', readOnly: true }, '/conf/app': {} }
-    const { reach, ...paths } = await buildProgramView(
+    const { reach, ...paths } = await buildCommandFolderView(
       createJob(root, { image: { ...minimalImage, cwd: '/app', mounts } }, [media]),
       ['{media}']
     )
@@ -125,7 +125,7 @@ describe('an image', () => {
 
   it('gets only the further folders that its command names', async () => {
     const job = createJob(root, { image: minimalImage, previous: 'old' }, [media])
-    const { reach, cwd } = await buildProgramView(job, ['{media}', '{previous}'], '/work', members)
+    const { reach, cwd } = await buildCommandFolderView(job, ['{media}', '{previous}'], '/work', members)
     expect(cwd).toBe('/')
     expect(listMounts(reach).image).toEqual([
       '/volumes/media /instar/volumes/media',
@@ -136,7 +136,10 @@ describe('an image', () => {
   })
 
   it("gets the operator's mounts through its sandbox, which limits the writes", async () => {
-    const { reach } = await buildProgramView({ ...createJob(root, { image: minimalImage }), values: ownMounts() }, [])
+    const { reach } = await buildCommandFolderView(
+      { ...createJob(root, { image: minimalImage }), values: ownMounts() },
+      []
+    )
     expect(listMounts(reach)).toEqual({
       read: [release, '~/photos /instar/mounts/0'],
       write: ['~/state/data ~/state/data', '~/uploads /instar/mounts/1'],
@@ -146,7 +149,7 @@ describe('an image', () => {
 
   it("cannot write to the machine's time zone", async () => {
     vi.stubEnv('TZ', 'Europe/Berlin')
-    const { reach } = await buildProgramView(createJob(root, { image: { ...minimalImage, container: {} } }), [])
+    const { reach } = await buildCommandFolderView(createJob(root, { image: { ...minimalImage, container: {} } }), [])
     const zone = '/usr/share/zoneinfo/Europe/Berlin'
     expect(listMounts(reach).read.join().includes(zone)).toBe(existsSync(zone))
     expect(listMounts(reach).write).toEqual(['~/state/data ~/state/data'])
@@ -155,7 +158,7 @@ describe('an image', () => {
   it('starts as the user to which its script would switch, unless it is a container', async () => {
     writeFileSync(`${root}/new/start`, '#!/bin/sh\nexec gosu $USER serve')
     const start = (container?: object) =>
-      buildProgramView(createJob(root, { run: ['/start'], image: { ...minimalImage, container } }), [])
+      buildCommandFolderView(createJob(root, { run: ['/start'], image: { ...minimalImage, container } }), [])
     expect((await start()).reach.image?.uid).toBe(1000)
     expect((await start({})).reach.image?.uid).toBe(0)
   })
@@ -165,6 +168,10 @@ describe('an image', () => {
     ['SIGOTHER', 'SIGTERM']
   ])('runs as its user, and gets for %s the signal %s', async (stopSignal, expected) => {
     const job = createJob(root, { image: { ...minimalImage, container: {}, uid: 70, gid: 71, stopSignal } })
-    expect((await buildProgramView(job, [])).reach.image).toMatchObject({ uid: 70, gid: 71, stopSignal: expected })
+    expect((await buildCommandFolderView(job, [])).reach.image).toMatchObject({
+      uid: 70,
+      gid: 71,
+      stopSignal: expected
+    })
   })
 })

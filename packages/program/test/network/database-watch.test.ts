@@ -1,7 +1,7 @@
 import { once } from 'node:events'
 import { createServer, type AddressInfo, type Socket } from 'node:net'
 import { expect, it, onTestFinished } from 'vitest'
-import { DatabaseWatch } from '../../src/network/database-watch.js'
+import { DatabaseHealthChecker } from '../../src/network/database-watch.js'
 
 const postgresql = { volumes: { db: { kind: 'postgresql' as const } } }
 const other = { volumes: { db: { kind: 'database' as const, save: ['save'], restore: ['restore'] } } }
@@ -12,7 +12,7 @@ async function watching(binding: string, onConnection = (socket: Socket): unknow
   onTestFinished(() => void server.close())
   await once(server.listen(0, '127.0.0.1'), 'listening')
   const value = binding.replaceAll('PORT', String((server.address() as AddressInfo).port))
-  return { watch: new DatabaseWatch(() => ({ 'database.db': value })), stop: () => void server.close() }
+  return { watch: new DatabaseHealthChecker(() => ({ 'database.db': value })), stop: () => void server.close() }
 }
 
 const down = { ok: false, silent: 'db' }

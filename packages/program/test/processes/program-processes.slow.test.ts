@@ -5,7 +5,7 @@ import type { HostPlan, ProgramPlan } from '@instar/core'
 import { Launcher } from '@instar/sandbox'
 import { pino } from 'pino'
 import { beforeEach, expect, it, vi } from 'vitest'
-import { createLiveEnvironment, type ProgramOutput } from '../../src/launch/environment.js'
+import { createLiveEnvironment, type ProgramFailureOutput } from '../../src/launch/environment.js'
 import { ProgramRunner } from '../../src/processes/program-runner.js'
 import { ProgramWatchdog } from '../../src/processes/program-watchdog.js'
 import { selectMigrationCommand } from '../../src/processes/migrations.js'
@@ -39,7 +39,7 @@ const plan = { object: { revision: 1 }, past: [], future: [], steps: [] } as unk
 
 let folder: string
 let runner: ProgramRunner
-let failed: Array<Omit<ProgramOutput, 'at'>>
+let failed: Array<Omit<ProgramFailureOutput, 'at'>>
 let log: string[]
 beforeEach(async () => {
   folder = await mkdtemp(join(tmpdir(), 'instar-processes-'))

@@ -3,7 +3,7 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { beforeAll, expect, it } from 'vitest'
-import { estimateSocketNeed } from '../../src/rehearsal/live-paths.js'
+import { estimateMissingSocketLikelihood } from '../../src/rehearsal/live-paths.js'
 
 let folder: string
 beforeAll(async () => {
@@ -22,5 +22,7 @@ it.for([
   ['small', 'Connection refused', 'none'],
   ['small', 'a timeout', 'none']
 ] as const)('R23: with the mount %s and %s, the need for a live socket is %s', async ([path, message, need]) => {
-  expect(await estimateSocketNeed([join(folder, path)], { message, isTimeout: message === 'a timeout' }, 3)).toBe(need)
+  expect(
+    await estimateMissingSocketLikelihood([join(folder, path)], { message, isTimeout: message === 'a timeout' }, 3)
+  ).toBe(need)
 })

@@ -4,7 +4,7 @@ import { createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { HostPlan, ProgramPlan } from '@instar/core'
-import { dataPaths, ScratchFolder } from '@instar/disk'
+import { dataPaths, ScratchFolderManager } from '@instar/disk'
 import { isKilledProcessError, SwitchStageTimer, type SampledRead } from '@instar/driver'
 import { detectSandbox, Launcher } from '@instar/sandbox'
 import { pino } from 'pino'
@@ -67,7 +67,7 @@ async function rehearse(migrate: string[], { program: parts, values = {}, reads 
     plan: planOf(2, [step]),
     serving: { plan: shared.plan, meta, facades: [] },
     log,
-    scratch: new ScratchFolder(paths.scratch),
+    scratch: new ScratchFolderManager(paths.scratch),
     onProgress: () => undefined,
     ...(reads && { replays: true, sample: () => reads }),
     visit: () => Promise.reject(new Error('this program has no module'))

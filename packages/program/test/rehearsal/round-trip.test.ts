@@ -2,7 +2,7 @@ import type { RollbackTestPlans } from '@instar/core'
 import type { IsolatedHost, SampledRead } from '@instar/driver'
 import { encodeValue } from '@instar/simulator-runtime/codec'
 import { expect, it } from 'vitest'
-import { testExactRollback, type WithProgram } from '../../src/rehearsal/round-trip.js'
+import { type RunWithProgram, testExactRollback } from '../../src/rehearsal/round-trip.js'
 
 const plan = { object: { version: 1, revision: 1 } }
 const plans = { before: plan, upgraded: plan, back: { ...plan } } as RollbackTestPlans
@@ -12,7 +12,7 @@ it.for([
   ['answers differently', async () => encodeValue('a-session')],
   ['fails', () => Promise.reject(new Error('a-session'))]
 ] as const)('R23: quotes a query that %s only if the copy has got no reads', async ([words, afterRollback]) => {
-  const withProgram: WithProgram = (started, work) => {
+  const withProgram: RunWithProgram = (started, work) => {
     const facades = [{ role: 'object', methods: [{ name: 'last', kind: 'query' }] }]
     const call = started === plans.back ? afterRollback : async () => encodeValue('none')
     return work({ connect: () => undefined, host: { plan, facades, call } as unknown as IsolatedHost })

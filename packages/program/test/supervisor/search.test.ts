@@ -70,7 +70,7 @@ class Boot {
     this.#isUpgrading = !isComplete
     this.#state = createSupervisorState(this.#specify(), !isComplete)
     const stopAfterSteps = (): void => {
-      const decision = rules.selectProcessesToStopAfterSteps(this.#state)
+      const decision = rules.selectProcessesToStopAfterMigration(this.#state)
       this.#send({ event: 'stop', names: decision === 'all' ? [...this.#live.keys()] : decision })
     }
     if (story.hasSteps && !isComplete) this.#agenda.push(() => this.#start(this.#needs('app')), stopAfterSteps)
@@ -276,7 +276,7 @@ it(
 )
 
 it.for<[Partial<typeof ask>, string]>([
-  [{ selectProcessesToStopAfterSteps: () => 'all' }, 'a migration gets a second start'],
+  [{ selectProcessesToStopAfterMigration: () => 'all' }, 'a migration gets a second start'],
   [
     { decideStopForBackup: ({ execs }) => (execs.length > 0 ? 'refuse' : 'stop') },
     'a backup copies data that is being changed'

@@ -212,9 +212,9 @@ describe('a first start (R25)', () => {
     const { start, ready, state } = supervised({ ...services, cache: withReadyCheck, idle: {} }, upgrade)
     start(['db', 'cache'])
     for (const name of ['db', 'cache']) ready(name)
-    expect(ask.selectProcessesToStopAfterSteps(state)).toBe('all')
+    expect(ask.selectProcessesToStopAfterMigration(state)).toBe('all')
     expect([start(['db', 'backend']), ready('backend')]).toEqual(['launch backend', ''])
-    expect([ask.selectProcessesToStopAfterSteps(state), start()]).toEqual([['cache'], 'launch app, launch idle'])
+    expect([ask.selectProcessesToStopAfterMigration(state), start()]).toEqual([['cache'], 'launch app, launch idle'])
   })
 
   it('is not repeated after a crash during the steps', () => {
@@ -222,7 +222,7 @@ describe('a first start (R25)', () => {
     start(['backend'])
     ready('backend')
     exit('backend')
-    expect([ask.selectProcessesToStopAfterSteps(state), start(), ready('app')]).toEqual([[], 'launch app', ''])
+    expect([ask.selectProcessesToStopAfterMigration(state), start(), ready('app')]).toEqual([[], 'launch app', ''])
     expect(failure()?.spec.name).toBe('backend')
   })
 })

@@ -3,11 +3,11 @@ import type { SandboxConfig } from '@instar/sandbox'
 import { listStatesToSetAside } from '@instar/simulator-runtime/host'
 import { describe, expect, it } from 'vitest'
 import {
-  canConsumeOutsideData,
-  canWriteOutsideState,
-  markAttemptAsUnique,
-  markUnfinishedAsUnique,
-  planReturnToRecordedState
+  canConsumeDataOutsideSnapshot,
+  canWriteOutsideSnapshot,
+  planReturnToRecordedState,
+  protectAttemptStateFromDeletion,
+  protectUnfinishedUpgradeState
 } from '../../src/switch/attempts.js'
 import { minimalImage, minimalProgram } from '../jobs.js'
 
@@ -23,8 +23,8 @@ const stateAt = (current: number): StateMeta => ({
 })
 
 describe('an upgrade that has failed at its second version (R24)', () => {
-  const marked = markUnfinishedAsUnique(
-    markAttemptAsUnique({ ...stateAt(1), walked: { className: '', meta: stateAt(2) } }, stateAt(3))
+  const marked = protectUnfinishedUpgradeState(
+    protectAttemptStateFromDeletion({ ...stateAt(1), walked: { className: '', meta: stateAt(2) } }, stateAt(3))
   )!
   const { walked, ...givenUp } = marked
 
@@ -47,7 +47,7 @@ describe('the files of a failed migration (R24)', () => {
   const declaring = (fields: Partial<ProgramPlan>) => ({ program: { ...job.program, ...fields } })
 
   it('may be deleted if a rollback covers all that it can write', () => {
-    expect(canConsumeOutsideData(job)).toBe(false)
+    expect(canConsumeDataOutsideSnapshot(job)).toBe(false)
   })
 
   it.each([
@@ -60,7 +60,7 @@ describe('the files of a failed migration (R24)', () => {
     ['a direct endpoint', declaring({ endpoints: { sync: { kind: 'direct' } } })],
     ['a grant', declaring({ image: { ...minimalImage, container: { hostNetwork: true } } })]
   ])('stay with %s', (_, change) => {
-    expect(canConsumeOutsideData({ ...job, ...change })).toBe(true)
+    expect(canConsumeDataOutsideSnapshot({ ...job, ...change })).toBe(true)
   })
 })
 
@@ -71,5 +71,5 @@ it.each([true, false])('a snapshot covers all writes only if a kept volume is re
     volumes,
     image: { ...minimalImage, mounts: { '/media': { volume: 'media', readOnly } } }
   }
-  expect(canWriteOutsideState({ program, values: {}, launcher: createLauncher() })).toBe(!readOnly)
+  expect(canWriteOutsideSnapshot({ program, values: {}, launcher: createLauncher() })).toBe(!readOnly)
 })

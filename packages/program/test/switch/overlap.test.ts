@@ -7,7 +7,7 @@ import { afterEach, beforeEach, expect, it } from 'vitest'
 import { writeFolderBinding } from '../../src/files/binding.js'
 import { decideOverlap } from '../../src/switch/overlap.js'
 import type { ProgramJob } from '../../src/launch/environment.js'
-import { buildProgramView } from '../../src/launch/program-view.js'
+import { buildCommandFolderView } from '../../src/launch/program-view.js'
 
 let folder: string
 let stateDirectory: string
@@ -79,7 +79,7 @@ it.each([
   const place = { launcher, program, process: mainProcessOf(program), stateDirectory, folderOf: async () => folder }
   const writable = async () =>
     (
-      await buildProgramView(
+      await buildCommandFolderView(
         { ...place, shownDirectory: stateDirectory, outsideAccess: 'write', values: {} },
         program.run
       )

@@ -5,9 +5,9 @@ import type { RpcHello } from '../hello/hello.js'
 import {
   type CallerSession,
   CallerSessionPool,
-  type OpenSession,
   type RequestId,
-  type ReservedRequest
+  type ReservedSequenceNumber,
+  type SessionOpener
 } from './session.js'
 import {
   CallError,
@@ -73,7 +73,7 @@ export class RpcCaller {
   call(peers: () => readonly string[], call: RpcCall): Promise<Uint8Array> {
     return callWithRetry(({ peer, request, remainingMs }) => this.#send(peer, call, remainingMs, request), {
       peers,
-      numberingAt: call.kind === 'query' ? undefined : peer => this.#createNumbering(peer, call),
+      numberingAt: call.kind === 'query' ? undefined : peer => this.#createSessionHandle(peer, call),
       deadlineMs: call.remainingMs,
       counters: this.counters,
       signal: call.signal
@@ -120,7 +120,7 @@ export class RpcCaller {
     return channel.request(header, call.args, call)
   }
 
-  #createNumbering(peer: string, call: RpcCall): SessionNumbering {
+  #createSessionHandle(peer: string, call: RpcCall): SessionHandle {
     return {
       session: this.#sessions.sessionFor(peer, call.kind),
       // Open the session with the same version as the call. If the peer does not serve that version, opening fails with the error that the
@@ -142,7 +142,7 @@ export interface RetryInit {
   /** Returns the peers to try, best first, at least one. Called before each round. @throws CallError if no peer is known */
   readonly peers: () => readonly string[]
   /** Returns the session that deduplicates retries of the call at a peer (§12). Absent for a query, which may safely run twice. */
-  readonly numberingAt?: ((peer: string) => SessionNumbering) | undefined
+  readonly numberingAt?: ((peer: string) => SessionHandle) | undefined
   readonly deadlineMs: number
   readonly signal?: AbortSignal | undefined
   readonly counters?: RetryCounters
@@ -151,9 +151,9 @@ export interface RetryInit {
 }
 
 /** The session that assigns a call's sequence number, and a function that opens the session if necessary. */
-export interface SessionNumbering {
+export interface SessionHandle {
   readonly session: CallerSession
-  readonly open: (remainingMs: number) => ReturnType<OpenSession>
+  readonly open: (remainingMs: number) => ReturnType<SessionOpener>
 }
 
 /** Statistics that `callWithRetry` updates. */
@@ -215,8 +215,8 @@ class RetriedCall<T> {
   /** Errors of the peers that were tried in this round. */
   #rejections: CallError[] = []
   #executed: 'no' | 'unknown' = 'no'
-  #numbering: SessionNumbering | undefined
-  #request: ReservedRequest | undefined
+  #numbering: SessionHandle | undefined
+  #request: ReservedSequenceNumber | undefined
   /** The error with which the last round failed. */
   #lastRoundError: CallError | undefined
   #renewals = 0
@@ -258,7 +258,7 @@ class RetriedCall<T> {
     return this.#send(request === undefined ? { peer, remainingMs } : { peer, remainingMs, request })
   }
 
-  #begin({ session, open }: SessionNumbering): Promise<ReservedRequest> {
+  #begin({ session, open }: SessionHandle): Promise<ReservedSequenceNumber> {
     const signal = signalWithTimeout(this.#init.signal, this.#leftMs)
     return session.begin(() => open(Math.max(1, this.#leftMs)), { signal })
   }

@@ -12,7 +12,7 @@ export interface RequestId {
 }
 
 /** A request's sequence number in a session. The number stays reserved until `end` is called. */
-export interface ReservedRequest {
+export interface ReservedSequenceNumber {
   readonly session: string
   /** Returns the id for the next attempt. `doneBelow` can differ between attempts. */
   id(isRepeat: boolean): RequestId
@@ -24,9 +24,9 @@ export interface ReservedRequest {
  * Requests a new session from the peer, without retries, and returns the session's name.
  * @throws CallError
  */
-export type OpenSession = () => Promise<string>
+export type SessionOpener = () => Promise<string>
 
-export const sessionInFlightMax = 256
+export const sessionRequestsInFlightMax = 256
 
 /**
  * Assigns sequence numbers to one caller's commands to one peer, so that a retried command runs only once (§12). At most 256 commands are
@@ -41,7 +41,7 @@ export class CallerSession {
    * Callbacks that wake the queued requests. A callback receives a reserved sequence number, or undefined if its request must open the
    * session first.
    */
-  readonly #waiting = new Set<(request?: ReservedRequest) => void>()
+  readonly #waiting = new Set<(request?: ReservedSequenceNumber) => void>()
   #numbers: SequenceWindow | undefined
   #isOpening = false
 
@@ -56,7 +56,7 @@ export class CallerSession {
   }
 
   /** Reserves a sequence number without waiting. Returns undefined if the session is full or not open. */
-  tryBegin(): ReservedRequest | undefined {
+  tryBegin(): ReservedSequenceNumber | undefined {
     return this.#waiting.size === 0 && this.#numbers?.hasRoom === true ? this.#reserve(this.#numbers) : undefined
   }
 
@@ -65,7 +65,10 @@ export class CallerSession {
    *
    * @throws CallError with `executed: no`: the error of `open`, DeadlineExceeded if the signal aborts, or Busy if too many requests wait
    */
-  async begin(open: OpenSession, { signal }: { readonly signal?: AbortSignal } = {}): Promise<ReservedRequest> {
+  async begin(
+    open: SessionOpener,
+    { signal }: { readonly signal?: AbortSignal } = {}
+  ): Promise<ReservedSequenceNumber> {
     const request = this.tryBegin()
     if (request !== undefined) return request
     if (this.#numbers === undefined && !this.#isOpening) {
@@ -82,7 +85,7 @@ export class CallerSession {
     this.#startWaiting()
   }
 
-  #reserve(mine: SequenceWindow): ReservedRequest {
+  #reserve(mine: SequenceWindow): ReservedSequenceNumber {
     const seq = mine.take()
     return {
       session: mine.name,
@@ -102,7 +105,7 @@ export class CallerSession {
     }
   }
 
-  async #openBy(open: OpenSession): Promise<ReservedRequest> {
+  async #openBy(open: SessionOpener): Promise<ReservedSequenceNumber> {
     try {
       this.#numbers = new SequenceWindow(await open())
       return this.#reserve(this.#numbers)
@@ -116,12 +119,12 @@ export class CallerSession {
     }
   }
 
-  #waitInQueue(signal: AbortSignal | undefined): Promise<ReservedRequest | undefined> {
+  #waitInQueue(signal: AbortSignal | undefined): Promise<ReservedSequenceNumber | undefined> {
     if (this.#waiting.size >= this.#waitingMax) {
       return Promise.reject(new CallError('Busy', { message: `${this.#waitingMax} requests wait in this session` }))
     }
     return new Promise((resolve, reject) => {
-      const start = (request?: ReservedRequest): void => {
+      const start = (request?: ReservedSequenceNumber): void => {
         signal?.removeEventListener('abort', onAbort)
         resolve(request)
       }
@@ -162,7 +165,7 @@ class SequenceWindow {
    * because the peer must store the response to every request in it.
    */
   get hasRoom(): boolean {
-    return this.#next - this.doneBelow < sessionInFlightMax
+    return this.#next - this.doneBelow < sessionRequestsInFlightMax
   }
 
   get isIdle(): boolean {

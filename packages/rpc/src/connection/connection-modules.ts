@@ -4,7 +4,7 @@ import { yamux } from '@libp2p/yamux'
 import type { ConnectionEncrypter, MessageStream, StreamMuxerFactory, Transport } from '@libp2p/interface'
 import { tcp } from '@libp2p/tcp'
 import { guardYamuxFrames, limitInboundStreams, limitInitialStreamBytes } from './frame-guard.js'
-import { relayedPerConnectionMax, yamuxLimits } from './limits.js'
+import { circuitsPerRelayConnectionMax, yamuxLimits } from './limits.js'
 import { combineWrites, installPacketDecoder } from './packets.js'
 import { noiseCrypto } from './noise-crypto.js'
 import {
@@ -57,7 +57,7 @@ function createEncrypter(components: NoiseComponents): ConnectionEncrypter {
 function createMuxerFactory(): () => StreamMuxerFactory {
   const { inboundStreamsMax, windowBytesMax, unreadBytesMax } = yamuxLimits
   const create = yamux({
-    maxInboundStreams: inboundStreamsMax + relayedPerConnectionMax,
+    maxInboundStreams: inboundStreamsMax + circuitsPerRelayConnectionMax,
     // These pings only prevent the socket's idle timeout of two minutes. Separate pings detect dead connections.
     keepAliveInterval: 90_000,
     streamOptions: { maxStreamWindowSize: windowBytesMax, maxReadBufferLength: unreadBytesMax }

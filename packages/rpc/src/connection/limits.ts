@@ -28,7 +28,7 @@ export const yamuxLimits = Object.freeze({
 })
 
 /** How many relayed connections one connection to a relay can carry. Each of them is a stream. */
-export const relayedPerConnectionMax = 128
+export const circuitsPerRelayConnectionMax = 128
 
 /** The libp2p protocols of relayed connections: `hop` leads to the relay, and `stop` from the relay to the destination peer. */
 export const relayProtocols = {

@@ -13,7 +13,7 @@ const pingProtocol = '/instar/ping'
  * Pings a connection and waits for the response, which proves that the other end has received all earlier bytes. Returns false if it does
  * not respond in time.
  */
-export async function awaitRoundTrip(connection: Connection, withinMs: number): Promise<boolean> {
+export async function pingAndAwaitResponse(connection: Connection, withinMs: number): Promise<boolean> {
   try {
     const stream = await connection.newStream(pingProtocol, { signal: AbortSignal.timeout(withinMs) })
     stream.abort(new Error('the ping is over'))
@@ -58,7 +58,7 @@ export function createTrafficDetector(connection: Connection): () => boolean {
  */
 function sendPing(connection: Connection, withinMs: number): Promise<boolean> {
   const pong = maybeSendYamuxPing(connection)
-  if (pong === undefined) return awaitRoundTrip(connection, withinMs)
+  if (pong === undefined) return pingAndAwaitResponse(connection, withinMs)
   return unlessAborted(pong, AbortSignal.timeout(withinMs)).then(
     () => true,
     () => false

@@ -298,7 +298,7 @@ export function gossipScoreOf(pubsub: object, peer: string): number {
 }
 
 /** Lets gossipsub offer its recent messages (IHAVE) to neighbours outside the mesh only at heartbeats at which `isDue` returns true. */
-export function throttleGossipOffers(pubsub: object, isDue: () => boolean): void {
+export function throttleIHaveMessages(pubsub: object, isDue: () => boolean): void {
   const gossipsub: Gossipsub = pubsub
   const offer = gossipsub.emitGossip?.bind(pubsub)
   gossipsub.emitGossip = peers => {

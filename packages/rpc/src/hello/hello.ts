@@ -21,7 +21,7 @@ const helloBytesMax = 28 * 1024
 export const helloVersionsMax = 64
 export const helloAddressesMax = 32
 /** The maximum number of revoked peers that one hello lists. */
-export const helloRevokedMax = 64
+export const helloRevokedPeersMax = 64
 
 const version = z.int().min(1).max(1_000_000)
 
@@ -57,7 +57,7 @@ const helloSchema = z.object({
   /** The peers in `addresses` that the sender does not know to be members. A client calls such a peer only if the call names that peer's id. */
   strangers: z.array(z.string().max(128)).max(helloAddressesMax).optional(),
   /** Peers that the sender knows to be revoked. */
-  revoked: z.array(z.string().max(128)).max(helloRevokedMax).optional(),
+  revoked: z.array(z.string().max(128)).max(helloRevokedPeersMax).optional(),
   instar: z.string().max(40)
 })
 

@@ -29,7 +29,7 @@ export type TunnelFrameKind = (typeof tunnelFrameKind)[keyof typeof tunnelFrameK
 export type CallOutcome = 'ok' | CallErrorCode
 
 /** The tunnel's operations that one {@link TunnelSocket} uses. */
-export interface TunnelSocketLink {
+export interface TunnelOperations {
   send(kind: TunnelFrameKind, payload?: Uint8Array): void
   /** Whether the tunnel accepts more data now. If not, the tunnel calls this socket's `flush` once it does. */
   canSend(): boolean
@@ -56,7 +56,7 @@ export class TunnelSocket extends Duplex {
   isReset = false
   /** Receives what the other end passes to {@link reportOutcome}. */
   onOutcome: ((outcome: CallOutcome, method: string) => void) | undefined
-  readonly #link: TunnelSocketLink
+  readonly #link: TunnelOperations
   #credit = windowBytes
   /** The flow-control credit for received bytes that this end has not yet returned to the sender. */
   #unreturnedCredit = 0
@@ -67,7 +67,7 @@ export class TunnelSocket extends Duplex {
   #timeoutMs = 0
   #activeAtMs = performance.now()
 
-  constructor(link: TunnelSocketLink) {
+  constructor(link: TunnelOperations) {
     super({ allowHalfOpen: true })
     this.#link = link
     // Ignore the event `error`, because users of the socket detect a failure through the event `close`.

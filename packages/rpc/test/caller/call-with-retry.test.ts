@@ -5,7 +5,7 @@ import {
   createRetryCounters,
   type CallAttempt,
   type RetryInit,
-  type SessionNumbering
+  type SessionHandle
 } from '../../src/caller/caller.js'
 import { CallerSession } from '../../src/caller/session.js'
 
@@ -13,7 +13,7 @@ beforeEach(() => void vi.useFakeTimers())
 afterEach(() => void vi.useRealTimers())
 
 /** Creates a session with a fake peer that hands out the session ids `1`, `2`, … */
-function numbered(): () => SessionNumbering {
+function numbered(): () => SessionHandle {
   let opened = 0
   const numbering = { session: new CallerSession(), open: () => Promise.resolve(String(++opened)) }
   return () => numbering

@@ -1,9 +1,14 @@
 import { CallError } from '@instar/core'
 import { describe, expect, it } from 'vitest'
-import { CallerSession, sessionInFlightMax, type OpenSession, type ReservedRequest } from '../../src/caller/session.js'
+import {
+  CallerSession,
+  sessionRequestsInFlightMax,
+  type ReservedSequenceNumber,
+  type SessionOpener
+} from '../../src/caller/session.js'
 
 /** Creates a fake peer that hands out the session ids `session 1`, `session 2`, … */
-function createPeer(): { readonly open: OpenSession; readonly names: string[] } {
+function createPeer(): { readonly open: SessionOpener; readonly names: string[] } {
   const names: string[] = []
   return {
     names,
@@ -14,7 +19,7 @@ function createPeer(): { readonly open: OpenSession; readonly names: string[] } 
   }
 }
 
-const idOf = (request: ReservedRequest) => request.id(false)
+const idOf = (request: ReservedSequenceNumber) => request.id(false)
 
 describe('a session', () => {
   it('is opened once for all requests that begin at the same time', async () => {
@@ -26,7 +31,7 @@ describe('a session', () => {
     expect(requests.map(idOf)).toEqual(
       [1, 2, 3].map(seq => ({ session: 'session 1', seq, doneBelow: 1, isRepeat: false }))
     )
-    expect(idOf(session.tryBegin() as ReservedRequest).seq).toBe(4)
+    expect(idOf(session.tryBegin() as ReservedSequenceNumber).seq).toBe(4)
   })
 
   it('fails only the request that tried to open it, and the next request tries again', async () => {
@@ -56,12 +61,12 @@ describe('a session', () => {
     const { open } = createPeer()
     const requests = [await session.begin(open)]
     for (let next = session.tryBegin(); next !== undefined; next = session.tryBegin()) requests.push(next)
-    expect(requests).toHaveLength(sessionInFlightMax)
+    expect(requests).toHaveLength(sessionRequestsInFlightMax)
     const next = session.begin(open)
     requests[7]!.end()
     expect(session.tryBegin()).toBeUndefined()
     requests[0]!.end()
-    expect(idOf(await next).seq).toBe(sessionInFlightMax + 1)
+    expect(idOf(await next).seq).toBe(sessionRequestsInFlightMax + 1)
   })
 
   it('removes a waiting request when its signal is aborted, and refuses requests if too many wait', async () => {
@@ -84,7 +89,7 @@ describe('a session', () => {
     expect(idOf(await session.begin(open))).toMatchObject({ session: 'session 2', seq: 1 })
     session.markLost('session 1')
     old.end()
-    expect(idOf(session.tryBegin() as ReservedRequest)).toMatchObject({ session: 'session 2', seq: 2 })
+    expect(idOf(session.tryBegin() as ReservedSequenceNumber)).toMatchObject({ session: 'session 2', seq: 2 })
   })
 
   it('is idle if no request is in flight and it is not being opened', async () => {

@@ -145,6 +145,6 @@ test('Yamux sends one ping frame at a time', async () => {
 
 test('gossipsub asks before it offers messages', async () => {
   const isDue = vi.fn(() => true)
-  fields.throttleGossipOffers((await startNode()).pubsub, isDue)
+  fields.throttleIHaveMessages((await startNode()).pubsub, isDue)
   await expect.poll(() => isDue, patience).toHaveBeenCalled()
 })

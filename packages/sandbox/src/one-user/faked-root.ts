@@ -71,7 +71,7 @@ const userProblemPattern =
   /\b(su|sudo|runuser): |\b(as|be|not|non-?) ?"?root\b|\broot"? (user|execution|privileges)|\bset(re|res|e)?[ug]id\b|drop(ping)? privileges?/i
 
 /** Returns advice for the operator if the output of a single-user image shows that the image needs to run as more than one user. */
-export function findSingleUserHint(output: string, { uid }: ImageRoot): string | undefined {
+export function diagnoseSingleUserFailure(output: string, { uid }: ImageRoot): string | undefined {
   if (!userProblemPattern.test(output)) return undefined
   return `this image runs as one user, here ${uid === 0 ? 'root' : uid}, and may need several: ask the authors to release it again with Instar 0.4.0 or newer`
 }

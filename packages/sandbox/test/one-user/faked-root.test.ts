@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest'
 import {
   buildSingleUserSeccompFilter,
-  findSingleUserHint,
+  diagnoseSingleUserFailure,
   toSingleUserImageOptions
 } from '../../src/one-user/faked-root.js'
 import { groupArgumentsByOption, rootUserImage } from '../fake-machine.js'
@@ -54,10 +54,10 @@ it.each([
   'setgid failed',
   'cannot drop privileges'
 ])('advises a new release after the output: %s', output => {
-  expect(findSingleUserHint(output, rootUserImage)).toMatch(/one user, here root, .* release it again/)
-  expect(findSingleUserHint(output, { ...rootUserImage, uid: 70 })).toContain('here 70,')
+  expect(diagnoseSingleUserFailure(output, rootUserImage)).toMatch(/one user, here root, .* release it again/)
+  expect(diagnoseSingleUserFailure(output, { ...rootUserImage, uid: 70 })).toContain('here 70,')
 })
 
 it('gives no advice if the output is not about users', () => {
-  expect(findSingleUserHint('the document root is missing', rootUserImage)).toBeUndefined()
+  expect(diagnoseSingleUserFailure('the document root is missing', rootUserImage)).toBeUndefined()
 })

@@ -6,7 +6,7 @@ import { effectiveAdmissionRules } from '../trust/trust-queries.js'
 import type { TrustState } from '../trust/state.js'
 import {
   parseBoundedCertificate,
-  readEnvelope,
+  readAdmissionEnvelope,
   rejectBadSignature,
   verifyAdmissionSignatures,
   type AdmissionEnvelope
@@ -15,8 +15,8 @@ import type { Invitation } from './invitation.js'
 import {
   extractPeerPublicKey,
   loadCachedInvitationTerms,
-  readCachedInvitation,
-  verifyCachedInvitation
+  readCachedInvitationEnvelope,
+  verifyCachedInvitationSignatures
 } from './invitation-cache.js'
 import {
   admissionTermsFields,
@@ -57,14 +57,14 @@ export interface CertificateParts {
   readonly certificate: AdmissionEnvelope
   /** The invitation whose key signed the certificate. Absent if the admission keys signed the certificate directly. */
   readonly invitation: AdmissionEnvelope | undefined
-  readonly confirmation?: z.infer<typeof confirmationSchema>
+  readonly confirmation?: z.infer<typeof witnessConfirmationSchema>
 }
 
 /**
  * The schema of a confirmation: a witness's signature which attests that a certificate was created before its invitation expired. `witness`
  * is an index into the invitation's list of witnesses.
  */
-export const confirmationSchema = z.strictObject({ witness: z.int().min(0), sig: z.string() }).optional()
+export const witnessConfirmationSchema = z.strictObject({ witness: z.int().min(0), sig: z.string() }).optional()
 
 /** The schema of a certificate. Never add a field, because older releases would reject the certificate and not admit its peer (§16). */
 export const certificateSchema = z.strictObject({
@@ -80,13 +80,13 @@ export function splitCertificate(bytes: Uint8Array, network: string): Verdict<Ce
   const members = Object.keys(shape.value)
   if (members.some(each => !['signed', 'signatures', 'invitation', 'confirmation'].includes(each)))
     return reject('NotACertificate', 'it has unknown fields')
-  const certificate = readEnvelope(shape.value, 'certificate', network)
+  const certificate = readAdmissionEnvelope(shape.value, 'certificate', network)
   if (certificate.verdict !== 'accept') return certificate
   const through = jsonField(shape.value, 'invitation')
   if (through === undefined) return accept({ certificate: certificate.value, invitation: undefined })
-  const invitation = readCachedInvitation(through, network)
+  const invitation = readCachedInvitationEnvelope(through, network)
   if (invitation.verdict !== 'accept') return invitation
-  const confirmation = confirmationSchema.safeParse(jsonField(shape.value, 'confirmation'))
+  const confirmation = witnessConfirmationSchema.safeParse(jsonField(shape.value, 'confirmation'))
   if (!confirmation.success)
     return reject('NotACertificate', `its confirmation: ${formatZodIssues(confirmation.error)}`)
   return accept({ certificate: certificate.value, invitation: invitation.value, confirmation: confirmation.data })
@@ -145,7 +145,7 @@ export function verifyCertificate(trusted: TrustState, bytes: Uint8Array): Verdi
   const byRole =
     invitation === undefined
       ? verifyAdmissionSignatures(trusted, certificate)
-      : verifyCachedInvitation(trusted, invitation)
+      : verifyCachedInvitationSignatures(trusted, invitation)
   if (byRole.verdict !== 'accept') return byRole
   if (invitation !== undefined) {
     const byBearer = verifyInvitationKeySignature(certificate, invitation)
@@ -181,7 +181,7 @@ function isConfirmedBy(peer: string, parts: CertificateParts): boolean {
  * Drops a certificate's confirmation if the witness that signed the confirmation has been revoked. The certificate then expires with its
  * invitation again. Otherwise an attacker with the witness's key could confirm certificates from expired invitations for ever.
  */
-export function withoutRevokedWitness(trusted: TrustState, certificate: Certificate): Certificate {
+export function dropConfirmationByRevokedWitness(trusted: TrustState, certificate: Certificate): Certificate {
   const { confirmed } = certificate
   return confirmed !== undefined && isPeerRevoked(trusted, confirmed.by) ? confirmed.provisional : certificate
 }
@@ -230,7 +230,7 @@ export function isCertificateRevoked(
 export function verifyCurrentCertificate(trusted: TrustState, bytes: Uint8Array, nowMs: number): Verdict<Certificate> {
   const verified = verifyCertificate(trusted, bytes)
   if (verified.verdict !== 'accept') return verified
-  const { notBeforeMs, expiresMs, serial } = withoutRevokedWitness(trusted, verified.value)
+  const { notBeforeMs, expiresMs, serial } = dropConfirmationByRevokedWitness(trusted, verified.value)
   if (isCertificateRevoked(trusted, verified.value))
     return ignore('CertificateRevoked', `certificate ${serial} was revoked`)
   if (nowMs >= expiresMs)

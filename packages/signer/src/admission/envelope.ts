@@ -36,7 +36,7 @@ export interface AdmissionEnvelope {
 }
 
 /** Reads a certificate or invitation without verifying it. Takes linear time. Never throws. */
-export function readEnvelope(
+export function readAdmissionEnvelope(
   value: Json | undefined,
   type: AdmissionType,
   network: string

@@ -6,7 +6,7 @@ import { setAndEvictOldest, type Json, type Verdict } from '@instar/core'
 import { validateJsonValues } from '../metadata/canonical-json.js'
 import { createPublicKeyFromText, type PublicKey } from '../metadata/public-key.js'
 import type { TrustState } from '../trust/state.js'
-import { readEnvelope, verifyAdmissionSignatures, type AdmissionEnvelope } from './envelope.js'
+import { readAdmissionEnvelope, verifyAdmissionSignatures, type AdmissionEnvelope } from './envelope.js'
 import { readInvitation, type Invitation } from './invitation.js'
 
 const cacheEntriesMax = 256
@@ -15,28 +15,28 @@ const terms = new WeakMap<AdmissionEnvelope, Verdict<Invitation>>()
 const verdicts = new WeakMap<TrustState, WeakMap<AdmissionEnvelope, Verdict<unknown>>>()
 const witnessKeys = new Map<string, PublicKey>()
 
-/** Like {@link readEnvelope}, but cached: it returns the same object for recently seen invitations with identical JSON. */
-export function readCachedInvitation(value: Json, network: string): Verdict<AdmissionEnvelope> {
+/** Like {@link readAdmissionEnvelope}, but cached: it returns the same object for recently seen invitations with identical JSON. */
+export function readCachedInvitationEnvelope(value: Json, network: string): Verdict<AdmissionEnvelope> {
   // Bypass the cache for values without a canonical form, because two such values could have the same cache key. For example,
   // `JSON.stringify` writes both -0 and 0 as 0.
-  if (validateJsonValues(value) !== undefined) return readEnvelope(value, 'invitation', network)
+  if (validateJsonValues(value) !== undefined) return readAdmissionEnvelope(value, 'invitation', network)
   const key = `${network} ${JSON.stringify(value)}`
   const known = envelopes.get(key)
-  const verdict = known ?? readEnvelope(value, 'invitation', network)
+  const verdict = known ?? readAdmissionEnvelope(value, 'invitation', network)
   if (known === undefined) setAndEvictOldest(envelopes, key, verdict, cacheEntriesMax)
   return verdict
 }
 
-/** Like {@link readInvitation}, but caches the result. The cache key is the envelope object that {@link readCachedInvitation} returned. */
+/** Like {@link readInvitation}, but caches the result. The cache key is the envelope object that {@link readCachedInvitationEnvelope} returned. */
 export function loadCachedInvitationTerms(envelope: AdmissionEnvelope): Verdict<Invitation> {
   return getOrInsert(terms, envelope, () => readInvitation(envelope))
 }
 
 /**
  * Like {@link verifyAdmissionSignatures}, but caches the verdict. The cache key is the trust state together with the envelope object that
- * {@link readCachedInvitation} returned.
+ * {@link readCachedInvitationEnvelope} returned.
  */
-export function verifyCachedInvitation(trusted: TrustState, envelope: AdmissionEnvelope): Verdict<unknown> {
+export function verifyCachedInvitationSignatures(trusted: TrustState, envelope: AdmissionEnvelope): Verdict<unknown> {
   const known = getOrInsert(verdicts, trusted, () => new WeakMap())
   return getOrInsert(known, envelope, () => verifyAdmissionSignatures(trusted, envelope))
 }

@@ -7,7 +7,7 @@ import { encodeCanonicalJson } from '../metadata/canonical-json.js'
 import {
   encodeCertificateOrInvitation,
   parseBoundedCertificate,
-  readEnvelope,
+  readAdmissionEnvelope,
   toEnvelopeJson,
   type AdmissionEnvelope
 } from './envelope.js'
@@ -42,7 +42,7 @@ export interface Invitation extends AdmissionTerms {
 }
 
 /** The part of a ticket that admits peers: the signed invitation and its private key. Keep it secret. */
-export interface BearerInvitation {
+export interface InvitationWithKey {
   readonly document: Uint8Array
   /** The private key as PKCS#8 in base64. */
   readonly secret: string
@@ -77,7 +77,7 @@ export function readInvitation({ signed }: AdmissionEnvelope): Verdict<Invitatio
 export function parseInvitation(document: Uint8Array, network: string): Verdict<Invitation> {
   const shape = parseBoundedCertificate(document)
   if (shape.verdict !== 'accept') return shape
-  const envelope = readEnvelope(shape.value, 'invitation', network)
+  const envelope = readAdmissionEnvelope(shape.value, 'invitation', network)
   return envelope.verdict === 'accept' ? readInvitation(envelope.value) : envelope
 }
 
@@ -85,7 +85,7 @@ export function parseInvitation(document: Uint8Array, network: string): Verdict<
 export async function createInvitation(
   init: AdmissionTermsInit & Partial<Pick<Invitation, 'witnesses' | 'memberMs'>>,
   signers: readonly Signer[]
-): Promise<{ readonly invitation: Invitation; readonly bearer: BearerInvitation }> {
+): Promise<{ readonly invitation: Invitation; readonly bearer: InvitationWithKey }> {
   const { witnesses = [], memberMs = Infinity } = init
   if (init.lifeMs > invitationLifetimeMaxMs)
     throw new InstarError('BadInput', 'An invitation can admit new peers for 90 days at most: choose a shorter time.')

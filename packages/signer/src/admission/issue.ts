@@ -18,7 +18,7 @@ import {
   toEnvelopeJson,
   verifyAdmissionSignatures
 } from './envelope.js'
-import { importInvitationKey, parseInvitation, type BearerInvitation } from './invitation.js'
+import { importInvitationKey, parseInvitation, type InvitationWithKey } from './invitation.js'
 import { type AdmissionTermsInit, buildAdmissionTermsBody } from './terms.js'
 
 /** The peer that a certificate admits, and the terms of its admission. */
@@ -101,8 +101,8 @@ export function countCertificateSignatures(
  *
  * @throws InstarError BadTicket if the invitation cannot be used
  */
-export async function acceptInvitation(
-  bearer: BearerInvitation,
+export async function createCertificateFromInvitation(
+  bearer: InvitationWithKey,
   { network, peer, nowMs }: { readonly network: string; readonly peer: string; readonly nowMs: number }
 ): Promise<Uint8Array> {
   const parsed = parseInvitation(bearer.document, network)
@@ -162,7 +162,7 @@ export async function confirmCertificate(
   return encodeCertificateOrInvitation('certificate', { ...whole.value, confirmation: { witness: index, sig } })
 }
 
-function loadInvitationSigner({ secret }: BearerInvitation): Signer {
+function loadInvitationSigner({ secret }: InvitationWithKey): Signer {
   try {
     return importInvitationKey(secret)
   } catch (cause) {

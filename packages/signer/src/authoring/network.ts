@@ -18,7 +18,7 @@ import {
   withSupportMembers,
   type RoleKeysInit
 } from './document-bodies.js'
-import { acceptOwnDocument } from './online-signing.js'
+import { applyLocallySignedDocument } from './online-signing.js'
 import { tokensTargetPath } from '../metadata/admission.js'
 
 /** Options for a new network. */
@@ -84,7 +84,10 @@ export async function createNetwork(init: CreateNetworkInit): Promise<CreatedNet
     timestamp: await sign('timestamp', buildTimestampBody(1, 1, expires(defaultDocumentLifetimes.timestampMs)))
   }
   const inOrder = [...Object.values(documents), descriptor]
-  inOrder.reduce((state, document) => acceptOwnDocument(state, document, nowMs), createEmptyTrustState(network))
+  inOrder.reduce(
+    (state, document) => applyLocallySignedDocument(state, document, nowMs),
+    createEmptyTrustState(network)
+  )
   return { network, documents, descriptor }
 }
 

@@ -2,14 +2,14 @@ import { InstarError, invariant } from '@instar/core'
 import type { Signer } from '../keys/signer.js'
 import type { VerifiedDocument } from '../metadata/document.js'
 import { defaultDocumentLifetimes, exceedsMaxLifetime, type DocumentLifetimes } from '../metadata/expiry.js'
-import { documentNumberLimit, firstNumberAfterRotation } from '../metadata/document-numbers.js'
+import { documentNumberLimit, firstDocumentNumberAfterKeyRotation } from '../metadata/document-numbers.js'
 import { refersToDocument, type SnapshotMetadata } from '../metadata/snapshot.js'
 import {
   activeRoleDocument,
   isSnapshotOutdated,
-  listRolesBehindSnapshot,
+  listRolesOlderThanSnapshot,
   matchesSnapshot,
-  snapshottedRoles
+  rolesListedInSnapshot
 } from '../trust/snapshot-selection.js'
 import { authorizedKeyIds } from '../trust/trust-queries.js'
 import type { TrustState } from '../trust/state.js'
@@ -52,7 +52,7 @@ export async function refreshTimestamp(
 ): Promise<{ readonly documents: readonly Uint8Array[] }> {
   const { snapshotMs, timestampMs } = { ...defaultDocumentLifetimes, ...expiry }
   assertOnlineKeysAuthorized(trusted, onlineKeys)
-  const numbers = collectSnapshotNumbers(trusted)
+  const numbers = collectSnapshotDocumentNumbers(trusted)
   if (numbers === undefined) {
     throw new InstarError(
       'NotTrusted',
@@ -72,7 +72,7 @@ export async function refreshTimestamp(
     const body = buildSnapshotBody(version, numbers, formatTufTime(nowMs + snapshotMs))
     const document = await signDocument(body, [onlineKeys.snapshot])
     documents.push(document)
-    state = acceptOwnDocument(state, document, nowMs)
+    state = applyLocallySignedDocument(state, document, nowMs)
   }
   invariant(state.snapshot !== undefined, 'a snapshot is held that names the targets')
   const version = nextOnlineDocumentNumber(trusted, 'timestamp', onlineKeys)
@@ -87,7 +87,7 @@ export async function refreshTimestamp(
  * Halt and admission documents are included even if a key rotation has invalidated them. TUF clients would reject a snapshot that drops a
  * document or lowers its number.
  */
-export function collectSnapshotNumbers(trusted: TrustState): SnapshotDocumentNumbers | undefined {
+export function collectSnapshotDocumentNumbers(trusted: TrustState): SnapshotDocumentNumbers | undefined {
   const { targets } = trusted
   const [halt, admission] = [
     highestSeenDocumentNumber(trusted, 'halt'),
@@ -103,7 +103,7 @@ function listsLatestDocuments(
   numbers: SnapshotDocumentNumbers,
   trusted: TrustState
 ): boolean {
-  return snapshottedRoles.every(role => {
+  return rolesListedInSnapshot.every(role => {
     const held = activeRoleDocument(trusted, role)
     return held?.version === numbers[role] ? refersToDocument(model[role], held) : model[role].version === numbers[role]
   })
@@ -133,10 +133,10 @@ function nextOnlineDocumentNumber(trusted: TrustState, role: 'snapshot' | 'times
   const { roots, snapshot, timestamp, timestampAhead } = trusted
   const used = role === 'snapshot' ? [snapshot] : [timestamp, timestampAhead]
   const last = Math.max(
-    firstNumberAfterRotation(role, findRootThatIntroducedKeys(roots, role)) - 1,
+    firstDocumentNumberAfterKeyRotation(role, findRootThatIntroducedKeys(roots, role)) - 1,
     ...used.map(each => each?.version ?? 0)
   )
-  const number = nextNumberForSigner(last, onlineKeys)
+  const number = nextDocumentNumberForSigner(last, onlineKeys)
   if (number < documentNumberLimit(role, roots.length)) return number
   throw new InstarError(
     'ProposalConflict',
@@ -145,7 +145,7 @@ function nextOnlineDocumentNumber(trusted: TrustState, role: 'snapshot' | 'times
 }
 
 /** Returns this signer's next document number: the lowest number above `after` for which `number % signers === index`. */
-export function nextNumberForSigner(
+export function nextDocumentNumberForSigner(
   after: number,
   { index = 0, signers = 1 }: Pick<OnlineKeys, 'index' | 'signers'>
 ): number {
@@ -161,7 +161,7 @@ function findRootThatIntroducedKeys(roots: TrustState['roots'], role: 'snapshot'
 }
 
 /** Accepts a document that this process has just signed. It must pass the same checks as a document from another peer. */
-export function acceptOwnDocument(state: TrustState, document: Uint8Array, nowMs: number): TrustState {
+export function applyLocallySignedDocument(state: TrustState, document: Uint8Array, nowMs: number): TrustState {
   const { verdict, state: next } = verifyTrustDocument(state, document, nowMs)
   invariant(verdict.verdict === 'accept', `our own document was refused: ${JSON.stringify(verdict)}`)
   return next
@@ -187,8 +187,8 @@ export interface TimestampRenewal {
 export function computeNextTimestampRenewal(state: TrustState, nowMs: number): TimestampRenewal | undefined {
   const { timestampMs, snapshotMs } = defaultDocumentLifetimes
   const { snapshot, timestamp } = state
-  if (collectSnapshotNumbers(state) === undefined) return undefined
-  const absent = snapshot === undefined ? [] : listRolesBehindSnapshot(snapshot, state)
+  if (collectSnapshotDocumentNumbers(state) === undefined) return undefined
+  const absent = snapshot === undefined ? [] : listRolesOlderThanSnapshot(snapshot, state)
   if (absent.includes('targets')) return undefined
   if (snapshot === undefined || timestamp === undefined) return { why: 'join', atMs: 0 }
   // Renew a timestamp or snapshot whose lifetime exceeds the maximum. The peer may have accepted such a document while the peer's clock was

@@ -66,7 +66,7 @@ export function baseDocumentMissingError(role: ManuallySignedRole): InstarError 
   )
 }
 
-export function cannotProposeError(problem: string): InstarError {
+export function invalidProposalChangeError(problem: string): InstarError {
   return new InstarError('BadInput', `This cannot be proposed: ${problem}.`)
 }
 

@@ -6,9 +6,9 @@ import {
   nativeSha256Hex,
   type JsonObject
 } from '../metadata/canonical-json.js'
-import { documentBodyBytesMax, isDelegatedRole, parseExpires } from '../metadata/document.js'
+import { documentBodyBytesMax, isDelegatedRole, parseExpiryTime } from '../metadata/document.js'
 import { defaultDocumentLifetimes, type DocumentLifetimes } from '../metadata/expiry.js'
-import { documentNumberLimit, firstNumberAfterRotation } from '../metadata/document-numbers.js'
+import { documentNumberLimit, firstDocumentNumberAfterKeyRotation } from '../metadata/document-numbers.js'
 import { findDelegatingDocument } from '../trust/resolve-trust-state.js'
 import type { TrustState } from '../trust/state.js'
 import { formatTufTime } from './document-bodies.js'
@@ -117,7 +117,7 @@ export function proposedDocumentNumber({ body }: Proposal): number {
  * signs two documents with the same number.
  */
 export function assertValidDocumentBody(role: ManuallySignedRole, body: JsonObject): void {
-  if (parseExpires(jsonField(body, 'expires')) === undefined)
+  if (parseExpiryTime(jsonField(body, 'expires')) === undefined)
     throw new InstarError(
       'BadInput',
       `Peers would refuse the ${role} document, because its expiry is not a time: create the proposal again.`
@@ -139,7 +139,7 @@ function nextDocumentNumber(trusted: TrustState, role: ManuallySignedRole): numb
       ? highestSeenDocumentNumber(trusted, role)
       : (findBaseDocument(trusted, role)?.version ?? 0)) + 1
   if (currentRoleDocument(trusted, role) !== undefined) return next
-  return Math.max(next, firstNumberAfterRotation(role, findDelegatingDocument(trusted, role)?.version ?? 1))
+  return Math.max(next, firstDocumentNumberAfterKeyRotation(role, findDelegatingDocument(trusted, role)?.version ?? 1))
 }
 
 /**

@@ -5,7 +5,7 @@ import { hashCanonicalJson } from '../metadata/canonical-json.js'
 import { encodeDocument, isDelegatedRole, type Signature } from '../metadata/document.js'
 import type { DocumentLifetimes } from '../metadata/expiry.js'
 import { isValidSignature } from '../metadata/public-key.js'
-import type { Delegator } from '../metadata/role-keys.js'
+import type { DelegatingDocument } from '../metadata/role-keys.js'
 import { readRootKeys } from '../metadata/root.js'
 import { missingAdmissionPages } from '../trust/admission-pages.js'
 import { findDelegatingDocument } from '../trust/resolve-trust-state.js'
@@ -14,9 +14,9 @@ import { verifyTrustDocument } from '../trust/trust.js'
 import { signBody, sortSignatures } from './document-bodies.js'
 import { rebuildAdmissionPages } from './kinds/admission.js'
 import {
-  acceptOwnDocument,
+  applyLocallySignedDocument,
   assertOnlineKeysAuthorized,
-  collectSnapshotNumbers,
+  collectSnapshotDocumentNumbers,
   type OnlineKeys,
   refreshTimestamp
 } from './online-signing.js'
@@ -156,7 +156,7 @@ export function listProposalQuorums(proposal: Proposal, trusted: TrustState): re
   })
 }
 
-function listDelegators(proposal: Proposal, trusted: TrustState): Array<{ by: string; delegator: Delegator }> {
+function listDelegators(proposal: Proposal, trusted: TrustState): Array<{ by: string; delegator: DelegatingDocument }> {
   const role = proposalRoleOf(proposal)
   const newest = findDelegatingDocument(trusted, role)
   if (newest === undefined) return []
@@ -168,7 +168,7 @@ function listDelegators(proposal: Proposal, trusted: TrustState): Array<{ by: st
 }
 
 /** Reads the keys in a proposed root. These keys must sign the new root too. */
-function readProposedRootKeys({ body }: Proposal): Delegator {
+function readProposedRootKeys({ body }: Proposal): DelegatingDocument {
   try {
     return readRootKeys(body)
   } catch {
@@ -194,7 +194,7 @@ export function hasEnoughSignatures(proposal: Proposal, trusted: TrustState): bo
 }
 
 /** The signed documents that result from one or more proposals. To publish the proposals, send these documents to any peer. */
-export interface FinishedProposals {
+export interface PublishableDocuments {
   /** The documents, in the order in which peers accept them. If online keys were given, the list ends with a snapshot and a timestamp. */
   readonly documents: readonly Uint8Array[]
   /** The descriptor of the new version, if one of the proposals is an upgrade. */
@@ -213,13 +213,13 @@ export interface FinishedProposals {
  * @throws InstarError ProposalOutdated if a proposal is not based on the newest document, NotTrusted if signatures are missing,
  *   KeyNotAuthorized if the root does not list the online keys
  */
-export async function finishProposals(
+export async function buildPublishableDocuments(
   proposals: readonly Proposal[],
   trusted: TrustState,
   onlineKeys: OnlineKeys | undefined,
   nowMs: number,
   expiry: Partial<DocumentLifetimes> = {}
-): Promise<FinishedProposals> {
+): Promise<PublishableDocuments> {
   const documents: Uint8Array[] = []
   let state = trusted
   for (const proposal of proposals) {
@@ -227,12 +227,12 @@ export async function finishProposals(
     const pages =
       proposal.kind === 'admission' ? rebuildAdmissionPages(state, proposal.change, proposal.body).newPages : []
     documents.push(document, ...pages.map(each => each.bytes))
-    if (!isProposalPublished(proposal, state)) state = acceptOwnDocument(state, document, nowMs)
+    if (!isProposalPublished(proposal, state)) state = applyLocallySignedDocument(state, document, nowMs)
     for (const { bytes } of pages) state = verifyTrustDocument(state, bytes, nowMs).state
   }
   // A snapshot must list a targets, a halt and an admission document. If any of the three is missing after a key rotation, skip the
   // snapshot until the missing document is signed.
-  if (onlineKeys !== undefined && collectSnapshotNumbers(state) !== undefined) {
+  if (onlineKeys !== undefined && collectSnapshotDocumentNumbers(state) !== undefined) {
     assertOnlineKeysAuthorized(state, onlineKeys)
     const joined = await refreshTimestamp(state, onlineKeys, nowMs, expiry)
     for (const document of joined.documents) {

@@ -1,6 +1,6 @@
 import { InstarError } from '@instar/core'
 import pLimit from 'p-limit'
-import { deriveEncryptionKey, openSealedKey, type KdfParameters, type SealedKey } from './sealed-key.js'
+import { decryptPrivateKey, deriveEncryptionKey, type EncryptedPrivateKey, type KdfParameters } from './sealed-key.js'
 
 /** A request for a passphrase: the key file that needs it, and the number of wrong attempts so far. */
 interface PassphraseRequest {
@@ -15,7 +15,7 @@ interface PassphraseRequest {
 export type PassphraseSource = (request: PassphraseRequest) => Promise<string>
 
 /** Decrypts a private key. It first tries the passphrases that were already entered, and asks for a new one only if they all fail. */
-export type KeyDecrypter = (sealed: SealedKey, label: Uint8Array, file: string) => Promise<Buffer>
+export type KeyDecrypter = (sealed: EncryptedPrivateKey, label: Uint8Array, file: string) => Promise<Buffer>
 
 const attemptsMax = 3
 
@@ -35,8 +35,8 @@ export function createKeyDecrypter(source: PassphraseSource): KeyDecrypter {
     return key
   }
 
-  async function open(sealed: SealedKey, label: Uint8Array, file: string): Promise<Buffer> {
-    const tryWith = async (passphrase: string) => openSealedKey(sealed, label, await derive(sealed.kdf, passphrase))
+  async function open(sealed: EncryptedPrivateKey, label: Uint8Array, file: string): Promise<Buffer> {
+    const tryWith = async (passphrase: string) => decryptPrivateKey(sealed, label, await derive(sealed.kdf, passphrase))
     for (const passphrase of known) {
       const opened = await tryWith(passphrase)
       if (opened !== undefined) return opened
@@ -63,7 +63,7 @@ export function createKeyDecrypter(source: PassphraseSource): KeyDecrypter {
 }
 
 /** The default passphrase source, for a keystore that was opened without one. It always throws. */
-export const missingPassphraseSource: PassphraseSource = async ({ file }) => {
+export const throwPassphraseMissing: PassphraseSource = async ({ file }) => {
   throw new InstarError(
     'KeyLocked',
     `${file} is encrypted, and no passphrase was given: give one, or name the file that has it.`,

@@ -8,7 +8,7 @@ import { sha256HexSchema } from '../metadata/target-entry.js'
 import { createCommandSigner } from './command-signer.js'
 import { assertOwnerOnlyAccess } from './private-file.js'
 import { createPublicKeyFromText, signatureSchemes, type PublicKey } from '../metadata/public-key.js'
-import { sealedSchema, type SealedKey } from './sealed-key.js'
+import { encryptedPrivateKeySchema, type EncryptedPrivateKey } from './sealed-key.js'
 import { importKeyPair, type KeyPair, type Signer } from './signer.js'
 import type { KeyDecrypter } from './key-decrypter.js'
 
@@ -32,7 +32,7 @@ export interface StoredKey {
 }
 
 const unencryptedKeySchema = z.strictObject({ protection: z.literal('none'), pkcs8: z.string().max(1000) })
-export const commandKeySchema = z.strictObject({
+export const externalCommandKeySchema = z.strictObject({
   protection: z.literal('command'),
   command: z.array(z.string().min(1).max(4096)).min(1).max(64),
   timeoutMs: z.int().min(1000).max(600_000)
@@ -46,9 +46,9 @@ const keyFileSchema = z.strictObject({
   public: z.string().max(200),
   scheme: z.enum(signatureSchemes),
   private: z.discriminatedUnion('protection', [
-    sealedSchema,
+    encryptedPrivateKeySchema,
     unencryptedKeySchema,
-    commandKeySchema,
+    externalCommandKeySchema,
     publicOnlyKeySchema
   ])
 })
@@ -118,7 +118,7 @@ function createStoredKeySigner(part: PrivateKeySection, stored: StoredKey, unloc
     case 'none':
       return checkKeyPairMatches(importKeyPair(part.pkcs8), key)
     case 'passphrase':
-      return createSealedSigner(part, stored, unlock)
+      return createEncryptedKeySigner(part, stored, unlock)
     case 'command':
       return createCommandSigner(key, role, part, dirname(file))
     case 'elsewhere':
@@ -127,7 +127,11 @@ function createStoredKeySigner(part: PrivateKeySection, stored: StoredKey, unloc
 }
 
 /** Creates a signer that decrypts its private key when it first signs, and then keeps the key in memory. */
-function createSealedSigner(sealed: SealedKey, { role, key, file }: StoredKey, unlock: KeyDecrypter): Signer {
+function createEncryptedKeySigner(
+  sealed: EncryptedPrivateKey,
+  { role, key, file }: StoredKey,
+  unlock: KeyDecrypter
+): Signer {
   let pair: Promise<KeyPair> | undefined
   async function decrypt(): Promise<KeyPair> {
     const pkcs8 = await unlock(sealed, encodeKeyFileMetadata(role, key), file)

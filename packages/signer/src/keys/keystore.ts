@@ -6,22 +6,22 @@ import { writeFileSynced } from '@instar/disk'
 import { metadataRoles, type MetadataRole } from '../metadata/document.js'
 import { signingCommandTimeoutMs } from './command-signer.js'
 import {
-  commandKeySchema,
   encodeKeyFile,
   encodeKeyFileMetadata,
+  externalCommandKeySchema,
   readKeyFile,
   type PrivateKeySection,
   type StoredKey
 } from './key-file.js'
 import { assertOwnerOnlyAccess, makePrivateDirectory } from './private-file.js'
 import type { PublicKey } from '../metadata/public-key.js'
-import { createKdfParameters, deriveEncryptionKey, sealKey } from './sealed-key.js'
+import { createKdfParameters, deriveEncryptionKey, encryptPrivateKey } from './sealed-key.js'
 import { createKeyPair, type KeyPair, type Signer } from './signer.js'
 import {
   assertUsablePassphrase,
   createKeyDecrypter,
-  missingPassphraseSource,
-  type PassphraseSource
+  type PassphraseSource,
+  throwPassphraseMissing
 } from './key-decrypter.js'
 
 /** The private keys of one person or machine. The network's trust documents decide which keys are authorized to sign. */
@@ -99,7 +99,7 @@ export async function addKeysToKeystore(
 
 function toPrivateKeySection(added: Exclude<NewKey, { pair: KeyPair }>): PrivateKeySection {
   if ('elsewhere' in added) return { protection: 'elsewhere' }
-  const part = commandKeySchema.safeParse({
+  const part = externalCommandKeySchema.safeParse({
     protection: 'command',
     command: [...added.command],
     timeoutMs: added.timeoutMs ?? signingCommandTimeoutMs
@@ -125,7 +125,7 @@ async function createKeyEncrypter(
   const cipherKey = await deriveEncryptionKey(kdf, passphrase)
   return (role, pair) => {
     const pkcs8 = createPrivateKey(pair.exportPrivate()).export({ format: 'der', type: 'pkcs8' })
-    return sealKey(pkcs8, encodeKeyFileMetadata(role, pair.key), kdf, cipherKey)
+    return encryptPrivateKey(pkcs8, encodeKeyFileMetadata(role, pair.key), kdf, cipherKey)
   }
 }
 
@@ -166,7 +166,7 @@ export async function loadKeystore(directory: string, options: LoadKeystoreOptio
     )
   }
   await assertOwnerOnlyAccess(directory)
-  const unlock = createKeyDecrypter(options.passphrase ?? missingPassphraseSource)
+  const unlock = createKeyDecrypter(options.passphrase ?? throwPassphraseMissing)
   const keys: StoredKey[] = []
   for (const name of files) keys.push(await readKeyFile(join(directory, name), unlock))
   keys.sort((a, b) => (a.key.keyId < b.key.keyId ? -1 : 1))

@@ -56,21 +56,21 @@ export type LedgerEntry = Readonly<Omit<z.infer<typeof entrySchema>, 'format'>>
  *
  * If a crash cut off the last line, that line is dropped. This is safe, because the key signs only after the whole line is on disk.
  */
-export function openLedger(file: string): SigningLedger {
+export function openSigningLedger(file: string): SigningLedger {
   return {
     async record(entries) {
       const text = await readLedgerFile(file)
-      const known = listEffectiveEntries(parseLedger(text, file))
+      const known = listEffectiveEntries(parseSigningLedger(text, file))
       const fresh = entries.filter(entry => !isRecorded(known, entry))
       if (fresh.length === 0) return
       await appendLedgerLines(file, text, fresh)
       // Reread the ledger, because another tool may have written concurrently. If two entries conflict, the first in the file wins.
-      const after = listEffectiveEntries(parseLedger(await readLedgerFile(file), file))
+      const after = listEffectiveEntries(parseSigningLedger(await readLedgerFile(file), file))
       for (const entry of entries) isRecorded(after, entry)
     },
 
     async listSignedUpgrades(network, version) {
-      const all = parseLedger(await readLedgerFile(file), file)
+      const all = parseSigningLedger(await readLedgerFile(file), file)
       const isForVersion = (each: LedgerEntry): boolean =>
         each.network === network && each.kind === 'upgrade' && each.number === version
       const signed = listEffectiveEntries(all).filter(isForVersion)
@@ -82,7 +82,7 @@ export function openLedger(file: string): SigningLedger {
 
     async discard(network, version, nowMs, signers = () => []) {
       const text = await readLedgerFile(file)
-      const given = listEffectiveEntries(parseLedger(text, file)).filter(
+      const given = listEffectiveEntries(parseSigningLedger(text, file)).filter(
         each => each.network === network && (each.kind === 'upgrade' ? each.number : each.adds) === version
       )
       if (given.length === 0) return
@@ -148,7 +148,7 @@ function isRecorded(known: readonly LedgerEntry[], entry: LedgerEntry): boolean 
 /**
  * Parses the ledger file. It is exported for the fuzzer, because a mistake here could let a key sign two documents with the same number.
  */
-export function parseLedger(text: string, file: string): readonly LedgerEntry[] {
+export function parseSigningLedger(text: string, file: string): readonly LedgerEntry[] {
   const damageMessage = `the ledger ${file} is damaged: restore the file from a copy. Instar does not sign without it, because it prevents two documents with the same number.`
   return parseLedgerLines(text, entrySchema, file, damageMessage)
 }

@@ -6,7 +6,7 @@ import * as z from 'zod'
  * authenticates the other fields of the key file, so an attacker cannot change the key's role. The file contains the scrypt parameters, so
  * later releases can choose stronger ones.
  */
-export const sealedSchema = z.strictObject({
+export const encryptedPrivateKeySchema = z.strictObject({
   protection: z.literal('passphrase'),
   kdf: z.strictObject({
     name: z.literal('scrypt'),
@@ -31,8 +31,8 @@ export const sealedSchema = z.strictObject({
     .regex(/^(?:[0-9a-f]{2})+$/)
 })
 
-export type SealedKey = z.infer<typeof sealedSchema>
-export type KdfParameters = SealedKey['kdf']
+export type EncryptedPrivateKey = z.infer<typeof encryptedPrivateKeySchema>
+export type KdfParameters = EncryptedPrivateKey['kdf']
 
 /**
  * The default scrypt cost: 128 MiB and about half a second per key derivation. The key's owner pays this once per command, while an
@@ -59,7 +59,12 @@ export function deriveEncryptionKey({ logN, r, p, salt }: KdfParameters, passphr
 }
 
 /** Encrypts a private key (PKCS#8). `label` holds the key file's unencrypted fields, which the cipher also authenticates. */
-export function sealKey(pkcs8: Buffer, label: Uint8Array, kdf: KdfParameters, cipherKey: Buffer): SealedKey {
+export function encryptPrivateKey(
+  pkcs8: Buffer,
+  label: Uint8Array,
+  kdf: KdfParameters,
+  cipherKey: Buffer
+): EncryptedPrivateKey {
   const nonce = randomBytes(12)
   const cipher = createCipheriv('aes-256-gcm', cipherKey, nonce).setAAD(label)
   const data = Buffer.concat([cipher.update(pkcs8), cipher.final()])
@@ -72,7 +77,11 @@ export function sealKey(pkcs8: Buffer, label: Uint8Array, kdf: KdfParameters, ci
 }
 
 /** Decrypts a private key (PKCS#8). Undefined if the passphrase is wrong or the file was changed. */
-export function openSealedKey({ cipher, data }: SealedKey, label: Uint8Array, cipherKey: Buffer): Buffer | undefined {
+export function decryptPrivateKey(
+  { cipher, data }: EncryptedPrivateKey,
+  label: Uint8Array,
+  cipherKey: Buffer
+): Buffer | undefined {
   const decipher = createDecipheriv('aes-256-gcm', cipherKey, Buffer.from(cipher.nonce, 'hex'))
   decipher.setAAD(label).setAuthTag(Buffer.from(cipher.tag, 'hex'))
   try {

@@ -1,7 +1,7 @@
 import { epochMax, peerIdSchema, tokenSchema, type Token } from '@instar/core'
 import * as z from 'zod'
 import { jsonField, type JsonObject } from './canonical-json.js'
-import { parseTargetValue, readDelegatedValues, sha256HexSchema } from './target-entry.js'
+import { parseTargetValue, readEmbeddedTargetValues, sha256HexSchema } from './target-entry.js'
 
 const groupName = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/
 
@@ -89,7 +89,7 @@ export interface AdmissionMetadata {
 }
 
 /** The empty admission rules, which apply while a peer has no admission document. */
-export const emptyAdmission: AdmissionMetadata = Object.freeze({
+export const emptyAdmissionMetadata: AdmissionMetadata = Object.freeze({
   revoked: new Set<string>(),
   excluded: new Map<string, never>(),
   tokens: new Map<string, never>(),
@@ -114,12 +114,12 @@ const pageLinkPattern = /^([GR])([z1-9a-f]{64})seePages$/
  *
  * Each digit 0 of the hash is written as z, because peer ids use base 58, which has no 0.
  */
-export function pageLinkToExclusion({ hash, hasRevocations }: PageLink): PeerExclusion {
+export function encodePageLinkAsExclusion({ hash, hasRevocations }: PageLink): PeerExclusion {
   return { peer: `${hasRevocations ? 'R' : 'G'}${hash.replaceAll('0', 'z')}seePages`, upToEpoch: 1 }
 }
 
 /**
- * Decodes the link to the overflow pages, which {@link pageLinkToExclusion} has disguised as the exclusion of a fake peer. Returns
+ * Decodes the link to the overflow pages, which {@link encodePageLinkAsExclusion} has disguised as the exclusion of a fake peer. Returns
  * undefined for the exclusion of a real peer.
  */
 export function exclusionToPageLink({ peer }: PeerExclusion): PageLink | undefined {
@@ -127,8 +127,8 @@ export function exclusionToPageLink({ peer }: PeerExclusion): PageLink | undefin
   return hash === undefined ? undefined : { hash: hash.replaceAll('z', '0'), hasRevocations: kind === 'R' }
 }
 
-export const revokedTargetPath = 'admission/revoked'
-export const excludedTargetPath = 'admission/excluded'
+export const revokedSerialsTargetPath = 'admission/revoked'
+export const excludedPeersTargetPath = 'admission/excluded'
 export const tokensTargetPath = 'admission/tokens'
 const groupPrefix = 'admission/group-'
 
@@ -137,17 +137,17 @@ export function groupTargetPath(group: string): string {
 }
 
 /** Reads the content of an admission document. @throws TypeError if the body is not an admission document */
-export function readAdmission(signed: JsonObject): AdmissionMetadata {
-  const values = readDelegatedValues(signed)
-  const revoked = values.get(revokedTargetPath)
+export function readAdmissionMetadata(signed: JsonObject): AdmissionMetadata {
+  const values = readEmbeddedTargetValues(signed)
+  const revoked = values.get(revokedSerialsTargetPath)
   const tokens = values.get(tokensTargetPath)
-  const excluded = values.get(excludedTargetPath)
+  const excluded = values.get(excludedPeersTargetPath)
   const entries =
-    excluded === undefined ? [] : parseTargetValue(excludedValueSchema, excludedTargetPath, excluded).peers
+    excluded === undefined ? [] : parseTargetValue(excludedValueSchema, excludedPeersTargetPath, excluded).peers
   const links = entries.flatMap(each => exclusionToPageLink(each) ?? [])
   return {
     revoked: new Set(
-      revoked === undefined ? [] : parseTargetValue(revokedValueSchema, revokedTargetPath, revoked).serials
+      revoked === undefined ? [] : parseTargetValue(revokedValueSchema, revokedSerialsTargetPath, revoked).serials
     ),
     excluded: new Map(entries.filter(each => exclusionToPageLink(each) === undefined).map(each => [each.peer, each])),
     tokens: new Map(
@@ -173,7 +173,7 @@ function readSupport(signed: JsonObject): ReadonlySet<string> {
 function readGroups(values: ReadonlyMap<string, JsonObject>): ReadonlyMap<string, GroupConfiguration> {
   const groups = new Map<string, GroupConfiguration>()
   for (const [path, value] of values) {
-    if (path === revokedTargetPath || path === excludedTargetPath || path === tokensTargetPath) continue
+    if (path === revokedSerialsTargetPath || path === excludedPeersTargetPath || path === tokensTargetPath) continue
     if (!path.startsWith(groupPrefix)) throw new TypeError(`target ${path} does not belong in an admission document`)
     const configuration = parseTargetValue(groupConfigurationSchema, path, value)
     if (groupTargetPath(configuration.group) !== path)

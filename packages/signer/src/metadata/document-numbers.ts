@@ -26,6 +26,6 @@ export function documentNumberLimit(role: MetadataRole, delegatorVersion: number
 }
 
 /** Returns the first document number to use after a role's keys were replaced. It exceeds every number that the old keys could sign. */
-export function firstNumberAfterRotation(role: MetadataRole, delegatorVersion: number): number {
+export function firstDocumentNumberAfterKeyRotation(role: MetadataRole, delegatorVersion: number): number {
   return delegatorVersion <= 1 ? 1 : documentNumberLimit(role, delegatorVersion - 1)
 }

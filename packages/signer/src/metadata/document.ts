@@ -108,7 +108,7 @@ export function parseEnvelope(shape: JsonObject, byteLength: number): Verdict<Tu
 function parseSigned(role: MetadataRole, signed: JsonObject, signatures: readonly Signature[]): Verdict<TufEnvelope> {
   const version = asPositiveInteger(jsonField(signed, 'version'))
   if (version === undefined) return reject('NotATrustDocument', 'its version is not a positive integer')
-  const expiresMs = parseExpires(jsonField(signed, 'expires'))
+  const expiresMs = parseExpiryTime(jsonField(signed, 'expires'))
   if (expiresMs === undefined)
     return reject('NotATrustDocument', 'its expiry is not a time of the form 2030-01-31T00:00:00Z')
   const spec = jsonField(signed, 'spec_version')
@@ -141,7 +141,7 @@ function readRole(signed: JsonObject): MetadataRole | undefined {
 
 const utcTime = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ$/
 
-export function parseExpires(value: Json | undefined): number | undefined {
+export function parseExpiryTime(value: Json | undefined): number | undefined {
   if (typeof value !== 'string' || !utcTime.test(value)) return undefined
   const ms = Date.parse(value)
   return Number.isNaN(ms) ? undefined : ms

@@ -1,6 +1,11 @@
 import * as z from 'zod'
 import type { JsonObject } from './canonical-json.js'
-import { parseTargetValue, readDelegatedValues, readPathVersion, sha256HexSchema } from './target-entry.js'
+import {
+  parseTargetValue,
+  readEmbeddedTargetValues,
+  readVersionFromTargetPath,
+  sha256HexSchema
+} from './target-entry.js'
 
 export const haltOrderSchema = z.strictObject({
   format: z.literal(1),
@@ -28,11 +33,11 @@ export function haltTargetPath(version: number): string {
 }
 
 /** Reads the orders in a halt document. @throws TypeError if the body is not a halt document */
-export function readHaltDocument(signed: JsonObject): HaltMetadata {
+export function readHaltMetadata(signed: JsonObject): HaltMetadata {
   const orders = new Map<number, HaltOrder>()
-  for (const [path, value] of readDelegatedValues(signed)) {
+  for (const [path, value] of readEmbeddedTargetValues(signed)) {
     if (!path.startsWith(prefix)) throw new TypeError(`target ${path} does not belong in a halt document`)
-    const version = readPathVersion(path, prefix)
+    const version = readVersionFromTargetPath(path, prefix)
     const order = parseTargetValue(haltOrderSchema, path, value)
     if (order.version !== version) throw new TypeError(`target ${path} is for version ${order.version}`)
     orders.set(version, order)

@@ -10,7 +10,7 @@ export interface RoleKeys {
 }
 
 /** The root or targets document, in its function of listing the keys and thresholds of other roles (§5). */
-export interface Delegator {
+export interface DelegatingDocument {
   /** The keys whose algorithm is supported. A role may list other keys too, but their signatures are ignored. */
   readonly keys: ReadonlyMap<string, PublicKey>
   readonly roles: Readonly<Partial<Record<MetadataRole, RoleKeys>>>
@@ -69,7 +69,7 @@ export function readRoleKeys(role: MetadataRole, json: Json | undefined, { ids }
 export function verifySignatureThreshold(
   document: TufDocument,
   role: MetadataRole,
-  delegator: Delegator
+  delegator: DelegatingDocument
 ): Verdict<readonly Signature[]> {
   const claimed = selectRoleSignatures(document, role, delegator)
   if (claimed.verdict !== 'accept') return claimed
@@ -93,7 +93,7 @@ export function verifySignatureThreshold(
 export function selectRoleSignatures(
   envelope: TufEnvelope,
   role: MetadataRole,
-  delegator: Delegator
+  delegator: DelegatingDocument
 ): Verdict<readonly Signature[]> {
   const holders = delegator.roles[role]
   if (holders === undefined) return ignore('NeedsNewerTrust', `no targets known here name keys for the role ${role}`)

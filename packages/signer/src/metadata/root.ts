@@ -9,9 +9,9 @@ import {
   type JsonObject
 } from './canonical-json.js'
 import { assertModelMatchesBody, topLevelRoles, type TopLevelRole } from './document.js'
-import { readKeyTable, readRoleKeys, type Delegator, type RoleKeys } from './role-keys.js'
+import { readKeyTable, readRoleKeys, type DelegatingDocument, type RoleKeys } from './role-keys.js'
 
-export interface RootMetadata extends Delegator {
+export interface RootMetadata extends DelegatingDocument {
   readonly roles: Readonly<Record<TopLevelRole, RoleKeys>>
   /** For each version with two conflicting descriptors, the root key holders' decision on which descriptor is valid (§6). */
   readonly decisions: ReadonlyMap<number, ForkDecision>
@@ -21,7 +21,7 @@ export interface RootMetadata extends Delegator {
 export type ForkDecision = string
 
 /** The {@link ForkDecision} that rejects all of a version's known conflicting descriptors. */
-export const keepNoDescriptor = 'none'
+export const rejectAllForkDecision = 'none'
 
 /**
  * The value of `signed.instar` that marks the first root document of a private network. Instar 0.2.0 must not join such a network, because
@@ -31,7 +31,7 @@ export const keepNoDescriptor = 'none'
 export const privateNetworkMarker = 'private'
 
 /** Reads the content of a root document. @throws TypeError if the body is not root metadata */
-export function readRoot(signed: JsonObject): RootMetadata {
+export function readRootMetadata(signed: JsonObject): RootMetadata {
   const root = readRootKeys(signed)
   assertModelMatchesBody(Root.fromJSON(signed as Parameters<typeof Root.fromJSON>[0]).toJSON(), signed)
   return root
@@ -72,5 +72,5 @@ function readDecisions(own: Json | undefined): ReadonlyMap<number, ForkDecision>
 }
 
 function readKeep(value: Json | undefined): ForkDecision | undefined {
-  return value === keepNoDescriptor ? keepNoDescriptor : asSha256Hex(value)
+  return value === rejectAllForkDecision ? rejectAllForkDecision : asSha256Hex(value)
 }

@@ -7,7 +7,7 @@ import { assertModelMatchesBody, type DelegatedRole, type VerifiedDocument } fro
 export type SnapshotMetadata = Readonly<Record<'targets' | DelegatedRole, MetaEntry>>
 
 /** Reads the content of a snapshot. @throws TypeError if the body is not snapshot metadata */
-export function readSnapshot(signed: JsonObject): SnapshotMetadata {
+export function readSnapshotMetadata(signed: JsonObject): SnapshotMetadata {
   assertModelMatchesBody(Snapshot.fromJSON(signed as Parameters<typeof Snapshot.fromJSON>[0]).toJSON(), signed)
   const meta = jsonField(signed, 'meta')
   return {
@@ -22,7 +22,7 @@ export interface TimestampMetadata {
 }
 
 /** Reads the content of a timestamp. @throws TypeError if the body is not timestamp metadata */
-export function readTimestamp(signed: JsonObject): TimestampMetadata {
+export function readTimestampMetadata(signed: JsonObject): TimestampMetadata {
   assertModelMatchesBody(Timestamp.fromJSON(signed as Parameters<typeof Timestamp.fromJSON>[0]).toJSON(), signed)
   return { snapshot: readMetaEntry(jsonField(signed, 'meta'), 'snapshot.json') }
 }

@@ -54,7 +54,7 @@ export function readTargetEntry(path: string, entry: JsonObject): TargetEntry {
  *
  * @throws TypeError if the number is missing or not canonical (such as `01`)
  */
-export function readPathVersion(path: string, prefix: string): number {
+export function readVersionFromTargetPath(path: string, prefix: string): number {
   const version = Number(path.slice(prefix.length))
   if (!Number.isSafeInteger(version) || version < 1 || version > versionMax || `${prefix}${version}` !== path) {
     throw new TypeError(`target ${path} does not name a version`)
@@ -70,7 +70,7 @@ const versionMax = 1_000_000
  *
  * @throws TypeError if the body is malformed
  */
-export function readDelegatedValues(signed: JsonObject): ReadonlyMap<string, JsonObject> {
+export function readEmbeddedTargetValues(signed: JsonObject): ReadonlyMap<string, JsonObject> {
   if (jsonField(signed, 'delegations') !== undefined) throw new TypeError('a delegated role does not delegate')
   return new Map(readTargetTable(signed).map(([path, entry]) => [path, readValue(path, entry)]))
 }

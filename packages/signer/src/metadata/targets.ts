@@ -2,8 +2,8 @@ import { isDeepStrictEqual } from 'node:util'
 import { descriptorBytesMax, type Json } from '@instar/core'
 import { isJsonArray, isJsonObject, jsonField, type JsonObject } from './canonical-json.js'
 import { delegatedRoles, type DelegatedRole } from './document.js'
-import { readKeyTable, readRoleKeys, type Delegator, type RoleKeys } from './role-keys.js'
-import { readPathVersion, readTargetEntry, readTargetTable, type TargetEntry } from './target-entry.js'
+import { readKeyTable, readRoleKeys, type DelegatingDocument, type RoleKeys } from './role-keys.js'
+import { readTargetEntry, readTargetTable, readVersionFromTargetPath, type TargetEntry } from './target-entry.js'
 
 export interface TargetsMetadata {
   /** The hash and length of each version's descriptor, from the entries `upgrades/<version>`. */
@@ -11,7 +11,7 @@ export interface TargetsMetadata {
   readonly delegations: Delegations
 }
 
-export interface Delegations extends Delegator {
+export interface Delegations extends DelegatingDocument {
   readonly roles: Readonly<Record<DelegatedRole, RoleKeys>>
 }
 
@@ -31,7 +31,7 @@ export function delegatedPathPattern(role: DelegatedRole): string {
 }
 
 /** Reads the content of a targets document. @throws TypeError if the body is not targets metadata */
-export function readTargets(signed: JsonObject): TargetsMetadata {
+export function readTargetsMetadata(signed: JsonObject): TargetsMetadata {
   const upgrades = new Map<number, TargetEntry>()
   for (const [path, entry] of readTargetTable(signed)) {
     const read = readTargetEntry(path, entry)
@@ -41,7 +41,7 @@ export function readTargets(signed: JsonObject): TargetsMetadata {
 }
 
 function readUpgradeVersion(path: string, entry: JsonObject, { byteLength }: TargetEntry): number {
-  const version = readPathVersion(path, prefix)
+  const version = readVersionFromTargetPath(path, prefix)
   if (byteLength > descriptorBytesMax) throw new TypeError(`target ${path} is longer than ${descriptorBytesMax} bytes`)
   if (Object.keys(entry).length !== 2) throw new TypeError(`target ${path} has more than a hash and a length`)
   return version

@@ -13,25 +13,25 @@ import {
   type AdmissionPage,
   type AdmissionRemoval
 } from '../metadata/admission-page.js'
-import { emptyAdmission, type AdmissionMetadata } from '../metadata/admission.js'
+import { emptyAdmissionMetadata, type AdmissionMetadata } from '../metadata/admission.js'
 import { type JsonObject, nativeSha256Hex } from '../metadata/canonical-json.js'
 import { parseTrustDocumentJson } from '../metadata/document.js'
-import type { AcceptedDocument, PagedAdmission, TrustState } from './state.js'
+import type { AcceptedDocument, AdmissionRulesWithPages, TrustState } from './state.js'
 
 /**
  * Returns the content of the newest admission document without its overflow pages. The document is used even if a key rotation has
  * invalidated it.
  */
-export function admissionWithoutPages({ admission, lapsed }: TrustState): AdmissionMetadata {
-  return (admission ?? lapsed.admissions[0])?.model ?? emptyAdmission
+export function admissionRulesWithoutPages({ admission, lapsed }: TrustState): AdmissionMetadata {
+  return (admission ?? lapsed.admissions[0])?.model ?? emptyAdmissionMetadata
 }
 
 /**
  * Returns the content of the newest admission document, merged with those of its overflow pages that have arrived. Pages of earlier
  * documents are not included.
  */
-export function admissionWithListedPages(state: TrustState): AdmissionMetadata {
-  return withRemovals(admissionWithoutPages(state), state.paged?.listed.flatMap(each => each.removals) ?? [])
+export function admissionRulesWithReceivedPages(state: TrustState): AdmissionMetadata {
+  return withRemovals(admissionRulesWithoutPages(state), state.paged?.listed.flatMap(each => each.removals) ?? [])
 }
 
 /** Returns the hashes of the overflow pages that the admission document links to, but that this peer has not received. */
@@ -52,16 +52,16 @@ export function hasPagedRevocations({ links = [] }: AdmissionMetadata): boolean 
  * peer just waits longer for those members.
  */
 export function mayBeMissingRevocations(state: TrustState): boolean {
-  return missingAdmissionPages(state).length > 0 && hasPagedRevocations(admissionWithoutPages(state))
+  return missingAdmissionPages(state).length > 0 && hasPagedRevocations(admissionRulesWithoutPages(state))
 }
 
 /** Returns the admission pages that the peer must store: those of the newest document, and earlier pages that still apply. */
-export function storedAdmissionPages({ paged }: TrustState): readonly AdmissionPage[] {
+export function listAdmissionPagesToStore({ paged }: TrustState): readonly AdmissionPage[] {
   return paged === undefined ? [] : [...paged.listed, ...paged.earlier]
 }
 
 /** Lists the revoked serial numbers, and then the excluded peers. */
-export function listRemovals({
+export function listAdmissionRemovals({
   revoked,
   excluded
 }: Pick<AdmissionMetadata, 'revoked' | 'excluded'>): AdmissionRemoval[] {
@@ -95,7 +95,10 @@ function withRemovals(model: AdmissionMetadata, removals: readonly AdmissionRemo
  * Follows an admission document's links to its overflow pages, and merges the revocations and exclusions of the available pages into the
  * admission rules. Also reports which linked pages are missing.
  */
-export function mergeAdmissionPages(model: AdmissionMetadata, available: readonly AdmissionPage[]): PagedAdmission {
+export function mergeAdmissionPages(
+  model: AdmissionMetadata,
+  available: readonly AdmissionPage[]
+): AdmissionRulesWithPages {
   const byHash = new Map(available.map(each => [each.hash, each]))
   const hashes = new Set(model.links?.slice(0, admissionPagesMax).map(each => each.hash))
   // Limit the number of pages, so that an attacker with stolen admission keys cannot exhaust this peer's memory.
@@ -113,17 +116,17 @@ export function mergeAdmissionPages(model: AdmissionMetadata, available: readonl
 
 /** Copies the known overflow pages from the old trust state into the new one. The new state may have a different admission document. */
 export function carryOverAdmissionPages(before: TrustState, after: TrustState): TrustState {
-  const [old, model] = [admissionWithoutPages(before), admissionWithoutPages(after)]
+  const [old, model] = [admissionRulesWithoutPages(before), admissionRulesWithoutPages(after)]
   if (old === model) return Object.freeze(after)
   // If the new document omits a revocation or exclusion, that entry may have moved to an overflow page that has not arrived yet. Put such
   // entries into a locally created page, so that they stay in force until the real pages arrive.
   const hasNewPages = model.links !== undefined && !isDeepStrictEqual(old.links, model.links)
-  const moved = hasNewPages ? listRemovals(old).filter(each => !includesRemoval(model, each)) : []
+  const moved = hasNewPages ? listAdmissionRemovals(old).filter(each => !includesRemoval(model, each)) : []
   return withPages(after, splitIntoAdmissionPages(moved))
 }
 
 function withPages(state: TrustState, more: readonly AdmissionPage[]): TrustState {
-  const [model, { earlier = [], listed = [] } = {}] = [admissionWithoutPages(state), state.paged]
+  const [model, { earlier = [], listed = [] } = {}] = [admissionRulesWithoutPages(state), state.paged]
   return Object.freeze({ ...state, paged: model.links && mergeAdmissionPages(model, [...earlier, ...listed, ...more]) })
 }
 
@@ -134,7 +137,8 @@ export function verifyAdmissionPage(
   shape: JsonObject
 ): Verdict<AcceptedDocument> {
   const hash = nativeSha256Hex(bytes)
-  if (storedAdmissionPages(state).some(each => each.hash === hash)) return ignore('Known', 'this page is here already')
+  if (listAdmissionPagesToStore(state).some(each => each.hash === hash))
+    return ignore('Known', 'this page is here already')
   if (!missingAdmissionPages(state).includes(hash))
     return ignore('NeedsNewerTrust', 'the admission document of this peer does not list this page')
   const page = readAdmissionPage(bytes, shape)

@@ -1,7 +1,7 @@
 import { formatCount } from '@instar/core'
 import { shortenHex } from '../text.js'
 import { delegatedRoles, topLevelRoles, type DelegatedRole, type MetadataRole } from '../metadata/document.js'
-import { keepNoDescriptor } from '../metadata/root.js'
+import { rejectAllForkDecision } from '../metadata/root.js'
 import { computeFaultTolerance } from '../metadata/fault-tolerance.js'
 import { mayBeMissingRevocations, missingAdmissionPages } from './admission-pages.js'
 import { effectiveHaltOrders } from './halt-selection.js'
@@ -98,7 +98,7 @@ function describeAdmissionRules(state: TrustState): readonly string[] {
 
 function describeForkDecisions(state: TrustState): readonly string[] {
   return [...forkDecisionsOf(state)].map(([version, keep]) =>
-    keep === keepNoDescriptor
+    keep === rejectAllForkDecision
       ? `version ${version}: the root keeps no descriptor`
       : `version ${version}: the root keeps descriptor ${shortenHex(keep)}`
   )

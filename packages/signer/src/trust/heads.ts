@@ -4,8 +4,8 @@ import { hashCanonicalJson } from '../metadata/canonical-json.js'
 import type { TufDocument, VerifiedDocument } from '../metadata/document.js'
 import { latestAllowedExpiryMs } from '../metadata/expiry.js'
 import { sha256HexSchema } from '../metadata/target-entry.js'
-import { admissionWithoutPages, missingAdmissionPages } from './admission-pages.js'
-import { activeRoleDocument, snapshottedRoles } from './snapshot-selection.js'
+import { admissionRulesWithoutPages, missingAdmissionPages } from './admission-pages.js'
+import { activeRoleDocument, rolesListedInSnapshot } from './snapshot-selection.js'
 import { earliestDocumentExpiryMs, listTrustedUpgrades } from './trust-queries.js'
 import { listEvidenceDocuments } from './resolve-trust-state.js'
 import type { TrustState } from './state.js'
@@ -108,7 +108,7 @@ export function listDocumentsPeerLacks(state: TrustState, heads: TrustHeads, now
   // even if the receiver has higher document numbers.
   const rotates = ahead.length > 0
   let delegatorChanges = rotates
-  for (const role of snapshottedRoles) {
+  for (const role of rolesListedInSnapshot) {
     const [held, theirs] = [activeRoleDocument(state, role), heads[role]]
     if (held === undefined || held.bodyHash === theirs?.hash) continue
     if (!delegatorChanges && !isAhead(held, theirs)) continue
@@ -149,7 +149,7 @@ function plausibleExpiryMs(freshUntilMs: number, nowMs: number): number {
 }
 
 /** Whether the sender of this summary may have documents that this peer lacks. If so, the caller should fetch them. */
-export function isTrustBehindPeer(state: TrustState, heads: TrustHeads, nowMs: number): boolean {
+export function mayPeerHaveNewTrustDocuments(state: TrustState, heads: TrustHeads, nowMs: number): boolean {
   if (heads.network !== state.network) return false
   const mine = summariseTrustHeads(state)
   const behind = (role: 'root' | 'targets' | 'halt' | 'admission' | 'snapshot') => {
@@ -160,7 +160,7 @@ export function isTrustBehindPeer(state: TrustState, heads: TrustHeads, nowMs: n
   }
   return (
     behind('root') ||
-    snapshottedRoles.some(behind) ||
+    rolesListedInSnapshot.some(behind) ||
     behind('snapshot') ||
     plausibleExpiryMs(heads.freshUntilMs, nowMs) > plausibleExpiryMs(mine.freshUntilMs, nowMs) ||
     heads.descriptors > mine.descriptors ||
@@ -175,7 +175,7 @@ export function isTrustBehindPeer(state: TrustState, heads: TrustHeads, nowMs: n
  */
 function peerHasMissingPage(state: TrustState, { admission, missingPages: theirs }: TrustHeads): boolean {
   if (theirs === undefined || admission?.hash !== activeRoleDocument(state, 'admission')?.bodyHash) return false
-  const { links = [] } = admissionWithoutPages(state)
+  const { links = [] } = admissionRulesWithoutPages(state)
   return (
     links.some(({ hash }) => !theirs.includes(hash)) &&
     missingAdmissionPages(state)

@@ -44,7 +44,7 @@ export function listUpgradesInTargets(
  * Returns the upgrades listed in the targets documents that a key rotation invalidated. If a version has conflicting descriptors, the
  * decision in the newest root document picks one. These upgrades are not trusted until a new targets document lists them again.
  */
-export function listLapsedUpgrades({ network, lapsed, roots }: TrustState): ListedUpgrades {
+export function listUpgradesInInvalidatedTargets({ network, lapsed, roots }: TrustState): ListedUpgrades {
   const decisions = roots.at(-1)?.model.decisions ?? new Map<number, ForkDecision>()
   return listUpgradesInTargets(network, lapsed.targets, { run: [], forks: [], decisions }, decisions)
 }

@@ -1,7 +1,7 @@
 import { accept, ignore, type Verdict } from '@instar/core'
 import { encodeCanonicalJson, type JsonObject, nativeSha256Hex } from '../metadata/canonical-json.js'
 import { delegatedRoles } from '../metadata/document.js'
-import { readDelegatedValues } from '../metadata/target-entry.js'
+import { readEmbeddedTargetValues } from '../metadata/target-entry.js'
 import { upgradeTargetPath } from '../metadata/targets.js'
 import { missingAdmissionPages } from './admission-pages.js'
 import { trustFreshUntilMs } from './trust-queries.js'
@@ -79,7 +79,7 @@ function findExportBlocker(state: TrustState, nowMs: number): string | undefined
  */
 function toTargetFiles(signed: JsonObject | undefined): readonly (readonly [string, Uint8Array])[] {
   if (signed === undefined) return []
-  return [...readDelegatedValues(signed)].map(([path, value]) => [path, encodeCanonicalJson(value)])
+  return [...readEmbeddedTargetValues(signed)].map(([path, value]) => [path, encodeCanonicalJson(value)])
 }
 
 function setTarget(files: Map<string, Uint8Array>, path: string, bytes: Uint8Array): void {

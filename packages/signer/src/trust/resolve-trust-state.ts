@@ -7,7 +7,7 @@ import {
   type VerifiedDocument
 } from '../metadata/document.js'
 import type { HaltMetadata } from '../metadata/halt.js'
-import { verifySignatureThreshold, type Delegator } from '../metadata/role-keys.js'
+import { verifySignatureThreshold, type DelegatingDocument } from '../metadata/role-keys.js'
 import type { SnapshotMetadata, TimestampMetadata } from '../metadata/snapshot.js'
 import type { Delegations, TargetsMetadata } from '../metadata/targets.js'
 import { carryOverAdmissionPages } from './admission-pages.js'
@@ -106,7 +106,7 @@ function reverifyDelegatedDocuments(
 export function reverifyDocuments<Model>(
   documents: readonly VerifiedDocument<Model>[],
   role: MetadataRole,
-  delegator: Delegator | undefined
+  delegator: DelegatingDocument | undefined
 ): { readonly verified: readonly VerifiedDocument<Model>[]; readonly lapsed: readonly VerifiedDocument<Model>[] } {
   const verified: VerifiedDocument<Model>[] = []
   const lapsed: VerifiedDocument<Model>[] = []
@@ -129,7 +129,7 @@ export function reverifyDocuments<Model>(
 export function findDelegatingDocument(
   { roots, targets, lapsed }: TrustState,
   role: MetadataRole
-): { readonly version: number; readonly model: Delegator } | undefined {
+): { readonly version: number; readonly model: DelegatingDocument } | undefined {
   if (!isDelegatedRole(role)) return roots.at(-1)
   const newest = targets ?? lapsed.targets[0]
   return newest && { version: newest.version, model: newest.model.delegations }

@@ -1,5 +1,5 @@
 import { accept, ignore, type Verdict } from '@instar/core'
-import { readAdmission } from '../metadata/admission.js'
+import { readAdmissionMetadata } from '../metadata/admission.js'
 import type { JsonObject } from '../metadata/canonical-json.js'
 import { exceedsMaxLifetime } from '../metadata/expiry.js'
 import {
@@ -10,11 +10,11 @@ import {
   type TufDocument,
   type VerifiedDocument
 } from '../metadata/document.js'
-import { readHaltDocument } from '../metadata/halt.js'
+import { readHaltMetadata } from '../metadata/halt.js'
 import { documentNumberLimit } from '../metadata/document-numbers.js'
 import { verifySignatureThreshold } from '../metadata/role-keys.js'
-import { readSnapshot, readTimestamp } from '../metadata/snapshot.js'
-import { readTargets } from '../metadata/targets.js'
+import { readSnapshotMetadata, readTimestampMetadata } from '../metadata/snapshot.js'
+import { readTargetsMetadata } from '../metadata/targets.js'
 import {
   collectCandidateDocuments,
   findDelegatingDocument,
@@ -107,15 +107,15 @@ export function addCandidateDocument(
     list.verdict === 'accept' ? accept({ ...candidates, lapsed, [name]: list.value }) : list
   switch (document.role) {
     case 'targets':
-      return put('targets', among(readTargets, candidates.targets))
+      return put('targets', among(readTargetsMetadata, candidates.targets))
     case 'halt':
-      return put('halts', among(readHaltDocument, candidates.halts))
+      return put('halts', among(readHaltMetadata, candidates.halts))
     case 'admission':
-      return put('admissions', among(readAdmission, candidates.admissions))
+      return put('admissions', among(readAdmissionMetadata, candidates.admissions))
     case 'snapshot':
-      return put('snapshots', among(readSnapshot, candidates.snapshots))
+      return put('snapshots', among(readSnapshotMetadata, candidates.snapshots))
     case 'timestamp':
-      return put('timestamps', among(readTimestamp, candidates.timestamps))
+      return put('timestamps', among(readTimestampMetadata, candidates.timestamps))
     case 'root':
       return ignore('Known', 'a root document is verified against the previous root')
   }

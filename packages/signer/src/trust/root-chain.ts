@@ -6,7 +6,7 @@ import {
   type VerifiedDocument
 } from '../metadata/document.js'
 import { verifySignatureThreshold } from '../metadata/role-keys.js'
-import { readRoot, readRootKeys, type RootMetadata } from '../metadata/root.js'
+import { readRootKeys, readRootMetadata, type RootMetadata } from '../metadata/root.js'
 import { collectCandidateDocuments, resolveTrustState, reverifyDocuments } from './resolve-trust-state.js'
 import type { TrustState } from './state.js'
 
@@ -35,7 +35,7 @@ export function verifyRootDocument(state: TrustState, document: TufDocument): Ve
   if (byOld.verdict !== 'accept') return byOld
   const byNew = rejectIfIgnored(verifySignatureThreshold(document, 'root', own.value))
   if (byNew.verdict !== 'accept') return byNew
-  const model = readDocumentContent(document, readRoot)
+  const model = readDocumentContent(document, readRootMetadata)
   if (model.verdict !== 'accept') return model
   // Keep the signatures of both the old and the new root keys. A peer that receives this copy of the document checks it against the
   // thresholds of both the old and the new root.

@@ -49,28 +49,28 @@ export function selectSnapshotAndTimestamps(
 
 /** Whether the snapshot is outdated, meaning that this peer has already replaced one of the listed documents with a newer one. */
 export function isSnapshotOutdated({ model }: Snapshot, documents: SnapshottedDocuments): boolean {
-  return snapshottedRoles.some(role => model[role].version < (activeRoleDocument(documents, role)?.version ?? 0))
+  return rolesListedInSnapshot.some(role => model[role].version < (activeRoleDocument(documents, role)?.version ?? 0))
 }
 
 /** Returns the roles for which this peer still lacks the newer document that the snapshot lists. */
-export function listRolesBehindSnapshot(
+export function listRolesOlderThanSnapshot(
   { model }: Snapshot,
   documents: SnapshottedDocuments
 ): readonly SnapshottedRole[] {
-  return snapshottedRoles.filter(role => model[role].version > (activeRoleDocument(documents, role)?.version ?? 0))
+  return rolesListedInSnapshot.filter(role => model[role].version > (activeRoleDocument(documents, role)?.version ?? 0))
 }
 
 /** Whether the snapshot lists exactly the documents that this peer has. */
 export function matchesSnapshot({ model }: Snapshot, documents: SnapshottedDocuments): boolean {
-  return snapshottedRoles.every(role => {
+  return rolesListedInSnapshot.every(role => {
     const held = activeRoleDocument(documents, role)
     return held !== undefined && refersToDocument(model[role], held)
   })
 }
 
 /** The roles whose documents a snapshot lists, in verification order. A document of these roles can be replaced only by a newer document. */
-export const snapshottedRoles = ['targets', ...delegatedRoles] as const
-type SnapshottedRole = (typeof snapshottedRoles)[number]
+export const rolesListedInSnapshot = ['targets', ...delegatedRoles] as const
+type SnapshottedRole = (typeof rolesListedInSnapshot)[number]
 
 /** Returns a role's active document. Halt and admission documents are active only while a targets document lists their keys. */
 export function activeRoleDocument(

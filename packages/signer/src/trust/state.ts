@@ -36,7 +36,7 @@ export interface TrustState {
    * The overflow pages of the newest admission document, even if a key rotation has invalidated that document. Undefined if the document
    * has no pages.
    */
-  readonly paged: PagedAdmission | undefined
+  readonly paged: AdmissionRulesWithPages | undefined
   readonly snapshot: VerifiedDocument<SnapshotMetadata> | undefined
   /** The timestamp document that refers to `snapshot`. */
   readonly timestamp: VerifiedDocument<TimestampMetadata> | undefined
@@ -73,7 +73,7 @@ export interface LapsedDocuments {
  * An admission document, merged with its overflow pages (§5). The pages hold the revocations and the members declared gone that do not fit
  * into the document.
  */
-export interface PagedAdmission {
+export interface AdmissionRulesWithPages {
   /** The admission document's overflow pages that this peer has received, in the order in which a peer accepts them. */
   readonly listed: readonly AdmissionPage[]
   readonly missing: readonly string[]

@@ -8,7 +8,7 @@ import {
 import { verifySignatureThreshold } from '../metadata/role-keys.js'
 import type { TargetsMetadata } from '../metadata/targets.js'
 import { createEmptyTrustState, type DocumentInfo, type TrustState } from './state.js'
-import { restoreAdmissionPages, storedAdmissionPages, toPageDocumentInfo } from './admission-pages.js'
+import { listAdmissionPagesToStore, restoreAdmissionPages, toPageDocumentInfo } from './admission-pages.js'
 import { restoreDescriptor } from './descriptors.js'
 import { addCandidateDocument } from './role-documents.js'
 import { collectCandidateDocuments, listEvidenceDocuments, resolveTrustState } from './resolve-trust-state.js'
@@ -34,7 +34,7 @@ export function listDocumentsToStore(state: TrustState): readonly TrustedDocumen
     ...lapsed.targets.map(toLapsed),
     ...[...halts, ...admissions].map(toTrusted),
     ...[...lapsed.halts, ...lapsed.admissions].map(toLapsed),
-    ...storedAdmissionPages(state).map(page => ({ info: toPageDocumentInfo(state, page), bytes: page.bytes })),
+    ...listAdmissionPagesToStore(state).map(page => ({ info: toPageDocumentInfo(state, page), bytes: page.bytes })),
     ...[...snapshots, ...timestamps].map(toTrusted),
     ...[...state.descriptors.values()]
       .sort((a, b) => a.version - b.version)
@@ -73,7 +73,7 @@ function toDocument(
  * not valid. So a damaged store can lose trusted documents, but it cannot add wrong ones. The peer then fetches the missing documents from
  * other peers.
  */
-export function restoreTrust(network: string, documents: Iterable<Uint8Array>): TrustState {
+export function restoreTrustState(network: string, documents: Iterable<Uint8Array>): TrustState {
   let state = createEmptyTrustState(network)
   const refused: Uint8Array[] = []
   for (const document of documents) {

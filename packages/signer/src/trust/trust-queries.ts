@@ -1,9 +1,9 @@
 import { parseDescriptorOrOutline } from '@instar/core'
-import { emptyAdmission, type AdmissionMetadata } from '../metadata/admission.js'
+import { emptyAdmissionMetadata, type AdmissionMetadata } from '../metadata/admission.js'
 import { metadataRoles, type MetadataRole } from '../metadata/document.js'
 import type { PublicKey } from '../metadata/public-key.js'
 import { privateNetworkMarker, type ForkDecision } from '../metadata/root.js'
-import { admissionWithoutPages, mayBeMissingRevocations } from './admission-pages.js'
+import { admissionRulesWithoutPages, mayBeMissingRevocations } from './admission-pages.js'
 import { matchesSnapshot } from './snapshot-selection.js'
 import { findDelegatingDocument } from './resolve-trust-state.js'
 import type { Fork, ListedUpgrade, StoredDescriptor, TrustState } from './state.js'
@@ -165,7 +165,7 @@ export function forkDecisionsOf({ named }: TrustState): ReadonlyMap<number, Fork
  * may have added them.
  */
 export function effectiveAdmissionRules(state: TrustState): AdmissionMetadata {
-  const { tokens, support } = emptyAdmission
+  const { tokens, support } = emptyAdmissionMetadata
   return state.admission === undefined
     ? { ...latestAdmissionRules(state), tokens, support }
     : latestAdmissionRules(state)
@@ -176,7 +176,7 @@ export function effectiveAdmissionRules(state: TrustState): AdmissionMetadata {
  * invalidated it.
  */
 export function latestAdmissionRules(state: TrustState): AdmissionMetadata {
-  return state.paged?.rules ?? admissionWithoutPages(state)
+  return state.paged?.rules ?? admissionRulesWithoutPages(state)
 }
 
 /** Whether both trust states admit the same peers. */

@@ -1,7 +1,7 @@
 import type { Json } from '@instar/core'
 import { beforeAll, describe, expect, it } from 'vitest'
 import { buildDelegatedRoleBody, buildTargetsBody, signDocument } from '../../src/authoring/document-bodies.js'
-import { revokedTargetPath, tokensTargetPath } from '../../src/metadata/admission.js'
+import { revokedSerialsTargetPath, tokensTargetPath } from '../../src/metadata/admission.js'
 import type { JsonObject } from '../../src/metadata/canonical-json.js'
 import { haltTargetPath } from '../../src/metadata/halt.js'
 import {
@@ -108,7 +108,7 @@ describe('a delegating role whose document has changed', () => {
     const closed = applyDocuments(net.state, [
       await delegate(2, { admission: [lost, kept] }),
       older,
-      await signAdmission(3, [lost], [[revokedTargetPath, { format: 1, serials }]])
+      await signAdmission(3, [lost], [[revokedSerialsTargetPath, { format: 1, serials }]])
     ])
     const rotated = applyDocuments(closed, [await delegate(3, { admission: [kept] })])
     for (const state of [rotated, applyDocuments(rotated, [older])]) {

@@ -1,12 +1,12 @@
 import { encodeDescriptor } from '@instar/core'
 import { beforeAll, describe, expect, it } from 'vitest'
 import {
-  isTrustBehindPeer,
   listDocumentsPeerLacks,
   listDocumentsToStore,
   listTrustedUpgrades,
   listUnresolvedForks,
-  restoreTrust,
+  mayPeerHaveNewTrustDocuments,
+  restoreTrustState,
   summariseTrustHeads,
   verifyTrustDocument,
   type Signer
@@ -68,7 +68,7 @@ describe('authors who sign conflicting documents', () => {
       forked: true
     })
     expect(formatVerdict(state, two)).toBe('ignore Forked')
-    const restored = restoreTrust(
+    const restored = restoreTrustState(
       net.network,
       listDocumentsToStore(state).map(each => each.bytes)
     )
@@ -129,7 +129,7 @@ describe('a halt or admission key holder who signs conflicting documents', () =>
       expect(listDocumentsToStore(both).filter(each => each.info.as === 'evidence')).toHaveLength(1)
       expect(summariseTrustHeads(applyDocuments(governed.state, [other!, one!]))).toEqual(summariseTrustHeads(both))
       const half = applyDocuments(governed.state, [one!])
-      expect(isTrustBehindPeer(half, summariseTrustHeads(both), nowMs)).toBe(true)
+      expect(mayPeerHaveNewTrustDocuments(half, summariseTrustHeads(both), nowMs)).toBe(true)
       expect(
         summariseTrustHeads(applyDocuments(half, listDocumentsPeerLacks(both, summariseTrustHeads(half), nowMs)))
       ).toEqual(summariseTrustHeads(both))

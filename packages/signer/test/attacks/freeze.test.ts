@@ -3,12 +3,12 @@ import { signDocument } from '../../src/authoring/document-bodies.js'
 import {
   computeNextTimestampRenewal,
   effectiveHaltOrders,
-  isTrustBehindPeer,
   listDocumentsPeerLacks,
   listDocumentsToStore,
   listTrustedUpgrades,
+  mayPeerHaveNewTrustDocuments,
   refreshTimestamp,
-  restoreTrust,
+  restoreTrustState,
   summariseTrustHeads,
   trustFreshUntilMs,
   type TrustState,
@@ -90,7 +90,7 @@ describe('a signer whose clock is 400 days ahead', () => {
   })
 
   it('has its documents replaced by the next refresh, with a higher number, if an earlier release accepted them', async () => {
-    const believed = restoreTrust(net.network, [
+    const believed = restoreTrustState(net.network, [
       ...listDocumentsToStore(net.state).map(({ bytes }) => bytes),
       ...(await refresh(net.state, nowMs + aheadMs))
     ])
@@ -103,8 +103,8 @@ describe('a signer whose clock is 400 days ahead', () => {
     expect(recovered.timestamp!.version).toBeGreaterThan(believed.timestamp!.version)
     expect(computeNextTimestampRenewal(recovered, nowMs)).toMatchObject({ why: 'halfLife' })
     // A peer that was offline still holds the bad timestamp. It must detect that it is behind, and recover by syncing.
-    expect(isTrustBehindPeer(believed, summariseTrustHeads(recovered), nowMs)).toBe(true)
-    expect(isTrustBehindPeer(recovered, summariseTrustHeads(believed), nowMs)).toBe(false)
+    expect(mayPeerHaveNewTrustDocuments(believed, summariseTrustHeads(recovered), nowMs)).toBe(true)
+    expect(mayPeerHaveNewTrustDocuments(recovered, summariseTrustHeads(believed), nowMs)).toBe(false)
     expect(
       summariseTrustHeads(
         applyDocuments(believed, listDocumentsPeerLacks(recovered, summariseTrustHeads(believed), nowMs))
@@ -113,13 +113,13 @@ describe('a signer whose clock is 400 days ahead', () => {
   })
 
   it("misleads only its local peer, which returns to the other peers' documents once its clock is corrected", async () => {
-    const mistaken = restoreTrust(net.network, [
+    const mistaken = restoreTrustState(net.network, [
       ...listDocumentsToStore(net.state).map(({ bytes }) => bytes),
       ...(await refresh(net.state, nowMs + aheadMs))
     ])
     const others = applyDocuments(net.state, await refresh(net.state, nowMs + dayMs / 2))
     expect([mistaken.snapshot?.version, others.snapshot?.version]).toEqual([2, 1])
-    expect(isTrustBehindPeer(mistaken, summariseTrustHeads(others), nowMs)).toBe(true)
+    expect(mayPeerHaveNewTrustDocuments(mistaken, summariseTrustHeads(others), nowMs)).toBe(true)
     const back = applyDocuments(mistaken, listDocumentsPeerLacks(others, summariseTrustHeads(mistaken), nowMs))
     expect(summariseTrustHeads(back)).toEqual(summariseTrustHeads(others))
   })

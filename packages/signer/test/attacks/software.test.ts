@@ -9,12 +9,12 @@ import {
 import type { JsonObject } from '../../src/metadata/canonical-json.js'
 import { haltTargetPath } from '../../src/metadata/halt.js'
 import {
+  buildNextDescriptorHeader,
   createEmptyTrustState,
   createKeyPair,
   listDocumentsToStore,
   listTrustedUpgrades,
-  nextVersionFields,
-  restoreTrust,
+  restoreTrustState,
   trustFreshUntilMs,
   verifyTrustDocument
 } from '../../src/index.js'
@@ -89,13 +89,15 @@ describe('arbitrary software', () => {
   })
 
   it('ignores a descriptor whose predecessor is not the previous version', async () => {
-    const descriptor = encodeDescriptor(descriptorAt({ ...nextVersionFields(net.state), previous: 'cd'.repeat(32) }))
+    const descriptor = encodeDescriptor(
+      descriptorAt({ ...buildNextDescriptorHeader(net.state), previous: 'cd'.repeat(32) })
+    )
     const state = applyDocuments(net.state, [await signTargets(2, [genesis(), descriptor], [net.key('targets')])])
     expect(formatVerdict(state, descriptor)).toBe('ignore WrongPredecessor')
   })
 
   it('does not trust a version that skips one', async () => {
-    const place = { ...nextVersionFields(net.state), version: 3 }
+    const place = { ...buildNextDescriptorHeader(net.state), version: 3 }
     const descriptor = encodeDescriptor(descriptorAt(place))
     const state = applyDocuments(net.state, [
       await signTargets(2, [genesis(), undefined, descriptor], [net.key('targets')])
@@ -148,7 +150,7 @@ describe('wrong length or hash', () => {
     ])
     const running = applyDocuments(net.state, [later2])
     const stored = listDocumentsToStore(running).map(({ bytes }) => bytes)
-    const again = restoreTrust(net.network, stored)
+    const again = restoreTrustState(net.network, stored)
     const late = applyDocuments(createEmptyTrustState(net.network), [...stored].reverse().concat(stored))
     for (const state of [running, again, late])
       expect(listTrustedUpgrades(state).map(each => each.version)).toEqual([1])

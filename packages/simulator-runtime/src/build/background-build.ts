@@ -14,7 +14,7 @@ import { TransformTargetAccess } from './transform-access.js'
 import { BuildProgressEstimator } from './build-progress-estimator.js'
 import { ConversionCursor } from './cursor.js'
 import type { StateMapping } from './state-mapping.js'
-import { EntryConverter, formatStateKey, MappingConflict } from './entry-converter.js'
+import { EntryConverter, formatStateKey, MappingKeyConflictError } from './entry-converter.js'
 
 export interface BackgroundStateBuildInit {
   readonly store: StateStore
@@ -265,8 +265,8 @@ export class BackgroundStateBuild {
       this.#assertNoReadFailure()
       // A conflict means that two source entries wrote the same key. If the first entry has changed since its conversion, it may no longer
       // write that key once it is converted again. In that case, retry the second entry in the next round.
-      if (!isLast && error instanceof MappingConflict && this.#dirty.has(error.owner)) this.#dirty.add(key)
-      else if (error instanceof MappingConflict) throw error
+      if (!isLast && error instanceof MappingKeyConflictError && this.#dirty.has(error.owner)) this.#dirty.add(key)
+      else if (error instanceof MappingKeyConflictError) throw error
       else throw new Error(`the mapping of ${formatStateKey(key)} failed: ${messageOf(error)}`, { cause: error })
     }
     this.#assertNoReadFailure()

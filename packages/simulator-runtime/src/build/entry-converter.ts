@@ -15,7 +15,7 @@ export interface EntryConverterInit {
 }
 
 /** Thrown if two old entries map to the same key of the new state. The stored value would otherwise depend on the conversion order. */
-export class MappingConflict extends Error {
+export class MappingKeyConflictError extends Error {
   /** @param owner the key of the old entry whose conversion wrote the conflicting key first */
   constructor(
     readonly owner: ByteKey,
@@ -53,7 +53,7 @@ export class EntryConverter {
    * Converts one entry and stores the output. The caller must first remove the entry's earlier output.
    *
    * @param isMapped returns whether an entry has already been converted
-   * @throws MappingConflict before anything is written; also rethrows errors from the author's function
+   * @throws MappingKeyConflictError before anything is written; also rethrows errors from the author's function
    */
   async map(key: ByteKey, value: Buffer, isMapped: (key: ByteKey) => boolean): Promise<void> {
     const { built, stateMapping } = this.#init
@@ -143,11 +143,11 @@ export class EntryConverter {
   #assertFree(written: ByteKey, key: ByteKey, isMapped: (key: ByteKey) => boolean): void {
     const { read, stateMapping } = this.#init
     const owner = this.#ownerOf(written)
-    if (owner !== undefined && owner !== key) throw new MappingConflict(owner, key)
+    if (owner !== undefined && owner !== key) throw new MappingKeyConflictError(owner, key)
     if (owner === key || written === stateMapping.toTargetKey(key)) return
     const resident = stateMapping.toSourceKey(written)
     if (resident === undefined || !isMapped(resident) || read(resident) === undefined) return
-    if (this.#writesOf(resident).includes(written)) throw new MappingConflict(resident, key)
+    if (this.#writesOf(resident).includes(written)) throw new MappingKeyConflictError(resident, key)
   }
 
   #writesOf(key: ByteKey): readonly ByteKey[] {

@@ -1,4 +1,4 @@
-import type { StateSpaces, UpgradeStep } from '@instar/core'
+import type { StateKeyPrefixes, UpgradeStep } from '@instar/core'
 import type { BinaryLevelDatabase } from '@instar/disk/level'
 import type { UpgradeStepCode } from '../code/load-code.js'
 import type { EntriesTransform } from '../definition/entries.js'
@@ -8,7 +8,7 @@ import type { Mapping, MappedEntry } from '../definition/twin.js'
 import type { StateAccess } from '../state/access.js'
 import { buildInitialState } from '../state/initial-state.js'
 import type { ByteKey, WriteLayer } from '../state/write-layer.js'
-import { stripKeySpacePrefix, toBuildNotesPrefix, toKeySpacePrefix } from '../state/key-spaces.js'
+import { stripKeySpacePrefix, toBuildBookkeepingPrefix, toKeySpacePrefix } from '../state/key-spaces.js'
 import { PrefixedStateView, toDecodedStateKey, toDecodedStateValue } from '../state/view.js'
 
 /** Defines how to build a new state from an old one, entry by entry (§8). All keys are full database keys, including the prefix. */
@@ -36,14 +36,18 @@ export interface StateMapping {
 }
 
 /** Key prefixes of the source state, the target state, and the build's bookkeeping notes. */
-export interface BuildPrefixes {
+export interface StateBuildKeyPrefixes {
   readonly old: ByteKey
   readonly new: ByteKey
   readonly notes: ByteKey
 }
 
 /** Returns the mapping that builds the state of a twin (a simulation object with a complete state of its own) from the previous version's state. */
-export function createTwinStateMapping(map: Mapping, prefixes: BuildPrefixes, initial: WriteLayer): StateMapping {
+export function createTwinStateMapping(
+  map: Mapping,
+  prefixes: StateBuildKeyPrefixes,
+  initial: WriteLayer
+): StateMapping {
   return {
     ...createKeyTranslators(prefixes),
     findRelatedKey: () => undefined,
@@ -61,7 +65,7 @@ export function createTwinStateMapping(map: Mapping, prefixes: BuildPrefixes, in
 /** Returns the mapping that rebuilds the old object's state for a rollback. It reads the states of the new object and the past simulation object. */
 export function createRollbackStateMapping(
   { entries, pastEntries }: ReverseEntries,
-  prefixes: BuildPrefixes & { readonly past: ByteKey; readonly aside: ByteKey },
+  prefixes: StateBuildKeyPrefixes & { readonly past: ByteKey; readonly aside: ByteKey },
   initial: WriteLayer
 ): StateMapping {
   // A rollback swaps the roles: the new state is the source, and the old state is the target.
@@ -85,7 +89,10 @@ export function createRollbackStateMapping(
 }
 
 /** Translates keys between the source state and the target state by swapping their prefix. */
-function createKeyTranslators({ old, new: made }: BuildPrefixes): Pick<StateMapping, 'toTargetKey' | 'toSourceKey'> {
+function createKeyTranslators({
+  old,
+  new: made
+}: StateBuildKeyPrefixes): Pick<StateMapping, 'toTargetKey' | 'toSourceKey'> {
   return {
     toTargetKey: source => replacePrefix(source, old, made),
     toSourceKey: home => replacePrefix(home, made, old)
@@ -104,7 +111,7 @@ export async function createUpgradeStateMapping(
   db: BinaryLevelDatabase,
   code: Pick<UpgradeStepCode, 'initialize' | 'initializePast'> & { readonly entries: EntriesTransform },
   step: UpgradeStep,
-  spaces: StateSpaces,
+  spaces: StateKeyPrefixes,
   made: { readonly object: string; readonly past: string }
 ): Promise<StateMapping> {
   const prefixes = {
@@ -112,7 +119,7 @@ export async function createUpgradeStateMapping(
     future: toKeySpacePrefix(spaces.future[step.toRevision] ?? `${made.object}.none`),
     new: toKeySpacePrefix(made.object),
     past: toKeySpacePrefix(made.past),
-    notes: toBuildNotesPrefix(made.object)
+    notes: toBuildBookkeepingPrefix(made.object)
   }
   const { entries, futureEntries, startsEmpty } = code.entries
   const initial = await buildInitialState(db, startsEmpty === true ? undefined : code.initialize, prefixes.new)

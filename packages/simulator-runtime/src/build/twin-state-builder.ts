@@ -5,10 +5,10 @@ import { createTwinStateMapping } from './state-mapping.js'
 import { formatFacadeName, type FacadeCode } from '../code/facade.js'
 import { exceptionChannel } from '../code/call-errors.js'
 import type { SimulationObjectFailure } from '../host-types.js'
-import { findMachineFault, toStateBuildError } from '../state/database.js'
+import { findDiskOrSystemError, toStateBuildError } from '../state/database.js'
 import { buildInitialState } from '../state/initial-state.js'
 import { putMetaRecord } from '../state/meta.js'
-import { createKeySpaceNamer, toBuildNotesPrefix, toKeySpacePrefix } from '../state/key-spaces.js'
+import { createKeySpaceNamer, toBuildBookkeepingPrefix, toKeySpacePrefix } from '../state/key-spaces.js'
 import type { WriteLayer } from '../state/write-layer.js'
 
 export interface TwinStateBuilderInit extends Omit<UpgradeStatePreparationInit, 'log' | 'step' | 'code'> {
@@ -92,7 +92,7 @@ export class TwinStateBuilder {
       kind: 'build' as const,
       cause: `${formatFacadeName(twin)} ${why}`.slice(0, 500)
     })
-    const fault = findMachineFault(error)
+    const fault = findDiskOrSystemError(error)
     if (fault === undefined) return failed(`cannot be introduced: ${messageOf(error)}`)
     const { code, message } = toStateBuildError(fault, this.#init.directory)
     return { ...failed(`cannot be introduced now: ${message}`), machine: code }
@@ -105,7 +105,7 @@ export class TwinStateBuilder {
     const old = this.#findDelegatePrefix(revision)
     if (mapping === undefined || old === undefined) throw new Error('its delegate is not served')
     const space = createKeySpaceNamer(simulations.meta.generation + 1, random)('future', revision)
-    const prefixes = { old, new: toKeySpacePrefix(space), notes: toBuildNotesPrefix(space) }
+    const prefixes = { old, new: toKeySpacePrefix(space), notes: toBuildBookkeepingPrefix(space) }
     this.#spaces = [space, `${space}.notes`]
     const build = new BackgroundStateBuild({
       ...this.#init,

@@ -7,7 +7,7 @@ import { formatFacadeName, type Facade, type FacadeMethod } from '../code/facade
 import { countsAsHealthFailure, createUpgradingError } from '../code/call-errors.js'
 import { FlowRunner } from './flow.js'
 import type { SerialCommandQueue } from '../state/command-queue.js'
-import { createSession, type RequestEnvironment, type ServingComponents } from './request-environment.js'
+import { createSession, type HostComponents, type RequestEnvironment } from './request-environment.js'
 import { HostQueryRunner } from './query.js'
 
 /** Runs each call of a host as a query, a command or a flow. */
@@ -30,7 +30,7 @@ export class CallRunner {
     return this.#byKind.command.begun + this.#byKind.query.begun
   }
 
-  async run(serving: ServingComponents, request: HostCallRequest): Promise<Uint8Array> {
+  async run(serving: HostComponents, request: HostCallRequest): Promise<Uint8Array> {
     if (request.method === contractMethodName)
       return encodeValue(describeServedContract(serving.simulations.chain, request))
     if (request.method === openSessionMethodName) return createSession(serving, request)
@@ -71,7 +71,7 @@ export class CallRunner {
   }
 
   /** Waits until all calls have ended. It needs a loop, because a running flow can start more commands and queries. */
-  async settled(serving: ServingComponents | undefined): Promise<void> {
+  async settled(serving: HostComponents | undefined): Promise<void> {
     const { flow, query } = this.#byKind
     while (flow.running + query.running > 0 || this.#lane.busy) {
       await flow.settled()
@@ -91,7 +91,7 @@ export class CallRunner {
 
   /** Runs the method of a timer that is due. The request contains the timer's name instead of arguments. */
   #runTimer(
-    serving: ServingComponents,
+    serving: HostComponents,
     facade: Facade,
     method: FacadeMethod,
     request: HostCallRequest
@@ -116,7 +116,7 @@ export class CallRunner {
  * versions are checked, because one call can be forwarded or mirrored to any of them. The host makes this check instead of the peer,
  * because a call that waits during an upgrade can reach newer code than the peer has seen.
  */
-function assertUsesNoHeaders({ simulations: { code } }: ServingComponents): void {
+function assertUsesNoHeaders({ simulations: { code } }: HostComponents): void {
   if ([code.object, ...code.past, ...code.future].some(each => each.usesHeaders === true))
     throw new CallError('NotAdmitted', { message: 'a foreign web page may only call queries' })
 }

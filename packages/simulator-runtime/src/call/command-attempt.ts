@@ -40,7 +40,7 @@ export function createFailedCommandChanges(
 }
 
 /** Returns a copy of the error with `executed: 'unknown'`, which means that the call may have had an effect. */
-export function markExecutionUnknown({ code, detail }: CallError): CallError {
+export function markAsPossiblyExecuted({ code, detail }: CallError): CallError {
   return new CallError(code, { ...detail, executed: 'unknown' })
 }
 
@@ -140,7 +140,7 @@ export class CommandAttempt {
     if (!this.#scope.touchedFiles || this.#scope.isOutboxFull(error)) return error
     // The command may have changed a program's files, which cannot be undone. So the error must not claim that the call has not run. Only a
     // `Failed` error is returned unchanged, because the object has thrown it deliberately.
-    return error.code === 'Failed' ? error : markExecutionUnknown(error)
+    return error.code === 'Failed' ? error : markAsPossiblyExecuted(error)
   }
 
   /**

@@ -7,7 +7,7 @@ import type { SessionRequestPermit } from '../sessions/sessions.js'
 import type { WriteLayer } from '../state/write-layer.js'
 import type { StoredTimer } from '../timers/timer.js'
 import { createTimerGoneError } from '../timers/timers.js'
-import type { ServingComponents } from './request-environment.js'
+import type { HostComponents } from './request-environment.js'
 
 /**
  * The source of a command: a plain caller, a session or a timer. The origin writes the records that prevent the command from running twice.
@@ -35,7 +35,7 @@ export interface CommandOrigin {
  * The origin of a command without a session, such as a step of a flow. The caller cannot fetch the result later, so the command begins only
  * if the caller is still waiting.
  */
-export class SessionlessOrigin implements CommandOrigin {
+export class SessionlessCommandOrigin implements CommandOrigin {
   readonly #signal: HostCallRequest['signal']
 
   constructor({ signal }: HostCallRequest) {
@@ -49,11 +49,11 @@ export class SessionlessOrigin implements CommandOrigin {
 }
 
 /** The origin of a command in a session. A retry of the command gets the stored outcome (§12). */
-export class SessionOrigin implements CommandOrigin {
-  readonly #serving: ServingComponents
+export class SessionCommandOrigin implements CommandOrigin {
+  readonly #serving: HostComponents
   readonly #permit: SessionRequestPermit
 
-  constructor(serving: ServingComponents, permit: SessionRequestPermit) {
+  constructor(serving: HostComponents, permit: SessionRequestPermit) {
     this.#serving = serving
     this.#permit = permit
   }
@@ -85,12 +85,12 @@ export class SessionOrigin implements CommandOrigin {
 }
 
 /** The origin of a command that a due timer has triggered. The peer retries the command until the timer is marked as finished. */
-export class TimerOrigin extends SessionlessOrigin implements CommandOrigin {
-  readonly #timers: ServingComponents['timers']
+export class TimerCommandOrigin extends SessionlessCommandOrigin implements CommandOrigin {
+  readonly #timers: HostComponents['timers']
   readonly #timer: StoredTimer
   #isFinished = false
 
-  constructor({ timers }: ServingComponents, request: HostCallRequest, timer: StoredTimer) {
+  constructor({ timers }: HostComponents, request: HostCallRequest, timer: StoredTimer) {
     super(request)
     this.#timers = timers
     this.#timer = timer

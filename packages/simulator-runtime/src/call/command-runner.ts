@@ -9,10 +9,15 @@ import {
 import type { HostCallRequest } from '../host-types.js'
 import type { SerialCommandQueue } from '../state/command-queue.js'
 import type { StoredTimer } from '../timers/timer.js'
-import { type CommandOrigin, SessionlessOrigin, SessionOrigin, TimerOrigin } from './command-origin.js'
+import {
+  type CommandOrigin,
+  SessionCommandOrigin,
+  SessionlessCommandOrigin,
+  TimerCommandOrigin
+} from './command-origin.js'
 import { CommandExecution } from './command.js'
 import { validateRequestArguments, type ValidatedArgumentsGetter } from './dispatch.js'
-import { deduplicateRequest, type RequestEnvironment, type ServingComponents } from './request-environment.js'
+import { deduplicateRequest, type HostComponents, type RequestEnvironment } from './request-environment.js'
 
 /** Validates and queues the commands of a host. If a caller retries a command in a session, it gets the stored result of the first run (§12). */
 export class CommandRunner {
@@ -29,7 +34,7 @@ export class CommandRunner {
 
   /** Queues a command, and resolves with its encoded result. @throws CallError */
   async run(
-    serving: ServingComponents,
+    serving: HostComponents,
     facade: Facade,
     method: FacadeMethod,
     request: HostCallRequest
@@ -44,13 +49,14 @@ export class CommandRunner {
       permit?.drop()
       throw error
     }
-    const origin = permit === undefined ? new SessionlessOrigin(request) : new SessionOrigin(serving, permit)
+    const origin =
+      permit === undefined ? new SessionlessCommandOrigin(request) : new SessionCommandOrigin(serving, permit)
     return this.#queue(serving, facade, method, request, remainingMs, origin)
   }
 
   /** Runs the command of a due timer. @throws CallError */
   async runTimer(
-    serving: ServingComponents,
+    serving: HostComponents,
     facade: Facade,
     method: FacadeMethod,
     request: HostCallRequest,
@@ -58,7 +64,7 @@ export class CommandRunner {
   ): Promise<Uint8Array> {
     this.#assertCanQueue(serving)
     const remainingMs = this.#requests.remainingMs(request)
-    return this.#queue(serving, facade, method, request, remainingMs, new TimerOrigin(serving, request, timer))
+    return this.#queue(serving, facade, method, request, remainingMs, new TimerCommandOrigin(serving, request, timer))
   }
 
   /** Aborts all commands whose results are not being written yet. Returns how many were aborted. */
@@ -66,14 +72,14 @@ export class CommandRunner {
     return [...this.#inFlight].filter(([, each]) => each.abort(error)).length
   }
 
-  #assertCanQueue({ store }: ServingComponents): void {
+  #assertCanQueue({ store }: HostComponents): void {
     const { commandsWaitingMax } = this.#requests.limits
     if (store.broken) throw createUpgradingError('the state cannot be written; commands wait for a new host')
     if (this.#lane.waiting >= commandsWaitingMax) throw createBusyError(`${commandsWaitingMax} commands wait already`)
   }
 
   #queue(
-    serving: ServingComponents,
+    serving: HostComponents,
     facade: Facade,
     method: FacadeMethod,
     request: HostCallRequest,
@@ -81,7 +87,7 @@ export class CommandRunner {
     origin: CommandOrigin
   ): Promise<Uint8Array> {
     // Without a session, refuse an invalid command immediately. The error is not stored, so the command need not wait in the queue.
-    const args = validateCommandArguments(facade, method, request, origin instanceof SessionOrigin)
+    const args = validateCommandArguments(facade, method, request, origin instanceof SessionCommandOrigin)
     const id = this.begun++
     const command = new CommandExecution({
       serving,

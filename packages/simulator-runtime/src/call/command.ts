@@ -8,7 +8,7 @@ import { WriteLayer } from '../state/write-layer.js'
 import {
   CommandAttempt,
   createFailedCommandChanges,
-  markExecutionUnknown,
+  markAsPossiblyExecuted,
   type CommandChanges
 } from './command-attempt.js'
 import type { CommandOrigin } from './command-origin.js'
@@ -147,7 +147,7 @@ export class CommandExecution implements CommandQueueJob {
    */
   abort(error: CallError): boolean {
     if (this.#hasEnded()) return false
-    const answer = this.#mayHaveChangedFiles ? markExecutionUnknown(error) : error
+    const answer = this.#mayHaveChangedFiles ? markAsPossiblyExecuted(error) : error
     this.#state = 'ended'
     this.#init.origin.onDropped?.()
     this.#attempt?.end('the command was cut off')

@@ -10,13 +10,13 @@ import type { MembershipSnapshot } from '../members.js'
 import { PrefixedStateView } from '../state/view.js'
 import type { StateAccess } from '../state/access.js'
 import type { StagedTimers } from '../timers/staged-timers.js'
-import type { DelegateCalls, Facade } from '../code/facade.js'
-import type { ExternalCalls } from './external-calls.js'
-import type { StagedHeaders } from './headers.js'
-import { createStubForKinds } from './peer-calls.js'
+import type { DelegateCallRunner, Facade } from '../code/facade.js'
+import type { ExternalCallManager } from './external-calls.js'
+import type { StagedResponseHeaders } from './headers.js'
+import { createStubForMethodKinds } from './peer-calls.js'
 import { RandomStream } from './random-stream.js'
 
-export interface RequestScope extends DelegateCalls, ProgramContext {
+export interface RequestScope extends DelegateCallRunner, ProgramContext {
   readonly access: StateAccess
   readonly signal: AbortSignal
   readonly caller: string
@@ -33,8 +33,8 @@ export interface RequestScope extends DelegateCalls, ProgramContext {
   config(facade: Facade): unknown
   timersFor(facade: Facade): StagedTimers
   header(facade: Facade, name: string): string | undefined
-  headersFor(facade: Facade, member: string): StagedHeaders | undefined
-  readonly externalCalls: Pick<ExternalCalls, 'createPeerStub' | 'createSendStub' | 'createSelfStub'>
+  headersFor(facade: Facade, member: string): StagedResponseHeaders | undefined
+  readonly externalCalls: Pick<ExternalCallManager, 'createPeerStub' | 'createSendStub' | 'createSelfStub'>
 }
 
 /** The `ctx` object that is passed to the methods of a class. Its parts are created on first use, because some are expensive. */
@@ -119,13 +119,13 @@ export class FacadeContext implements SimulationContext<Contract>, ProgramContex
   }
 
   after<C extends Contract>(peer: string, contract: C): SendsOf<C> {
-    if (this.#scope.isTwinShadow) return createStubForKinds(contract, ['command'], () => undefined) as SendsOf<C>
+    if (this.#scope.isTwinShadow) return createStubForMethodKinds(contract, ['command'], () => undefined) as SendsOf<C>
     return this.#scope.externalCalls.createSendStub(this.#facade, peer, contract) as SendsOf<C>
   }
 
   setTimer<C extends Contract>(name: string, contract: C, options: TimerOptions): TimersOf<C> {
     if (this.#scope.isTwinShadow)
-      return createStubForKinds(contract, ['command', 'flow'], () => undefined) as TimersOf<C>
+      return createStubForMethodKinds(contract, ['command', 'flow'], () => undefined) as TimersOf<C>
     return this.#scope.timersFor(this.#facade).createStub(this.#facade, name, contract, options) as TimersOf<C>
   }
 

@@ -32,7 +32,7 @@ export function resolveCallTarget(
  * Describes the contract of the requested version, and the methods that this peer always refuses at this version (R8). @throws CallError
  */
 export function describeServedContract(chain: FacadeChain, request: HostCallRequest): ServedContract {
-  const facade = withoutInterceptor(resolveFacade(chain, request))
+  const facade = bypassInterceptor(resolveFacade(chain, request))
   const { className, role, methods } = describeFacade(facade)
   return {
     className,
@@ -60,11 +60,11 @@ function resolveFacade(chain: FacadeChain, request: HostCallRequest): Facade {
  */
 export function findCurrentFacade(chain: FacadeChain, facade: Facade): Facade | undefined {
   const found = chain.facades.get(facade.revision)
-  return found !== undefined && facade.interceptorRevision === undefined ? withoutInterceptor(found) : found
+  return found !== undefined && facade.interceptorRevision === undefined ? bypassInterceptor(found) : found
 }
 
 /** Returns the code that serves a version, bypassing any interceptor (a simulation object that handles calls in front of the object). */
-export function withoutInterceptor(facade: Facade): Facade {
+export function bypassInterceptor(facade: Facade): Facade {
   return facade.interceptorRevision === undefined ? facade : (facade.delegate ?? facade)
 }
 

@@ -6,32 +6,32 @@ import { StagedOutboxCalls } from '../outbox/outbox-call.js'
 import type { CommandStateAccess } from '../state/request-access.js'
 import type { Facade, FacadeMethod } from '../code/facade.js'
 import { classifyOutgoingCallError, createOutOfContractError, isCallError, RequestOver } from '../code/call-errors.js'
-import type { StagedHeaders } from './headers.js'
-import { allowUnawaited, type PendingFlowCalls } from './pending-flow-calls.js'
+import type { StagedResponseHeaders } from './headers.js'
+import { type PendingFlowCalls, suppressUnhandledCallRejection } from './pending-flow-calls.js'
 import {
   assertMayCallPeer,
   callPeer,
   createQueuedCall,
-  createSendNotAllowedError,
-  createStubForKinds,
+  createSendOutsideCommandError,
+  createStubForMethodKinds,
   type PeerCall,
   type PeerCallInit,
   type ScopeKind
 } from './peer-calls.js'
 
-export interface ExternalCallsInit extends PeerCallInit {
+export interface ExternalCallManagerInit extends PeerCallInit {
   readonly kind: ScopeKind
   readonly access: unknown
   /** Queues the calls that are sent to other peers after the commit. Present only for a command. */
   readonly outbox?: Outbox
   /** Runs the steps of a flow, which is a multi-step method. Present only for a flow. */
-  readonly steps?: FlowSteps
+  readonly steps?: FlowStepContext
 }
 
-export interface FlowSteps {
+export interface FlowStepContext {
   readonly calls: PendingFlowCalls
   /** The headers that the flow and its successful steps have set. */
-  readonly headers: StagedHeaders
+  readonly headers: StagedResponseHeaders
   /** Records that the flow has begun, so that it never starts again. Call this before the first step that can have an effect. */
   begin(): Promise<void>
   /** Runs a query or command of the same object as a separate request. @throws CallError */
@@ -47,8 +47,8 @@ export interface FlowSteps {
  * Handles everything that a request does outside of its own object: calls to other peers, calls that are sent after the commit, and the
  * steps of a flow.
  */
-export class ExternalCalls {
-  readonly #init: ExternalCallsInit
+export class ExternalCallManager {
+  readonly #init: ExternalCallManagerInit
   #controller: AbortController | undefined
   /** Runs the listeners of `ctx.signal` in the request's async context, so that the host can attribute their work to the request. */
   #inRequest: (<T>(work: () => T) => T) | undefined
@@ -64,7 +64,7 @@ export class ExternalCalls {
   #fullOutboxError: unknown
   #endReason: string | undefined
 
-  constructor(init: ExternalCallsInit) {
+  constructor(init: ExternalCallManagerInit) {
     this.#init = init
   }
 
@@ -106,13 +106,13 @@ export class ExternalCalls {
   }
 
   createPeerStub(facade: Facade, peer: string, contract: Contract): object {
-    return createStubForKinds(contract, ['query', 'command', 'flow'], (name, method, args) =>
+    return createStubForMethodKinds(contract, ['query', 'command', 'flow'], (name, method, args) =>
       this.#trackCall(this.#callAndCount({ facade, peer, contract, name, method, args }))
     )
   }
 
   createSendStub(facade: Facade, peer: string, contract: Contract): object {
-    return createStubForKinds(contract, ['command'], (name, method, args) => {
+    return createStubForMethodKinds(contract, ['command'], (name, method, args) => {
       const call = { facade, peer, contract, name, method, args }
       try {
         this.#send(call)
@@ -138,7 +138,7 @@ export class ExternalCalls {
     return stub
   }
 
-  step(steps: FlowSteps, facade: Facade, method: FacadeMethod, args: readonly unknown[]): Promise<unknown> {
+  step(steps: FlowStepContext, facade: Facade, method: FacadeMethod, args: readonly unknown[]): Promise<unknown> {
     return this.#trackCall(this.#step(steps, () => facade, method, args))
   }
 
@@ -148,11 +148,16 @@ export class ExternalCalls {
    */
   #trackCall(call: Promise<unknown>): Promise<unknown> {
     const { kind, steps } = this.#init
-    if (steps !== undefined) return allowUnawaited(steps.calls.add(call))
-    return kind === 'query' ? allowUnawaited(call) : call
+    if (steps !== undefined) return suppressUnhandledCallRejection(steps.calls.add(call))
+    return kind === 'query' ? suppressUnhandledCallRejection(call) : call
   }
 
-  async #step(steps: FlowSteps, find: () => Facade, method: FacadeMethod, args: readonly unknown[]): Promise<unknown> {
+  async #step(
+    steps: FlowStepContext,
+    find: () => Facade,
+    method: FacadeMethod,
+    args: readonly unknown[]
+  ): Promise<unknown> {
     this.#assertNotEnded()
     const facade = find()
     if (method.kind !== 'query') await steps.begin()
@@ -190,7 +195,7 @@ export class ExternalCalls {
   #send(call: PeerCall): void {
     this.#assertNotEnded()
     const { kind, outbox, access, request } = this.#init
-    if (kind !== 'command' || outbox === undefined) throw createSendNotAllowedError(kind, call.facade)
+    if (kind !== 'command' || outbox === undefined) throw createSendOutsideCommandError(kind, call.facade)
     const send = createQueuedCall(call, request)
     this.#sends ??= new StagedOutboxCalls()
     try {

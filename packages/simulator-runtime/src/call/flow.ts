@@ -5,10 +5,10 @@ import { timerLimits, type StoredTimer } from '../timers/timer.js'
 import { LateFlowCalls, PendingFlowCalls } from './pending-flow-calls.js'
 import type { CommandRunner } from './command-runner.js'
 import {
+  bypassInterceptor,
   createVersionNotServedError,
   findCurrentFacade,
-  validateRequestArguments,
-  withoutInterceptor
+  validateRequestArguments
 } from './dispatch.js'
 import { formatFacadeName, type Facade, type FacadeMethod } from '../code/facade.js'
 import {
@@ -20,14 +20,14 @@ import {
 } from '../code/call-errors.js'
 import {
   deduplicateRequest,
+  type HostComponents,
   type RequestEnvironment,
-  type RequestExecutionInit,
-  type ServingComponents
+  type RequestExecutionInit
 } from './request-environment.js'
 import type { HostQueryRunner } from './query.js'
-import type { FlowSteps } from './external-calls.js'
-import { StagedHeaders } from './headers.js'
-import { ForbiddenFlowStateAccess } from '../state/request-access.js'
+import type { FlowStepContext } from './external-calls.js'
+import { StagedResponseHeaders } from './headers.js'
+import { AlwaysThrowingStateAccess } from '../state/request-access.js'
 import { WriteLayer } from '../state/write-layer.js'
 import { encodeMethodResult, validateMethodResult } from '../code/validate.js'
 import { CallScope } from './scope.js'
@@ -61,7 +61,7 @@ export class FlowRunner {
 
   /** Runs a flow, and resolves with its encoded result. @throws CallError */
   async run(
-    serving: ServingComponents,
+    serving: HostComponents,
     facade: Facade,
     method: FacadeMethod,
     request: HostCallRequest
@@ -106,7 +106,7 @@ export class FlowRunner {
 
   /** Runs the flow of a due timer. The timer stays due until the flow has returned successfully, so the flow runs at least once. @throws CallError */
   async runTimer(
-    serving: ServingComponents,
+    serving: HostComponents,
     facade: Facade,
     method: FacadeMethod,
     request: HostCallRequest,
@@ -146,17 +146,17 @@ export class FlowRunner {
   }
 
   #createSteps(
-    serving: ServingComponents,
+    serving: HostComponents,
     flow: HostCallRequest,
     { remainingMs, members }: RequestExecutionInit['scope'],
     calls: PendingFlowCalls
-  ): Omit<FlowSteps, 'begin'> {
+  ): Omit<FlowStepContext, 'begin'> {
     const { commands, queries, onError } = this.#runners
     const { version, caller, hops = 0, trail = '', traceparent } = flow
     // If the object is a program, do not pass the caller's headers to the flow's steps. A program receives those headers only when a
     // translator (its simulation object) forwards a call.
     const http = serving.simulations.code.object.isProgram ? undefined : flow.http
-    const headers = new StagedHeaders()
+    const headers = new StagedResponseHeaders()
     return {
       calls,
       headers,
@@ -216,7 +216,7 @@ function createFlowScope(scope: RequestExecutionInit['scope'], calls: PendingFlo
 interface FlowExecutionInit extends RequestExecutionInit {
   readonly lateCalls: LateFlowCalls
   readonly permit: SessionRequestPermit | undefined
-  readonly steps: Omit<FlowSteps, 'begin'>
+  readonly steps: Omit<FlowStepContext, 'begin'>
 }
 
 /**
@@ -240,7 +240,7 @@ class FlowExecution {
     this.answer.catch(() => undefined)
     init.permit?.setPendingResponse(this.answer)
     const steps = { ...init.steps, begin: () => (this.#begun ??= this.#begin()) }
-    this.#scope = new CallScope(init.scope, { kind: 'flow', access: new ForbiddenFlowStateAccess(), steps })
+    this.#scope = new CallScope(init.scope, { kind: 'flow', access: new AlwaysThrowingStateAccess(), steps })
     void this.#run()
   }
 
@@ -277,7 +277,7 @@ class FlowExecution {
         )
       )
     } catch (thrown) {
-      const error = authorErrorToCallError(thrown, withoutInterceptor(facade), method.name)
+      const error = authorErrorToCallError(thrown, bypassInterceptor(facade), method.name)
       if (this.#scope.isAborted && !this.#hasEnded) {
         this.abort(executed => createUpgradingError(`${error.detail.message}; this host stops`, executed))
       } else if (isRetryable(error.code) && this.#begun === undefined) {

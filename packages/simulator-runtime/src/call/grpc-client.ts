@@ -2,9 +2,9 @@ import type { ClientHttp2Session, IncomingHttpHeaders, OutgoingHttpHeaders } fro
 import type { Duplex } from 'node:stream'
 import { callPayloadBytesMax } from '../codec/codec.js'
 import {
+  extractGrpcStatus,
   grpcHealthPath,
   grpcPrefixBytes,
-  grpcStatusOf,
   loadHttp2Module,
   readGrpcMessage,
   toGrpcBody
@@ -58,7 +58,12 @@ export function callGrpcUnary(
       const trailers = last ?? first
       if (trailers['grpc-status'] === undefined) return reject(failure)
       const answer = readGrpcMessage(Buffer.concat(parts), first['grpc-encoding']?.toString())
-      resolve({ status: grpcStatusOf(trailers), headers: last === undefined ? {} : first, trailers, message: answer })
+      resolve({
+        status: extractGrpcStatus(trailers),
+        headers: last === undefined ? {} : first,
+        trailers,
+        message: answer
+      })
     })
     stream.end(toGrpcBody(message))
   })

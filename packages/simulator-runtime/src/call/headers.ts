@@ -26,7 +26,7 @@ const reservedNames = [
  *
  * @throws CallError OutOfContract if the option is missing
  */
-export function assertDeclaresHeaders(facade: FacadeCode, member: string): void {
+export function assertHeadersOptionDeclared(facade: FacadeCode, member: string): void {
   if (facade.usesHeaders === true) return
   const advice =
     facade.role === 'object'
@@ -52,7 +52,7 @@ interface StagedHeader {
 }
 
 /** The response headers that a running request has set. Error messages never quote a header's value, because it can be a secret. */
-export class StagedHeaders {
+export class StagedResponseHeaders {
   readonly #staged: StagedHeader[] = []
 
   /** Sets a response header. @throws TypeError if the header is invalid or reserved */

@@ -25,7 +25,7 @@ export interface PeerCall {
 }
 
 /** Creates an object with one function for each of the contract's methods of the given kinds. Each function calls `run`. */
-export function createStubForKinds(
+export function createStubForMethodKinds(
   contract: Contract,
   kinds: readonly MethodKind[],
   run: (name: string, method: Method, args: readonly unknown[]) => unknown
@@ -42,7 +42,9 @@ export function createContractStub<C extends Contract>(
   contract: C,
   run: (name: string, args: readonly unknown[]) => unknown
 ) {
-  return createStubForKinds(contract, ['query', 'command', 'flow'], (name, _, args) => run(name, args)) as StubOf<C>
+  return createStubForMethodKinds(contract, ['query', 'command', 'flow'], (name, _, args) =>
+    run(name, args)
+  ) as StubOf<C>
 }
 
 /**
@@ -67,7 +69,7 @@ export function assertMayCallPeer(kind: ScopeKind, { facade, peer, contract, nam
 
 /** The dependencies that a request needs to call other peers. */
 export interface PeerCallInit extends Pick<HostRuntimeInit, 'outgoing' | 'onCallEnded'> {
-  readonly request: ChainedRequest
+  readonly request: ParentRequest
   readonly remainingMs: () => number
 }
 
@@ -108,7 +110,7 @@ export async function callPeer(call: PeerCall, init: PeerCallInit, signal: Abort
 /** Prepares a call that is sent after the commit. @throws CallError OutOfContract if the arguments are too large, or if a synchronous validator refuses them */
 export function createQueuedCall(
   { facade, peer, contract, name, method, args }: PeerCall,
-  request: ChainedRequest
+  request: ParentRequest
 ): OutboxCall {
   if (!/^[\x21-\x7e]{1,128}$/.test(peer))
     throw createOutOfContractError(facade, name, 'ctx.after was not given the id of a peer')
@@ -137,7 +139,7 @@ function encodeArguments({ facade, name, args }: Pick<PeerCall, 'facade' | 'name
 }
 
 /** Returns the error for using `ctx.after` outside a command. */
-export function createSendNotAllowedError(kind: ScopeKind, facade: Facade): CallError {
+export function createSendOutsideCommandError(kind: ScopeKind, facade: Facade): CallError {
   const why =
     kind === 'shadow'
       ? 'a shadow cannot send calls; the command that it follows has sent them already'
@@ -168,14 +170,14 @@ export function wrapPeerCallError(
   return Object.assign(failed, { cause: error })
 }
 
-export type ChainedRequest = Pick<
+export type ParentRequest = Pick<
   HostCallRequest,
   'className' | 'revision' | 'method' | 'hops' | 'trail' | 'traceparent' | 'http' | 'reads'
 >
 
 /** Returns the hop count, the trail of methods and the trace context for an outgoing call. The hop count stops call loops between peers. */
 function buildHopFields(
-  request: ChainedRequest,
+  request: ParentRequest,
   className: string
 ): Pick<OutgoingCall, 'hops' | 'trail' | 'traceparent'> {
   const { method, hops = 0, trail = '', traceparent } = request

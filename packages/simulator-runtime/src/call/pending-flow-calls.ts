@@ -84,7 +84,7 @@ export class LateFlowCalls {
 const ignorableErrors = new WeakSet<Error>()
 
 /** Allows the author's code to leave a call unawaited, even if the call fails. Returns the same promise. */
-export function allowUnawaited<T>(call: Promise<T>): Promise<T> {
+export function suppressUnhandledCallRejection<T>(call: Promise<T>): Promise<T> {
   call.catch((error: unknown) => {
     if (error instanceof Error) ignorableErrors.add(error)
   })

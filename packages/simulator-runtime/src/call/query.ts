@@ -10,7 +10,7 @@ import {
   createUpgradingError
 } from '../code/call-errors.js'
 import type { SerialCommandQueue } from '../state/command-queue.js'
-import type { RequestEnvironment, RequestExecutionInit, ServingComponents } from './request-environment.js'
+import type { HostComponents, RequestEnvironment, RequestExecutionInit } from './request-environment.js'
 import { QueryStateAccess } from '../state/request-access.js'
 import { encodeMethodResult, validateMethodResult } from '../code/validate.js'
 import { CallScope } from './scope.js'
@@ -34,7 +34,7 @@ export class HostQueryRunner {
   }
 
   /** Runs a query, and resolves with its encoded result. @throws CallError synchronously if the query cannot begin */
-  run(serving: ServingComponents, facade: Facade, method: FacadeMethod, request: HostCallRequest): Promise<Uint8Array> {
+  run(serving: HostComponents, facade: Facade, method: FacadeMethod, request: HostCallRequest): Promise<Uint8Array> {
     const { limits, deadlines } = this.#requests
     if (method.disallowed !== undefined) throw createDisallowedError(facade, method.name, method.disallowed)
     if (this.#inFlight.size >= limits.queriesMax) throw createBusyError(`${limits.queriesMax} queries are under way`)
@@ -190,7 +190,7 @@ function isThenable(value: unknown): value is PromiseLike<unknown> {
  * queries cannot write.
  */
 async function withdrawFailedSimulations(
-  { store, simulations }: ServingComponents,
+  { store, simulations }: HostComponents,
   failures: readonly SimulationFailure[]
 ): Promise<void> {
   const newFailures = failures.filter(each => !simulations.chain.withdrawn.has(resolveRevisionToWithdraw(each.facade)))

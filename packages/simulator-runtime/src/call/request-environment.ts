@@ -17,7 +17,7 @@ import { createSecretSeed } from './random-stream.js'
 import type { CallScopeInit } from './scope.js'
 
 /** The components with which a host serves calls once its state is open. */
-export interface ServingComponents {
+export interface HostComponents {
   readonly store: StateStore
   readonly sessions: SessionTable
   readonly simulations: ServedVersionRegistry
@@ -74,7 +74,7 @@ export class RequestEnvironment {
 
 /** The inputs that queries, commands and flows all need in order to run. */
 export interface RequestExecutionInit {
-  readonly serving: ServingComponents
+  readonly serving: HostComponents
   /** The code that served the request's version when the request arrived. The host may stop serving that version in the meantime. */
   readonly facade: Facade
   readonly method: FacadeMethod
@@ -84,7 +84,7 @@ export interface RequestExecutionInit {
 
 /** Creates a session for the caller. Returns the session's name once the session's record has been stored (§12). @throws CallError */
 export async function createSession(
-  { store, sessions }: ServingComponents,
+  { store, sessions }: HostComponents,
   { caller, args }: HostCallRequest
 ): Promise<Uint8Array> {
   const [isAdmitted, isOutbox] = decodeValue(args) as readonly unknown[]

@@ -7,8 +7,8 @@ import { toStagedCallPrefix, type StagedOutboxCalls } from '../outbox/outbox-cal
 import type { ProgramClient } from './program-client.js'
 import type { StateAccess } from '../state/access.js'
 import type {
+  AlwaysThrowingStateAccess,
   CommandStateAccess,
-  ForbiddenFlowStateAccess,
   QueryStateAccess,
   ReadOnlyStateAccess,
   ShadowMethodStateAccess
@@ -16,23 +16,23 @@ import type {
 import { StagedTimers } from '../timers/staged-timers.js'
 import { FacadeContext, type RequestScope, type RequestTimeAndSeed } from './context.js'
 import type { DeadlineScheduler } from '../deadlines.js'
-import { withoutInterceptor } from './dispatch.js'
+import { bypassInterceptor } from './dispatch.js'
 import { validateMethodResult, validateWithSchema } from '../code/validate.js'
-import type { Facade, FacadeCode, FacadeMethod, ShadowCode } from '../code/facade.js'
+import type { Facade, FacadeCode, FacadeMethod, ShadowMethodTable } from '../code/facade.js'
 import {
   createDisallowedError,
   createOutOfContractError,
   isDeliberateFailure,
   RequestOver
 } from '../code/call-errors.js'
-import { ExternalCalls, type ExternalCallsInit } from './external-calls.js'
-import { assertDeclaresHeaders, normaliseHeaderName, StagedHeaders } from './headers.js'
+import { ExternalCallManager, type ExternalCallManagerInit } from './external-calls.js'
+import { assertHeadersOptionDeclared, normaliseHeaderName, StagedResponseHeaders } from './headers.js'
 import type { EncodedCallResult } from '../host-types.js'
 import type { RandomStream } from './random-stream.js'
-import { copyForIsolation, runShadowMethods, type ShadowMethodRun } from './shadows.js'
+import { createDefensiveCopy, runShadowMethods, type ShadowMethodRun } from './shadows.js'
 import { AttemptFailed, createSimulationFailure, type SimulationFailure } from '../code/served-version-registry.js'
 
-export interface CallScopeInit extends ExternalCallsInit, Pick<RequestScope, 'caller' | 'id' | 'members'> {
+export interface CallScopeInit extends ExternalCallManagerInit, Pick<RequestScope, 'caller' | 'id' | 'members'> {
   readonly access: RequestAccess
   readonly moment: RequestTimeAndSeed
   readonly configs: ConfigResolver
@@ -54,7 +54,7 @@ type RequestAccess =
   | CommandStateAccess
   | ShadowMethodStateAccess
   | ReadOnlyStateAccess
-  | ForbiddenFlowStateAccess
+  | AlwaysThrowingStateAccess
 
 /** The lower bound of a simulation object's time limit. If the caller's deadline is even shorter, the call times out first and has no effect. */
 const simulationMsMin = 100
@@ -83,9 +83,9 @@ export class CallScope implements RequestScope {
    */
   #thrown: WeakSet<object> | undefined
   #randomStream: RandomStream | undefined
-  #externalCalls: ExternalCalls | undefined
+  #externalCalls: ExternalCallManager | undefined
   #timers: StagedTimers | undefined
-  #headers: StagedHeaders | undefined
+  #headers: StagedResponseHeaders | undefined
   #touchedFiles = false
   #endReason: string | undefined
 
@@ -137,9 +137,9 @@ export class CallScope implements RequestScope {
   }
 
   /** Handles the request's calls to other peers. It is created on first use, because most requests make none. */
-  get externalCalls(): ExternalCalls {
+  get externalCalls(): ExternalCallManager {
     if (this.#externalCalls === undefined) {
-      this.#externalCalls = new ExternalCalls({ ...this.#init, ...this.#role })
+      this.#externalCalls = new ExternalCallManager({ ...this.#init, ...this.#role })
       if (this.#endReason !== undefined) this.#externalCalls.end(this.#endReason)
     }
     return this.#externalCalls
@@ -181,10 +181,10 @@ export class CallScope implements RequestScope {
    * Returns the response headers, which the author's code can set. Returns undefined for a shadow method (which mirrors a command of
    * another version) and for its queries, because the original command has already set the headers.
    */
-  headersFor(facade: Facade, member: string): StagedHeaders | undefined {
+  headersFor(facade: Facade, member: string): StagedResponseHeaders | undefined {
     this.#assertMayUseHeaders(facade, member)
     const { kind } = this.#role
-    return kind === 'shadow' || kind === 'view' ? undefined : (this.#headers ??= new StagedHeaders())
+    return kind === 'shadow' || kind === 'view' ? undefined : (this.#headers ??= new StagedResponseHeaders())
   }
 
   /** Attaches the response headers that the request has set to its encoded result. @throws RangeError if they are too large */
@@ -197,7 +197,7 @@ export class CallScope implements RequestScope {
     this.#assertNotEnded()
     // In a twin upgrade, the shadow method that mirrors a command into the object's state is part of the upgrade's code. So for such a
     // method, check the upgrade's `headers` option instead of the object's.
-    assertDeclaresHeaders(this.#role.shadow?.listener.blamed ?? facade, member)
+    assertHeadersOptionDeclared(this.#role.shadow?.listener.blamed ?? facade, member)
   }
 
   /** Returns whether this error came from a full outbox. If so, the caller can retry the request. */
@@ -313,7 +313,7 @@ export class CallScope implements RequestScope {
   ): Promise<unknown> {
     const mark = (this.access as CommandStateAccess).mark()
     const draws = { offset: this.#randomStream?.offset ?? 0, streams: [] }
-    const asGiven = copyForIsolation(args)
+    const asGiven = createDefensiveCopy(args)
     const result = await this.#run(facade, method, args)
     if (beforeShadows !== undefined) await beforeShadows(result)
     else await validateMethodResult(facade, method, result)
@@ -324,7 +324,7 @@ export class CallScope implements RequestScope {
   #run(given: Facade, method: FacadeMethod, args: readonly unknown[]): unknown {
     // Flows bypass the interceptor (a simulation object that handles calls in front of the object). If an interceptor fails, the call is
     // rerun, which is unsafe for a half-finished flow (P2).
-    const facade = method.kind === 'flow' ? withoutInterceptor(given) : given
+    const facade = method.kind === 'flow' ? bypassInterceptor(given) : given
     if (facade !== given) return facade.methods.get(method.name)?.run.apply(this.instance(facade), args as unknown[])
     if (facade.interceptorRevision !== undefined) return this.#runInterceptor(facade, method, args)
     if (facade.isProgram && method.kind === 'command') this.#touchedFiles = true
@@ -338,7 +338,7 @@ export class CallScope implements RequestScope {
   async #runInterceptor(facade: Facade, method: FacadeMethod, args: readonly unknown[]): Promise<unknown> {
     try {
       const result = await this.withTimeLimit(
-        Promise.resolve(method.run.apply(this.instance(facade), copyForIsolation([...args]))),
+        Promise.resolve(method.run.apply(this.instance(facade), createDefensiveCopy([...args]))),
         facade
       )
       await validateWithSchema(method.output, result, problem => new TypeError(`its answer is invalid: ${problem}`))
@@ -446,7 +446,7 @@ export class CallScope implements RequestScope {
     }
   }
 
-  instance(facade: Facade, code: ShadowCode | Facade = facade): object {
+  instance(facade: Facade, code: ShadowMethodTable | Facade = facade): object {
     const known = this.#instances[facade.id]
     if (known !== undefined) return known
     const made = Object.freeze(new code.implementation(new FacadeContext(this, facade)))

@@ -1,8 +1,8 @@
 import { type CommandStateAccess, ReadOnlyStateAccess, ShadowMethodStateAccess } from '../state/request-access.js'
-import type { DelegateCalls, Facade, FacadeMethod, ShadowCode, ShadowListener } from '../code/facade.js'
+import type { DelegateCallRunner, Facade, FacadeMethod, ShadowListener, ShadowMethodTable } from '../code/facade.js'
 import {
   AttemptFailed,
-  createNoEquivalentFailure,
+  createNoEquivalentCallFailure,
   createSimulationFailure,
   type SimulationFailure
 } from '../code/served-version-registry.js'
@@ -13,7 +13,7 @@ import type { RandomStream } from './random-stream.js'
  * A command that shadow methods mirror in other versions, including its arguments and result. It is either a command that really ran, or an
  * equivalent call that the previous version's shadow method returned to describe its own change.
  */
-export interface ExecutedCall {
+export interface CommandToMirror {
   readonly facade: Facade
   readonly method: FacadeMethod
   readonly args: readonly unknown[]
@@ -40,7 +40,7 @@ export interface ShadowMethodRun {
   readonly draws: SharedRandomState
 }
 
-export interface ShadowScope extends DelegateCalls {
+export interface ShadowScope extends DelegateCallRunner {
   readonly access: unknown
   /** True if the author's method has returned, but an operation that it started is still running. */
   readonly underWay: boolean
@@ -56,7 +56,7 @@ export interface ShadowScope extends DelegateCalls {
    *
    * @param code the class to create an instance of. Default: the class of the given version.
    */
-  instance(facade: Facade, code?: ShadowCode): object
+  instance(facade: Facade, code?: ShadowMethodTable): object
   withTimeLimit<T>(answer: Promise<T>, blamed: ShadowListener['blamed']): Promise<T>
   end(why: string): void
 }
@@ -74,7 +74,7 @@ export interface ShadowScope extends DelegateCalls {
  */
 export async function runShadowMethods(
   scope: ShadowScope,
-  call: ExecutedCall,
+  call: CommandToMirror,
   maker: Facade | undefined
 ): Promise<void> {
   for (const listener of call.facade.shadowedBy) {
@@ -86,7 +86,7 @@ export async function runShadowMethods(
     if (answer === 'opaque') {
       for (const each of next) {
         if (!scope.hasFailed(each.blamed))
-          recordShadowFailure(scope, each, createNoEquivalentFailure(each.blamed, facade, call.method.name))
+          recordShadowFailure(scope, each, createNoEquivalentCallFailure(each.blamed, facade, call.method.name))
       }
       continue
     }
@@ -110,7 +110,7 @@ type ShadowResult = 'opaque' | readonly Equivalent[]
 async function runShadowMethod(
   scope: ShadowScope,
   listener: ShadowListener,
-  call: ExecutedCall
+  call: CommandToMirror
 ): Promise<ShadowResult | undefined> {
   const { facade, blamed } = listener
   const name = `$${call.method.name}`
@@ -150,14 +150,14 @@ class ShadowedCommand {
   readonly args: readonly unknown[]
   readonly result: unknown
   readonly #scope: ShadowScope
-  readonly #call: ExecutedCall
+  readonly #call: CommandToMirror
   #before: ShadowScope | undefined
   #after: ShadowScope | undefined
   #ended = false
 
-  constructor(scope: ShadowScope, call: ExecutedCall) {
-    this.args = copyForIsolation(call.args)
-    this.result = copyForIsolation(call.result)
+  constructor(scope: ShadowScope, call: CommandToMirror) {
+    this.args = createDefensiveCopy(call.args)
+    this.result = createDefensiveCopy(call.result)
     this.#scope = scope
     this.#call = call
   }
@@ -205,7 +205,7 @@ function validateShadowResult(facade: Facade, given: unknown): ShadowResult | Pr
     : (calls as Equivalent[])
 }
 
-type Equivalent = Pick<ExecutedCall, 'method' | 'args' | 'result'>
+type Equivalent = Pick<CommandToMirror, 'method' | 'args' | 'result'>
 type UncheckedCall =
   | { readonly method?: unknown; readonly args?: unknown; readonly result?: unknown }
   | null
@@ -235,7 +235,7 @@ function validateEquivalentCall(facade: Facade, written: UncheckedCall): Equival
  * Deep-copies a value before it is passed to a simulation object that mirrors or intercepts a call, so that the simulation object cannot
  * change the original (P2).
  */
-export function copyForIsolation<T>(value: T): T {
+export function createDefensiveCopy<T>(value: T): T {
   return copy(value) as T
 }
 

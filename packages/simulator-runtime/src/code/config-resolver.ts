@@ -21,7 +21,7 @@ type ConfiguredVersions = Record<'past' | 'future', readonly ConfiguredCode[]> &
  * Returns the validator for the configuration values that the program in a host plan needs. While a rollback is possible, also returns the
  * validator of the old version.
  */
-export function collectProgramConfigs({ className, object, rollback }: HostPlan): ConfiguredVersions {
+export function collectProgramConfigValidators({ className, object, rollback }: HostPlan): ConfiguredVersions {
   const of = ({ version, program }: ObjectPlan): ConfiguredCode | undefined =>
     program && {
       className,

@@ -5,7 +5,7 @@ import {
   type ObjectPlan,
   type SimulationPlan
 } from '@instar/core'
-import { contractOfDeclaredCall, type Contract, type DeclaredCall } from '../contract/contract.js'
+import { getDeclaredContract, type Contract, type DeclaredCall } from '../contract/contract.js'
 import type { ClassDefinition } from '../definition/define-class.js'
 import { createProgramProxyClass, createRequiredConfigValidator } from '../definition/define-program.js'
 import type { UpgradeDefinition } from '../definition/define-upgrade.js'
@@ -13,7 +13,7 @@ import type { SimulationDefinition } from '../definition/simulation.js'
 import type { ReverseDefinition } from '../definition/reverse.js'
 import type { Mapping } from '../definition/twin.js'
 import { deriveExtension } from '../definition/derive/derive.js'
-import type { FacadeCode, FacadeMethod, ShadowMethod, ShadowCode } from './facade.js'
+import type { FacadeCode, FacadeMethod, ShadowMethod, ShadowMethodTable } from './facade.js'
 import { validateWithSchema } from './validate.js'
 
 // These functions extract the parts of a bundle's default export. Each function throws a TypeError if its part is missing.
@@ -65,7 +65,7 @@ export function requireReverseTransform(definition: BundleDefinition): ReverseDe
 
 /** Builds the code that serves calls for the object in a host plan. @throws TypeError if the class does not match the plan or its contract */
 export function buildObjectCode(definition: BundleDefinition, plan: HostPlan): FacadeCode {
-  const code = resolvePlannedClass(definition, plan.object)
+  const code = resolveClassDefinition(definition, plan.object)
   if (code.contract.name !== plan.className) {
     throw new TypeError(
       `the class is called ${plan.className} in the descriptor, but ${code.contract.name} in the code`
@@ -103,7 +103,7 @@ function resolveOnMembersChanged({
   if (valid instanceof Promise) valid.catch(() => undefined)
   return {
     method: name,
-    classNames: [contract, ...calls].map(each => contractOfDeclaredCall(each).name)
+    classNames: [contract, ...calls].map(each => getDeclaredContract(each).name)
   }
 }
 
@@ -111,7 +111,7 @@ function resolveOnMembersChanged({
  * Returns the class that a module defines. For a program, the list of required configuration values comes from the host plan instead of the
  * module. The module can be outdated, because a release that only replaces the program's folder can reuse it.
  */
-export function resolvePlannedClass(definition: BundleDefinition, { program }: ObjectPlan): ClassDefinition {
+export function resolveClassDefinition(definition: BundleDefinition, { program }: ObjectPlan): ClassDefinition {
   return program === undefined
     ? classOf(definition)
     : {
@@ -222,14 +222,14 @@ function matchDeclaredCalls(
     throw new TypeError(
       `its \`calls\` has ${declared.length} entries in the code, but ${planned.length} in the descriptor`
     )
-  return new Map(declared.map((each, i) => [contractOfDeclaredCall(each), planned[i] as CalledContract]))
+  return new Map(declared.map((each, i) => [getDeclaredContract(each), planned[i] as CalledContract]))
 }
 
 /**
  * Collects a class's shadow methods, which mirror the commands of the neighbouring version (§7). Each of those commands needs one: for
  * example, `$post` mirrors the command `post`.
  */
-function collectShadowMethods(code: SimulationDefinition, delegate: Contract): ShadowCode {
+function collectShadowMethods(code: SimulationDefinition, delegate: Contract): ShadowMethodTable {
   const prototype = code.implementation.prototype as Record<string, unknown>
   const shadows = new Map<string, ShadowMethod>()
   for (const [name, { kind }] of Object.entries(delegate.methods)) {
@@ -238,7 +238,7 @@ function collectShadowMethods(code: SimulationDefinition, delegate: Contract): S
     if (typeof shadow !== 'function') throw new TypeError(`its class lacks the shadow $${name}`)
     shadows.set(name, shadow as ShadowMethod)
   }
-  return { implementation: code.implementation as unknown as ShadowCode['implementation'], shadows }
+  return { implementation: code.implementation as unknown as ShadowMethodTable['implementation'], shadows }
 }
 
 /** Checks that a simulation object's delegate (the code to which it forwards calls) has all the methods that the simulation object expects. */

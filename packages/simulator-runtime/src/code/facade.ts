@@ -35,12 +35,12 @@ export interface FacadeCode {
    * The shadow methods, which mirror each command of the delegate in this simulation object's state. The delegate is the neighbouring
    * version that is closer to the running object.
    */
-  readonly delegateShadows: ShadowCode | undefined
+  readonly delegateShadows: ShadowMethodTable | undefined
   /**
    * The shadow methods that mirror each command of this version in the state of its delegate (§8). The delegate is the neighbouring version
    * that is closer to the running object. Only twin upgrades have these methods.
    */
-  readonly reverseShadows: ShadowCode | undefined
+  readonly reverseShadows: ShadowMethodTable | undefined
   /**
    * The author's `instead` class, which handles calls in front of the running object. Only a simulation object of the model `interceptor`
    * has this field.
@@ -81,12 +81,12 @@ export interface FacadeMethod {
 export type ShadowMethod = (this: object, call: object) => unknown
 
 /** A class with shadows: methods that mirror the commands of another version. Shadows are looked up by command name. */
-export interface ShadowCode {
+export interface ShadowMethodTable {
   readonly implementation: new (ctx: object) => object
   readonly shadows: ReadonlyMap<string, ShadowMethod>
 }
 
-export interface DelegateCalls {
+export interface DelegateCallRunner {
   /**
    * Runs a call from the code of one version to that of a neighbouring version.
    *
@@ -109,12 +109,12 @@ export interface Facade extends FacadeCode {
    * Creates `ctx.delegate`, through which a simulation object calls the next version. Absent for the object itself and for the simulation
    * objects of twin upgrades, because they make no such calls.
    */
-  readonly delegateFor: ((request: DelegateCalls) => object) | undefined
+  readonly delegateFor: ((request: DelegateCallRunner) => object) | undefined
   /**
    * Creates a read-only view of this version. Another version's shadow methods (such as `$post`, which mirrors the command `post`) query
    * this version through the view.
    */
-  readonly viewFor: (request: DelegateCalls) => object
+  readonly viewFor: (request: DelegateCallRunner) => object
   readonly prefix: ByteKey
   /** The key prefix of this version's state, plus the key prefixes of all simulation objects that forward their calls through this version. */
   readonly ownAndOuterPrefixes: readonly ByteKey[]
@@ -123,7 +123,7 @@ export interface Facade extends FacadeCode {
 }
 
 /** The shadow methods of one version. They update that version's own state after each command of a neighbouring version. */
-export interface ShadowListener extends ShadowCode {
+export interface ShadowListener extends ShadowMethodTable {
   readonly facade: Facade
   /**
    * The simulation object that the host stops using if the shadow method fails. Usually this is `facade`, whose state the method updates.
@@ -171,10 +171,10 @@ export function formatFacadeName(facade: FacadeCode): string {
   return facade.role === 'object' ? name : `the ${facade.role} simulation object of ${name}`
 }
 
-type Stub = new (request: DelegateCalls, maker: Facade | undefined) => object
+type Stub = new (request: DelegateCallRunner, maker: Facade | undefined) => object
 const stubs = new WeakMap<Facade, Stub>()
 
-function createDelegateStub(facade: Facade, maker: Facade | undefined, request: DelegateCalls): object {
+function createDelegateStub(facade: Facade, maker: Facade | undefined, request: DelegateCallRunner): object {
   let stub = stubs.get(facade)
   if (stub === undefined) {
     stub = createStubClass(facade)
@@ -185,10 +185,10 @@ function createDelegateStub(facade: Facade, maker: Facade | undefined, request: 
 
 function createStubClass(facade: Facade): Stub {
   class Delegate {
-    readonly #request: DelegateCalls
+    readonly #request: DelegateCallRunner
     readonly #maker: Facade | undefined
 
-    constructor(request: DelegateCalls, maker: Facade | undefined) {
+    constructor(request: DelegateCallRunner, maker: Facade | undefined) {
       this.#request = request
       this.#maker = maker
     }

@@ -21,10 +21,10 @@ import {
   requireReverseTransform,
   requireTwinMapping,
   requireUpgradeDefinition,
-  resolvePlannedClass,
+  resolveClassDefinition,
   toBundleDefinition
 } from './facade-code.js'
-import { findMachineFault } from '../state/database.js'
+import { findDiskOrSystemError } from '../state/database.js'
 
 /** The validated code for all versions that a host serves, and for the upgrade steps that the host runs at startup. */
 export interface LoadedCode {
@@ -103,7 +103,7 @@ export async function loadHostPlanCode(plan: HostPlan, load: (ref: CodeRef) => P
   if (plan.rollback?.by === 'exact' && plan.rollback.isRepaired !== true) {
     const before = plan.rollback.object
     const { contract, config, readEntry } = await read(before, `${plan.className} version ${before.version}`, each =>
-      resolvePlannedClass(each, before)
+      resolveClassDefinition(each, before)
     )
     if (before.revision === plan.object.revision || plan.rollback.isExtended === true) readByOld = readEntry
     old = { className: contract.name, version: before.version, config }
@@ -157,7 +157,7 @@ function createDefinitionLoader(load: (ref: CodeRef) => Promise<unknown>) {
     try {
       return take(toBundleDefinition(await load(ref)))
     } catch (error) {
-      const fault = findMachineFault(error)
+      const fault = findDiskOrSystemError(error)
       const from = `from ${ref.entry} of bundle ${ref.bundle.slice(0, 12)}`
       const options = { detail: { bundle: ref.bundle, entry: ref.entry }, cause: error }
       throw fault === undefined

@@ -2,7 +2,7 @@ import { CallError, type FailedCall, messageOf, omitUndefined, type StateMeta } 
 import type { SimulationObjectFailure } from '../host-types.js'
 import type { LoadedCode } from './load-code.js'
 import { putMetaRecord } from '../state/meta.js'
-import { markUniqueWrites } from '../state/set-aside.js'
+import { markStatesWithUniqueWrites } from '../state/set-aside.js'
 import { WriteLayer } from '../state/write-layer.js'
 import type { StateStore } from '../state/store.js'
 import { buildFacadeChain, listSimulationAndDependents, type FacadeChain } from './chain.js'
@@ -22,10 +22,10 @@ export interface ServedVersionRegistryInit {
   readonly onChange: () => void
 }
 
-export type ServedCodeAndMeta = Pick<ServedVersionRegistryInit, 'code' | 'className' | 'meta' | 'onTrial'>
+export type ServedVersionsConfig = Pick<ServedVersionRegistryInit, 'code' | 'className' | 'meta' | 'onTrial'>
 
 /** The versions that remain after some simulation objects have failed. */
-export interface RemainingVersions {
+export interface VersionsAfterFailures {
   readonly meta: StateMeta
   readonly chain: FacadeChain
 }
@@ -37,7 +37,7 @@ export interface RemainingVersions {
  */
 export class ServedVersionRegistry {
   readonly #init: ServedVersionRegistryInit
-  #served: ServedCodeAndMeta
+  #served: ServedVersionsConfig
   #meta: StateMeta
   #chain: FacadeChain
 
@@ -67,7 +67,7 @@ export class ServedVersionRegistry {
   }
 
   /** Changes which versions are served. Call this while no command runs, after `meta` has been stored. */
-  serve(served: ServedCodeAndMeta): void {
+  serve(served: ServedVersionsConfig): void {
     this.#served = served
     this.#meta = served.meta
     this.#chain = buildFacadeChain(served.code, served.meta)
@@ -90,7 +90,7 @@ export class ServedVersionRegistry {
     if (revision <= this.#meta.revision) return
     for (const [each, space] of Object.entries(this.#meta.spaces.future)) {
       if (Number(each) > revision || this.#meta.unique?.[space] !== undefined) continue
-      this.#meta = markUniqueWrites(this.#meta, [space], Number(each))
+      this.#meta = markStatesWithUniqueWrites(this.#meta, [space], Number(each))
       putMetaRecord(layer, { className: this.className, meta: this.#meta })
     }
   }
@@ -126,7 +126,7 @@ export class ServedVersionRegistry {
     return new CallError('Upgrading', { message, retryAfterMs: 1000, ...omitUndefined({ reason }) })
   }
 
-  computeRemaining(failures: readonly SimulationFailure[]): RemainingVersions {
+  computeRemaining(failures: readonly SimulationFailure[]): VersionsAfterFailures {
     const withdrawn = { past: { ...this.#meta.withdrawn?.past }, future: { ...this.#meta.withdrawn?.future } }
     const spaces = { past: { ...this.#meta.spaces.past }, future: { ...this.#meta.spaces.future } }
     for (const { facade, cause } of failures) {
@@ -146,7 +146,7 @@ export class ServedVersionRegistry {
   }
 
   /** Stops serving the versions that have failed, and adds the updated `meta` record to the write batch `layer`. */
-  adopt(remaining: RemainingVersions, layer: WriteLayer): void {
+  adopt(remaining: VersionsAfterFailures, layer: WriteLayer): void {
     const before = this.#chain
     this.#meta = remaining.meta
     this.#chain = remaining.chain
@@ -224,7 +224,7 @@ export function createSimulationFailure(
  * Returns the failure record for a simulation object that cannot mirror a command. The cause is that the neighbouring version `by` could
  * not describe the command as an equivalent call of its own contract.
  */
-export function createNoEquivalentFailure(facade: Facade, by: Facade, method: string): SimulationFailure {
+export function createNoEquivalentCallFailure(facade: Facade, by: Facade, method: string): SimulationFailure {
   const cause = `${formatFacadeName(facade)} cannot follow ${method}: ${formatFacadeName(by)} has no equivalent call for it`
   return { facade, cause, lacksEquivalent: true, needsRerun: false }
 }

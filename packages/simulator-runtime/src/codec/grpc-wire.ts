@@ -18,7 +18,7 @@ const statuses = Object.keys(httpStatusByGrpcStatus) as GrpcStatus[]
 const unitsMs: Readonly<Record<string, number>> = { H: 3_600_000, M: 60_000, S: 1000, m: 1, u: 1e-3, n: 1e-6 }
 
 /** Returns the status that the trailers of a call report. Returns `UNKNOWN` if the status is missing or not recognised. */
-export function grpcStatusOf({ 'grpc-status': number }: IncomingHttpHeaders): GrpcStatus {
+export function extractGrpcStatus({ 'grpc-status': number }: IncomingHttpHeaders): GrpcStatus {
   return (typeof number === 'string' && /^\d+$/.test(number) ? statuses[Number(number)] : undefined) ?? 'UNKNOWN'
 }
 

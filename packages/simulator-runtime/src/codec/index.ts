@@ -1,7 +1,7 @@
 // The functions and types that both ends of a call use.
 export {
   callWithCodec,
-  committedMethodName,
+  commitCheckMethodName,
   encodeCallArguments,
   isBuiltInMethod,
   openSession,
@@ -27,9 +27,9 @@ export {
 } from '../contract/route-url.js'
 export { httpStatusByGrpcStatus, toGrpcTrailers, type GrpcStatus } from '../contract/grpc.js'
 export {
+  extractGrpcStatus,
   grpcHealthPath,
   grpcPrefixBytes,
-  grpcStatusOf,
   grpcTrailerPrefix,
   loadHttp2Module,
   parseGrpcTimeout,

@@ -55,7 +55,7 @@ export interface Contract<
 export type DeclaredCall = Contract | { readonly contract: Contract; readonly version: number }
 
 /** Returns the contract of an entry of `calls`. */
-export function contractOfDeclaredCall(call: DeclaredCall): Contract {
+export function getDeclaredContract(call: DeclaredCall): Contract {
   return 'contract' in call ? call.contract : call
 }
 

@@ -13,7 +13,7 @@ import type { StoredMetaRecord } from '../state/meta.js'
 import {
   collectReferencedKeySpaces,
   deleteUnusedKeySpaces,
-  toBuildNotesPrefix,
+  toBuildBookkeepingPrefix,
   toKeySpacePrefix,
   toSetAsideKeySpace
 } from '../state/key-spaces.js'
@@ -22,14 +22,14 @@ import { maybeDowngradePendingCalls } from './pending-calls.js'
 import {
   addInitialStates,
   createInitialMetaRecord,
-  finaliseMetaRecord,
+  prepareMetaRecordForServing,
   readValidatedMetaRecord,
   writeMetaRecord,
-  type MetaRecordContext
+  type HostDatabaseContext
 } from './meta-record.js'
-import { createEntryByEntryTransform, createKeySpaceView, runTransform, type TransformWork } from './transform.js'
+import { createEntryByEntryTransform, createKeySpaceView, runTransform, type StateTransformTask } from './transform.js'
 
-export interface ApplyHostPlanInit extends MetaRecordContext, Pick<HostRuntimeInit, 'onProgress'> {
+export interface ApplyHostPlanInit extends HostDatabaseContext, Pick<HostRuntimeInit, 'onProgress'> {
   readonly code: LoadedCode
   /** Called after each change of the state's version, so that a rehearsal can check the result. The next change waits for this callback. */
   readonly onChanged?: (change: StateVersionChange) => Promise<void>
@@ -68,7 +68,7 @@ export async function applyHostPlanToState(init: ApplyHostPlanInit): Promise<Sta
       throw init.plan.rollBack === undefined ? addFailedStepToError(to, error) : error
     }
   }
-  return (await finaliseMetaRecord(init, init.code)).meta
+  return (await prepareMetaRecordForServing(init, init.code)).meta
 }
 
 async function createFirstState(init: ApplyHostPlanInit): Promise<StoredMetaRecord> {
@@ -131,13 +131,13 @@ async function createUpgradeWork(
   stepCode: UpgradeStepCode,
   spaces: StateMeta['spaces'],
   made: NewKeySpaces
-): Promise<TransformWork> {
+): Promise<StateTransformTask> {
   const { map, entries, transform } = stepCode
   if (map !== undefined) {
     const prefixes = {
       old: toKeySpacePrefix(spaces.object),
       new: toKeySpacePrefix(made.object),
-      notes: toBuildNotesPrefix(made.object)
+      notes: toBuildBookkeepingPrefix(made.object)
     }
     return createEntryByEntryTransform(
       createTwinStateMapping(map, prefixes, await buildInitialState(db, stepCode.initialize, prefixes.new))
@@ -161,7 +161,7 @@ async function createReverseWork(
   { db, code }: ApplyHostPlanInit,
   { from, to }: StateVersionChange,
   made: NewKeySpaces
-): Promise<TransformWork> {
+): Promise<StateTransformTask> {
   const reverse = code.reverse.get(from.current)
   invariant(reverse !== undefined, 'a host has loaded the code of each reverse transform')
   const past = (from.revision === to.revision ? undefined : from.spaces.past[to.revision]) ?? made.past
@@ -179,7 +179,7 @@ async function createReverseWork(
     past: toKeySpacePrefix(past),
     old,
     aside: toKeySpacePrefix(toSetAsideKeySpace(made.object)),
-    notes: toBuildNotesPrefix(made.object)
+    notes: toBuildBookkeepingPrefix(made.object)
   }
   return createEntryByEntryTransform(
     createRollbackStateMapping(reverse.entries, prefixes, await buildInitialState(db, reverse.initialize, old))

@@ -7,15 +7,15 @@ import {
   InstarError,
   omitUndefined,
   type ReverseStep,
+  type StateKeyPrefixes,
   type StateMeta,
-  type StateSpaces,
   type UpgradeStep
 } from '@instar/core'
 import type { BinaryLevelDatabase } from '@instar/disk/level'
 import type { LoadedCode } from '../code/load-code.js'
 import { markResponsesAsRolledBack } from '../sessions/session-records.js'
 import type { StoredMetaRecord } from '../state/meta.js'
-import { markUniqueWrites, unmarkUniqueWrites } from '../state/set-aside.js'
+import { clearUniqueWritesMark, markStatesWithUniqueWrites } from '../state/set-aside.js'
 import {
   createKeySpaceNamer,
   listKeySpaces,
@@ -24,17 +24,17 @@ import {
   toUndoKeySpace
 } from '../state/key-spaces.js'
 import {
-  dropStaleFutureStates,
+  dropStaleFutureSimulationStates,
   pickStateVersionFields,
   retainOldObjectState,
-  useRetainedStateForRollback
+  selectRetainedStateAsRollbackTarget
 } from './retained-states.js'
-import { writeMetaRecord, type MetaRecordContext } from './meta-record.js'
-import { applyExactRollbackToMeta, applyTwinUpgradeToMeta, rollBackExtensionsInMeta } from './in-place-switch.js'
+import { writeMetaRecord, type HostDatabaseContext } from './meta-record.js'
+import { applyExtensionRollbackToMeta, applyLosslessRollbackToMeta, applyTwinUpgradeToMeta } from './in-place-switch.js'
 import { WriteLayer } from '../state/write-layer.js'
 import { iterateEntryChunks, iterateStoredEntries } from '../state/merged-entries.js'
 import { toPrefixKeyRange } from '../state/view.js'
-import { resetHistoryIdsInBatch } from '../watch/history-ids.js'
+import { deleteSubscriptionHistoryIds } from '../watch/history-ids.js'
 import { TransformTargetAccess } from '../build/transform-access.js'
 
 /** The names of the key spaces that an upgrade fills: one for the new object, and one for the simulation object of the old version. */
@@ -60,12 +60,12 @@ export interface StateVersionChange {
  * @throws InstarError HostFailed if the plan has no path from the state's version
  */
 export function* planStateVersionChanges(
-  init: MetaRecordContext,
+  init: HostDatabaseContext,
   stored: StoredMetaRecord,
   reverse?: LoadedCode['reverse']
 ): Generator<StateVersionChange> {
   const { plan } = init
-  const meta = dropStaleFutureStates(stored.meta, plan)
+  const meta = dropStaleFutureSimulationStates(stored.meta, plan)
   if (meta.current === plan.object.version) return
   if (plan.rollBack === undefined) yield* planUpgrades(init, { ...stored, meta })
   else if (plan.rollBack === 'transform') yield* planReverseTransforms(init, meta, reverse)
@@ -77,7 +77,7 @@ export function* planStateVersionChanges(
  * version. Earlier steps only store a checkpoint, so the old version can keep running if the upgrade is abandoned (§14).
  */
 function* planUpgrades(
-  init: MetaRecordContext,
+  init: HostDatabaseContext,
   { className, meta: { walked, ...start } }: StoredMetaRecord
 ): Generator<StateVersionChange> {
   const { plan, nowMs } = init
@@ -119,7 +119,7 @@ function canResumeUpgrade(
 }
 
 function planUpgradeStep(
-  init: MetaRecordContext,
+  init: HostDatabaseContext,
   step: UpgradeStep,
   from: StateMeta
 ): Pick<StateVersionChange, 'to' | 'made'> {
@@ -151,7 +151,7 @@ function planUpgradeStep(
     revision: toRevision,
     ...omitUndefined({ steps: step.record })
   }
-  const to = { ...unmarkUniqueWrites(meta, used), ...version, generation, spaces }
+  const to = { ...clearUniqueWritesMark(meta, used), ...version, generation, spaces }
   return { to, made: isNew && !isPrepared ? made : undefined }
 }
 
@@ -160,7 +160,7 @@ function planUpgradeStep(
  * multi-version upgrade, this is the state from before the first step.
  */
 async function addRollbackCopy(
-  init: MetaRecordContext,
+  init: HostDatabaseContext,
   from: StateMeta,
   { before: _old, ...to }: StateMeta
 ): Promise<StateMeta> {
@@ -172,7 +172,7 @@ async function addRollbackCopy(
 
 /** Yields one change for each reverse transform of a rollback. Each builds the state of the previous version (§8). */
 function* planReverseTransforms(
-  init: MetaRecordContext,
+  init: HostDatabaseContext,
   start: StateMeta,
   code: LoadedCode['reverse'] | undefined
 ): Generator<StateVersionChange> {
@@ -189,9 +189,9 @@ function* planReverseTransforms(
     const back = { ...from, current: step.to, chainId: step.chainId, revision: step.toRevision, generation, spaces }
     const setsAside = code?.get(step.from)?.entries?.setsAside === true
     const lost = left.map(space => (setsAside && space === from.spaces.object ? toSetAsideKeySpace(object) : space))
-    const to = markUniqueWrites(back, lost, step.from)
+    const to = markStatesWithUniqueWrites(back, lost, step.from)
     const record = (): Promise<StoredMetaRecord> =>
-      writeMetaRecord(init, { className: plan.className, meta: to }, resetHistoryIdsInBatch())
+      writeMetaRecord(init, { className: plan.className, meta: to }, deleteSubscriptionHistoryIds())
     yield { from, to, step, made: { object, past: `${object}.none` }, record }
     now = to
   }
@@ -202,10 +202,10 @@ function* planReverseTransforms(
  * Plans a rollback that runs no transform. The old version either reuses the current state, or returns to the copy of the state from before
  * the upgrade.
  */
-function planRollbackToExistingState(init: MetaRecordContext, from: StateMeta): StateVersionChange {
+function planRollbackToExistingState(init: HostDatabaseContext, from: StateMeta): StateVersionChange {
   const { className, object, rollBack, undoneExtensions } = init.plan
-  const { before, ...meta } = rollBack === 'copy' ? useRetainedStateForRollback(from, object) : from
-  const undo = undoneExtensions === undefined ? applyExactRollbackToMeta : rollBackExtensionsInMeta
+  const { before, ...meta } = rollBack === 'copy' ? selectRetainedStateAsRollbackTarget(from, object) : from
+  const undo = undoneExtensions === undefined ? applyLosslessRollbackToMeta : applyExtensionRollbackToMeta
   const exact = rollBack === 'exact' ? undo(meta, object) : undefined
   if (exact !== undefined)
     return { from, to: exact, record: more => writeMetaRecord(init, { className, meta: { ...exact, ...more } }) }
@@ -216,7 +216,7 @@ function planRollbackToExistingState(init: MetaRecordContext, from: StateMeta): 
       { detail: { current: meta.current } }
     )
   const { steps: _undone, ...shared } = meta
-  const to = markUniqueWrites(
+  const to = markStatesWithUniqueWrites(
     { ...shared, ...before, generation: meta.generation + 1 },
     listKeySpaces(meta.spaces),
     meta.current
@@ -224,7 +224,7 @@ function planRollbackToExistingState(init: MetaRecordContext, from: StateMeta): 
   const record = async (): Promise<StoredMetaRecord> => {
     const undone = await markResponsesAsRolledBack(init.db, before.current)
     undone.merge(await buildPendingWorkUndo(init.db, meta))
-    return writeMetaRecord(init, { className, meta: to }, resetHistoryIdsInBatch(undone))
+    return writeMetaRecord(init, { className, meta: to }, deleteSubscriptionHistoryIds(undone))
   }
   return { from, to, record }
 }
@@ -254,9 +254,9 @@ async function buildPendingWorkUndo(db: BinaryLevelDatabase, meta: StateMeta): P
  * the states of simulation objects, and to any state that the upgrade does not convert.
  */
 async function copyStatesForRollback(
-  init: MetaRecordContext,
+  init: HostDatabaseContext,
   meta: StateMeta,
-  before: StateSpaces
+  before: StateKeyPrefixes
 ): Promise<StateMeta> {
   const kept = new Set(listKeySpaces(before))
   const name = createKeySpaceNamer(meta.generation, init.random)
@@ -266,7 +266,7 @@ async function copyStatesForRollback(
     const copy = name(role, revision)
     await copySpace(init, space, copy)
     const writer = meta.unique?.[space]
-    if (writer !== undefined) marked = markUniqueWrites(unmarkUniqueWrites(marked, space), [copy], writer)
+    if (writer !== undefined) marked = markStatesWithUniqueWrites(clearUniqueWritesMark(marked, space), [copy], writer)
     return copy
   }
   const side = async (role: 'past' | 'future'): Promise<Record<string, string>> => {
@@ -280,7 +280,7 @@ async function copyStatesForRollback(
   return { ...marked, spaces }
 }
 
-async function copySpace({ db, signal }: MetaRecordContext, from: string, to: string): Promise<void> {
+async function copySpace({ db, signal }: HostDatabaseContext, from: string, to: string): Promise<void> {
   const prefix = toKeySpacePrefix(from)
   const built = new TransformTargetAccess(db, () => signal.throwIfAborted())
   for await (const part of iterateEntryChunks(iterateStoredEntries(db, toPrefixKeyRange(prefix))))

@@ -1,6 +1,6 @@
 import type { HostPlan, StateMeta, ObjectPlan, UpgradeStep } from '@instar/core'
 import { retainOldState } from './retained-states.js'
-import { markUniqueWrites, unmarkUniqueWrites } from '../state/set-aside.js'
+import { clearUniqueWritesMark, markStatesWithUniqueWrites } from '../state/set-aside.js'
 
 /**
  * Returns the new `meta` record if a running host can switch to the plan, or `undefined` if a new process is needed. A running host can
@@ -36,7 +36,7 @@ function moveMetaToPlannedVersion(
   if (undoneExtensions !== undefined) return undefined
   if (rollBack !== undefined)
     return rollBack === 'exact' && object.revision !== meta.revision
-      ? applyExactRollbackToMeta(meta, object)
+      ? applyLosslessRollbackToMeta(meta, object)
       : undefined
   let moved: StateMeta | undefined = meta
   for (const step of steps) {
@@ -61,7 +61,7 @@ export function applyTwinUpgradeToMeta(meta: StateMeta, step: UpgradeStep): Stat
   const { [String(step.toRevision)]: built, ...future } = meta.spaces.future
   if (built === undefined || meta.revision !== step.fromRevision) return undefined
   return {
-    ...unmarkUniqueWrites(meta, built),
+    ...clearUniqueWritesMark(meta, built),
     current: step.to,
     chainId: step.chainId,
     revision: step.toRevision,
@@ -76,7 +76,7 @@ export function applyTwinUpgradeToMeta(meta: StateMeta, step: UpgradeStep): Stat
  * After a twin upgrade, the old version's past simulation object becomes the object again. The past simulation objects of any versions
  * between the old and the new one become future simulation objects.
  */
-export function applyExactRollbackToMeta(meta: StateMeta, object: ObjectPlan): StateMeta | undefined {
+export function applyLosslessRollbackToMeta(meta: StateMeta, object: ObjectPlan): StateMeta | undefined {
   const { version: current, chainId, revision } = object
   if (revision === meta.revision) return { ...meta, current, chainId, generation: meta.generation + 1 }
   const { [String(revision)]: kept, ...others } = meta.spaces.past
@@ -86,7 +86,7 @@ export function applyExactRollbackToMeta(meta: StateMeta, object: ObjectPlan): S
   if (kept === undefined || revision > meta.revision) return undefined
   const { [String(revision)]: _isTheObject, ...outgrown } = meta.outgrown ?? {}
   return {
-    ...markUniqueWrites(meta, [meta.spaces.object, ...Object.values(between)], meta.current),
+    ...markStatesWithUniqueWrites(meta, [meta.spaces.object, ...Object.values(between)], meta.current),
     outgrown,
     current,
     chainId,
@@ -104,8 +104,8 @@ export function applyExactRollbackToMeta(meta: StateMeta, object: ObjectPlan): S
  * Returns the `meta` record after a lossless rollback of extensions (upgrades that only add to a contract). The old class reuses the
  * current state, as after the rollback of a patch.
  */
-export function rollBackExtensionsInMeta(meta: StateMeta, object: ObjectPlan): StateMeta | undefined {
+export function applyExtensionRollbackToMeta(meta: StateMeta, object: ObjectPlan): StateMeta | undefined {
   const { revision } = object
   const past = Object.fromEntries(Object.entries(meta.spaces.past).filter(([each]) => Number(each) < revision))
-  return applyExactRollbackToMeta({ ...meta, revision, spaces: { ...meta.spaces, past } }, object)
+  return applyLosslessRollbackToMeta({ ...meta, revision, spaces: { ...meta.spaces, past } }, object)
 }

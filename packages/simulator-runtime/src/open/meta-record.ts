@@ -1,7 +1,7 @@
 // The `meta` record in the database says which version a state has, and which key spaces hold its data (§10). Classes and programs use the
 // same record.
 
-import { InstarError, invariant, omitUndefined, type StateMeta, type StateSpaces } from '@instar/core'
+import { InstarError, invariant, omitUndefined, type StateKeyPrefixes, type StateMeta } from '@instar/core'
 import type { FacadeCode } from '../code/facade.js'
 import type { LoadedCode } from '../code/load-code.js'
 import type { HostRuntimeInit } from '../host-types.js'
@@ -12,15 +12,16 @@ import { putMetaRecord, readMetaRecord, type StoredMetaRecord, writeStateMarkerF
 import { createKeySpaceNamer, toKeySpacePrefix } from '../state/key-spaces.js'
 import { writeBatchSynced } from '../state/store.js'
 import {
-  dropStaleFutureStates,
-  findPastStatesForRollback,
-  mapFutureBundlesByRevision,
+  dropStaleFutureSimulationStates,
+  findSimulationStatesNeededAfterRollback,
+  indexFutureSimulationBundles,
   retainOldState,
   retainTwinStates
 } from './retained-states.js'
 
 /** An open state database, and the host plan that says which versions it must serve. */
-export interface MetaRecordContext extends DatabaseWithDirectory, Pick<HostRuntimeInit, 'network' | 'plan' | 'random'> {
+export interface HostDatabaseContext
+  extends DatabaseWithDirectory, Pick<HostRuntimeInit, 'network' | 'plan' | 'random'> {
   readonly signal: AbortSignal
   readonly nowMs: number
 }
@@ -36,7 +37,7 @@ export async function readValidatedMetaRecord({
   db,
   directory,
   network
-}: MetaRecordContext): Promise<StoredMetaRecord | undefined> {
+}: HostDatabaseContext): Promise<StoredMetaRecord | undefined> {
   const stored = await readMetaRecord(db, directory)
   if (stored === undefined) return undefined
   if (stored.meta.network !== network)
@@ -51,7 +52,7 @@ export async function readValidatedMetaRecord({
 
 /** Stores the `meta` record together with the writes in `layer`, in one synced batch. */
 export async function writeMetaRecord(
-  init: MetaRecordContext,
+  init: HostDatabaseContext,
   stored: StoredMetaRecord,
   layer = new WriteLayer()
 ): Promise<StoredMetaRecord> {
@@ -66,7 +67,7 @@ export async function writeMetaRecord(
  * @param space the key space of the object's state, if that state already exists
  */
 export function createInitialMetaRecord(
-  { plan, network, random }: MetaRecordContext,
+  { plan, network, random }: HostDatabaseContext,
   space?: string
 ): StoredMetaRecord {
   const { version: current, chainId, revision, record: steps, program } = plan.object
@@ -89,14 +90,14 @@ export function keepOnlyCurrentState(meta: StateMeta): StateMeta {
  * missing states of these simulation objects.
  * @throws InstarError StateDamaged or HostFailed if the record does not match the plan
  */
-export async function finaliseMetaRecord(
-  init: MetaRecordContext,
+export async function prepareMetaRecordForServing(
+  init: HostDatabaseContext,
   simulations: SimulationObjectsCode | undefined
 ): Promise<StoredMetaRecord> {
   const found = await readValidatedMetaRecord(init)
   invariant(found !== undefined, 'only a record that exists is settled')
   // Drop the partial results of an unfinished upgrade, because they become stale as soon as the host serves a call.
-  const { prepared, walked, ...meta } = dropStaleFutureStates(found.meta, init.plan)
+  const { prepared, walked, ...meta } = dropStaleFutureSimulationStates(found.meta, init.plan)
   const stored = { ...found, meta }
   assertRecordMatchesPlan(init, stored)
   if ((prepared ?? walked) !== undefined) await writeMetaRecord(init, stored)
@@ -110,7 +111,7 @@ export async function finaliseMetaRecord(
  * A failed simulation object stays out of service until a plan omits it (§7).
  */
 async function reconcileSimulationStates(
-  init: MetaRecordContext,
+  init: HostDatabaseContext,
   code: SimulationObjectsCode,
   stored: StoredMetaRecord
 ): Promise<StoredMetaRecord> {
@@ -129,7 +130,7 @@ async function reconcileSimulationStates(
   const isNew = (spaces: Readonly<Record<string, string>>) => (each: FacadeCode) => spaces[each.revision] === undefined
   const newPast = past.filter(isNew(meta.spaces.past))
   const newFuture = future.filter(isNew(meta.spaces.future))
-  const dormant = findPastStatesForRollback(stored.meta, plan)
+  const dormant = findSimulationStatesNeededAfterRollback(stored.meta, plan)
   const statesBefore = Object.keys(meta.spaces.past).length + Object.keys(meta.spaces.future).length
   const statesAfter = past.length + future.length + Object.keys(dormant).length
   const gone = statesBefore + newPast.length + newFuture.length - statesAfter
@@ -142,7 +143,7 @@ async function reconcileSimulationStates(
   const name = createKeySpaceNamer(generation, init.random)
   const pick = (codes: readonly FacadeCode[], old: Readonly<Record<string, string>>): Record<string, string> =>
     Object.fromEntries(codes.map(each => [each.revision, old[each.revision] ?? name(each.role, each.revision)]))
-  const spaces: StateSpaces = {
+  const spaces: StateKeyPrefixes = {
     object: meta.spaces.object,
     past: { ...dormant, ...pick(past, meta.spaces.past) },
     future: pick(future, meta.spaces.future)
@@ -155,7 +156,7 @@ async function reconcileSimulationStates(
     ...(dropBefore ? retainOldState(left, before, init.nowMs) : left),
     spaces,
     ...omitUndefined({
-      futureBundles: mapFutureBundlesByRevision(plan),
+      futureBundles: indexFutureSimulationBundles(plan),
       withdrawn: countWithdrawn(stillWithdrawn) === 0 ? undefined : stillWithdrawn,
       before: before === undefined || dropBefore ? undefined : before
     })
@@ -178,7 +179,7 @@ function countWithdrawn(withdrawn: StateMeta['withdrawn']): number {
 
 /** Runs the `initialize` function of each given object or simulation object, and adds its writes to `layer`. */
 export async function addInitialStates(
-  init: MetaRecordContext,
+  init: HostDatabaseContext,
   codes: readonly FacadeCode[],
   spaces: Readonly<Record<string, string>>,
   layer: WriteLayer
@@ -187,7 +188,10 @@ export async function addInitialStates(
     layer.merge(await buildInitialState(init.db, initialize, toKeySpacePrefix(spaces[revision] ?? '')))
 }
 
-function assertRecordMatchesPlan({ plan, directory }: MetaRecordContext, { className, meta }: StoredMetaRecord): void {
+function assertRecordMatchesPlan(
+  { plan, directory }: HostDatabaseContext,
+  { className, meta }: StoredMetaRecord
+): void {
   if (className !== plan.className) {
     throw new InstarError(
       'StateDamaged',

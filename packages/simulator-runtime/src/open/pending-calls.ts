@@ -6,14 +6,14 @@ import type { FacadeCode } from '../code/facade.js'
 import type { LoadedCode } from '../code/load-code.js'
 import { decodeValue, encodeValue } from '../codec/codec.js'
 import { collectArgumentValidators, type CallDowngrader } from '../definition/derive/methods.js'
-import { findLostItemPath } from '../definition/derive/values.js'
+import { findPathOfLostArrayItem } from '../definition/derive/values.js'
 import { decodeOutboxCall, encodeOutboxCall, type OutboxCall, outboxKeyRange } from '../outbox/outbox-call.js'
 import { WriteLayer } from '../state/write-layer.js'
 import { iterateEntryChunks, iterateStoredEntries } from '../state/merged-entries.js'
 import { StateStore, writeBatchSynced } from '../state/store.js'
 import { TimerTable } from '../timers/timer-table.js'
 import type { StateVersionChange } from './changes.js'
-import type { MetaRecordContext } from './meta-record.js'
+import type { HostDatabaseContext } from './meta-record.js'
 
 type PendingCall = Pick<OutboxCall, 'method' | 'args'>
 
@@ -22,7 +22,7 @@ type PendingCall = Pick<OutboxCall, 'method' | 'args'>
  * upgrade that only adds to the contract). Does nothing after other version changes. It is idempotent.
  */
 export async function maybeDowngradePendingCalls(
-  { db, plan }: MetaRecordContext,
+  { db, plan }: HostDatabaseContext,
   code: LoadedCode,
   { from }: StateVersionChange
 ): Promise<void> {
@@ -62,7 +62,7 @@ function createExtensionConverter({ contract }: FacadeCode): CallDowngrader {
     const result = await inputs.get(method)?.validate(structuredClone(args))
     if (result === undefined || result.issues !== undefined) return undefined
     // Many validators drop an unknown field without an error, so also check that validation has lost nothing.
-    return findLostItemPath(args, result.value as unknown[]) === undefined ? { method, args } : undefined
+    return findPathOfLostArrayItem(args, result.value as unknown[]) === undefined ? { method, args } : undefined
   }
 }
 

@@ -5,8 +5,8 @@ import { writeBatchSynced } from '../state/store.js'
 import { openStateDatabase } from '../state/database.js'
 import { pickStateVersionFields, retainOldState } from './retained-states.js'
 import { putMetaRecord, readMetaRecord } from '../state/meta.js'
-import { markUniqueWrites, unmarkUniqueWrites } from '../state/set-aside.js'
-import { resetHistoryIdsInBatch } from '../watch/history-ids.js'
+import { clearUniqueWritesMark, markStatesWithUniqueWrites } from '../state/set-aside.js'
+import { deleteSubscriptionHistoryIds } from '../watch/history-ids.js'
 
 /** The input of {@link restoreRetainedState}. */
 export interface RestoreRetainedStateInit {
@@ -57,9 +57,13 @@ export async function restoreRetainedState({
     // Mark all stored responses as undone, so that retries get an error. The restored state may lack the effects of those calls.
     const layer = await markResponsesAsRolledBack(db, 0)
     const left = { ...stored.meta, spaces: { object: spaces.object, past: {}, future: {} } }
-    const marked = markUniqueWrites(unmarkUniqueWrites(meta, chosen.spaces.object), [spaces.object], left.current)
+    const marked = markStatesWithUniqueWrites(
+      clearUniqueWritesMark(meta, chosen.spaces.object),
+      [spaces.object],
+      left.current
+    )
     putMetaRecord(layer, { className, meta: retainOldState(marked, left, nowMs) })
-    await writeBatchSynced(db, resetHistoryIdsInBatch(layer))
+    await writeBatchSynced(db, deleteSubscriptionHistoryIds(layer))
     return meta
   })
 }

@@ -1,7 +1,7 @@
-import { type HostPlan, type KeptState, omitUndefined, type StateMeta, type StateSpaces } from '@instar/core'
+import { type HostPlan, omitUndefined, type RestorableState, type StateKeyPrefixes, type StateMeta } from '@instar/core'
 import { listKeySpaces } from '../state/key-spaces.js'
 
-type ReplacedState = Omit<KeptState, 'generation' | 'sinceMs'>
+type ReplacedState = Omit<RestorableState, 'generation' | 'sinceMs'>
 
 /** Returns the fields of the `meta` record that describe one version's state. They are saved with a backup of that state, and restored with it. */
 export function pickStateVersionFields({
@@ -21,7 +21,7 @@ const retainedStatesMax = 64
 /** Adds an old state to the list of states that the operator can restore. The state stays listed until the retention policy releases it. */
 export function retainOldState(meta: StateMeta, oldState: ReplacedState, sinceMs: number): StateMeta {
   const generation = Math.max(meta.generation, (meta.kept?.at(-1)?.generation ?? 0) + 1)
-  const state: KeptState = { generation, ...pickStateVersionFields(oldState), sinceMs }
+  const state: RestorableState = { generation, ...pickStateVersionFields(oldState), sinceMs }
   return { ...meta, kept: [...(meta.kept ?? []), state].slice(-retainedStatesMax) }
 }
 
@@ -29,7 +29,7 @@ export function retainOldState(meta: StateMeta, oldState: ReplacedState, sinceMs
  * Makes the newest retained state of a version the target of a rollback (`meta.before`). This is needed when the authors revert a release
  * after its commit, because the commit has moved the old state from `meta.before` to the list of retained states.
  */
-export function useRetainedStateForRollback(meta: StateMeta, { chainId }: HostPlan['object']): StateMeta {
+export function selectRetainedStateAsRollbackTarget(meta: StateMeta, { chainId }: HostPlan['object']): StateMeta {
   const { kept = [] } = meta
   const found = kept.findLast(each => each.chainId === chainId)
   if (meta.before !== undefined || found === undefined) return meta
@@ -75,7 +75,7 @@ export function retainTwinStates(
 }
 
 /** Returns the bundle of each future simulation object in the plan, keyed by contract version. The result is stored as `StateMeta.futureBundles`. */
-export function mapFutureBundlesByRevision({ future }: HostPlan): StateMeta['futureBundles'] {
+export function indexFutureSimulationBundles({ future }: HostPlan): StateMeta['futureBundles'] {
   return future.length === 0 ? undefined : Object.fromEntries(future.map(({ revision, bundle }) => [revision, bundle]))
 }
 
@@ -84,7 +84,7 @@ export function mapFutureBundlesByRevision({ future }: HostPlan): StateMeta['fut
  * Otherwise the new class of a twin upgrade could mistake an empty state for its completely built state. The states of all later contracts
  * are dropped too, because they were built from the dropped state.
  */
-export function dropStaleFutureStates(meta: StateMeta, { future, steps }: HostPlan): StateMeta {
+export function dropStaleFutureSimulationStates(meta: StateMeta, { future, steps }: HostPlan): StateMeta {
   const upgrades = steps.filter(step => step.from >= meta.current && step.toRevision !== step.fromRevision)
   const planned = [...upgrades.map(({ toRevision, bundle }) => ({ revision: toRevision, bundle })), ...future]
   const changed = planned.find(({ revision, bundle }) => (meta.futureBundles?.[revision] ?? bundle) !== bundle)
@@ -104,10 +104,10 @@ export function dropStaleFutureStates(meta: StateMeta, { future, steps }: HostPl
  * Returns the states of past simulation objects that are unused under this plan, but will be needed again after a rollback. Such states
  * exist during the trial of a version that has a reverse transform and no past simulation object.
  */
-export function findPastStatesForRollback(
+export function findSimulationStatesNeededAfterRollback(
   { spaces }: StateMeta,
   { past, steps, rollback }: HostPlan
-): StateSpaces['past'] {
+): StateKeyPrefixes['past'] {
   if (rollback?.by !== 'transform' || past.length > 0) return {}
   // Omit the simulation state of the previous version. After the rollback, that version is the running object again, and needs no simulation object.
   const { [String(steps.at(-1)?.fromRevision)]: _target, ...older } = spaces.past

@@ -15,7 +15,7 @@ const cpuShareMax = 0.02
 /** The maximum length of the reported `readEntry` error. It is short because other peers truncate long messages. */
 const errorLengthMax = 100
 
-interface RollbackReadCheckInit {
+interface RollbackCompatibilityCheckInit {
   readonly store: StateStore
   /** The key prefix of the object's state. */
   readonly prefix: ByteKey
@@ -29,7 +29,12 @@ interface RollbackReadCheckInit {
  * (§8). The check runs in the background, and passes the latest value of each written key to the old class's `readEntry`. The check ends at
  * the first unreadable entry. Returns a function that stops the check.
  */
-export function startRollbackReadCheck({ store, prefix, readEntry, onUnreadable }: RollbackReadCheckInit): () => void {
+export function startRollbackCompatibilityCheck({
+  store,
+  prefix,
+  readEntry,
+  onUnreadable
+}: RollbackCompatibilityCheckInit): () => void {
   // The keys waiting to be checked. Values are not queued, to save memory. Each key is stored with the async context of the call that wrote
   // it. If `readEntry` hangs on the entry, that context tells the peer which caller wrote the entry.
   const waiting = new Map<ByteKey, AsyncResource>()

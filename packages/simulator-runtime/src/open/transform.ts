@@ -4,15 +4,15 @@ import { ConversionCursor } from '../build/cursor.js'
 import type { StateMapping } from '../build/state-mapping.js'
 import { EntryConverter } from '../build/entry-converter.js'
 import type { HostRuntimeInit } from '../host-types.js'
-import type { MetaRecordContext } from './meta-record.js'
+import type { HostDatabaseContext } from './meta-record.js'
 import type { StateAccess } from '../state/access.js'
 import { iterateEntryChunks } from '../state/merged-entries.js'
 import { PrefixedStateView, toPrefixKeyRange } from '../state/view.js'
-import { findMachineFault, toStateDatabaseError } from '../state/database.js'
+import { findDiskOrSystemError, toStateDatabaseError } from '../state/database.js'
 import { toKeySpacePrefix } from '../state/key-spaces.js'
 
 /** A function that reads the old state and writes the new one. An entry-by-entry transform resolves with its `EntryConverter`. */
-export type TransformWork = (states: {
+export type StateTransformTask = (states: {
   readonly old: TransformSourceAccess
   readonly built: TransformTargetAccess
   readonly signal: AbortSignal
@@ -26,7 +26,7 @@ export function createKeySpaceView(access: StateAccess, space: string): Prefixed
  * Returns a transform that converts all entries while calls are paused. It is used if the new state was not built in advance, for example
  * in a multi-version upgrade.
  */
-export function createEntryByEntryTransform(stateMapping: StateMapping): TransformWork {
+export function createEntryByEntryTransform(stateMapping: StateMapping): StateTransformTask {
   return async ({ old, built }) => {
     const run = new EntryConverter({ stateMapping, read: key => old.read(key), built })
     for (const [key, value] of stateMapping.initial.entries) built.bufferWrite(key, value)
@@ -52,10 +52,10 @@ export function createEntryByEntryTransform(stateMapping: StateMapping): Transfo
  * @throws InstarError TransformFailed, TransformTimeout, DiskFull, Stopped
  */
 export async function runTransform(
-  init: MetaRecordContext & Pick<HostRuntimeInit, 'onProgress'>,
+  init: HostDatabaseContext & Pick<HostRuntimeInit, 'onProgress'>,
   to: number,
   name: string,
-  work: TransformWork
+  work: StateTransformTask
 ): Promise<EntryConverter | undefined> {
   const { db, signal } = init
   const { transformMs } = init.plan.limits
@@ -100,7 +100,7 @@ export async function runTransform(
   } catch (error) {
     const cause = endError ?? readFailure?.error ?? error
     if (cause instanceof InstarError) throw cause
-    const fault = findMachineFault(cause)
+    const fault = findDiskOrSystemError(cause)
     if (fault !== undefined) throw toStateDatabaseError(fault, init.directory)
     const what = `The transform to ${name} threw: ${messageOf(cause)}. The old state is unchanged.`
     throw new InstarError('TransformFailed', what, { cause })

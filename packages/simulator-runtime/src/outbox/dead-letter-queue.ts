@@ -5,13 +5,13 @@ import type { StateStore } from '../state/store.js'
 import {
   deadLetterKeyRange,
   decodeDeadLetter,
-  isDeliberateDeadLetter,
   putDeadLetter,
   toDeadLetterKeys,
+  wasCallDeclinedOrRemoved,
   type DeadLetter,
   type StoredDeadLetter
 } from './dead-letter.js'
-import type { QueuedCallQuery, QueuedCallSelection } from './queued-call.js'
+import type { QueuedCallListOptions, QueuedCallSelection } from './queued-call.js'
 import { createOutboxStoppedError } from './pending-removals.js'
 import { decodeOutboxCall, type StoredOutboxCall } from './outbox-call.js'
 
@@ -48,7 +48,7 @@ export interface DeadLetterStats {
 export interface DeadLetterControl {
   readonly stats: DeadLetterStats
   /** Returns the dead letters in the order in which they were queued. Calls that were declined or removed on purpose come last. */
-  list(query: QueuedCallQuery): readonly DeadLetter[]
+  list(query: QueuedCallListOptions): readonly DeadLetter[]
   /**
    * Moves dead letters to the end of the outbox, in their original order. A call that was declined or removed on purpose moves only if the
    * request gives its id.
@@ -105,7 +105,7 @@ export class DeadLetterQueue implements DeadLetterControl {
   }
 
   get stats(): DeadLetterStats {
-    const undelivered = [...this.#others].filter(({ letter }) => !isDeliberateDeadLetter(letter)).length
+    const undelivered = [...this.#others].filter(({ letter }) => !wasCallDeclinedOrRemoved(letter)).length
     return { undelivered, deliberate: this.#size - undelivered, discarded: this.#discarded }
   }
 
@@ -126,10 +126,10 @@ export class DeadLetterQueue implements DeadLetterControl {
     if (letter.cause !== 'declined') layer.entries.set(discardedKey, Buffer.from(String(++this.#discarded)))
   }
 
-  list({ countMax, peer }: QueuedCallQuery): readonly DeadLetter[] {
+  list({ countMax, peer }: QueuedCallListOptions): readonly DeadLetter[] {
     return this.#select(peer === undefined ? { all: true } : { peer })
       .map(({ letter }) => letter)
-      .sort((a, b) => Number(isDeliberateDeadLetter(a)) - Number(isDeliberateDeadLetter(b)))
+      .sort((a, b) => Number(wasCallDeclinedOrRemoved(a)) - Number(wasCallDeclinedOrRemoved(b)))
       .slice(0, countMax)
   }
 
@@ -171,7 +171,7 @@ export class DeadLetterQueue implements DeadLetterControl {
     const { id, mayHaveRun } = letter
     // If the operator has removed a call or the receiver has declined it, retry the call only if the request names its id. The operator may
     // have done a removed call's work by hand, and a call that was declined long ago could unexpectedly succeed today.
-    if (isDeliberateDeadLetter(letter) && !('ids' in target)) return 'deliberate'
+    if (wasCallDeclinedOrRemoved(letter) && !('ids' in target)) return 'deliberate'
     const record = this.#init.store.read(toDeadLetterKeys(id).call)
     const send = record && decodeOutboxCall(record)
     if (send === undefined) return 'unreadable'

@@ -36,7 +36,7 @@ export function toDeadLetterKeys(id: string): { readonly about: ByteKey; readonl
 }
 
 /** Whether the receiver's class has declined the call, or the operator has removed it. Such a dead letter is not reported as a problem. */
-export function isDeliberateDeadLetter({ cause }: DeadLetter): boolean {
+export function wasCallDeclinedOrRemoved({ cause }: DeadLetter): boolean {
   return cause === 'declined' || cause === 'removed'
 }
 
@@ -49,7 +49,7 @@ export function toStoredDeadLetter(waiting: OutboxEntry, cause: DeadLetterCause)
 }
 
 /** Builds the dead letter's metadata for an outbox record that this release of Instar cannot decode. */
-export function toUnreadableDeadLetter(key: ByteKey, bytes: number, nowMs: number): StoredDeadLetter {
+export function createDeadLetterForUnreadableCall(key: ByteKey, bytes: number, nowMs: number): StoredDeadLetter {
   const call = {
     id: computeQueuedCallId({ key, send: { at: nowMs } }),
     peer: '',

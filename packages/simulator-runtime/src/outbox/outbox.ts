@@ -6,8 +6,8 @@ import type { HostRuntimeInit, HostRuntimeLimits, OutboxStats, StalledOutboxCall
 import { WriteLayer, type ByteKey } from '../state/write-layer.js'
 import { iterateEntryChunks, iterateStoredEntries } from '../state/merged-entries.js'
 import { DeadLetterQueue } from './dead-letter-queue.js'
-import { toStoredDeadLetter, toUnreadableDeadLetter } from './dead-letter.js'
-import { type DeliveryOutcome, OutboxReceiverQueue, type OutboxReceiverQueueInit } from './receiver-queue.js'
+import { createDeadLetterForUnreadableCall, toStoredDeadLetter } from './dead-letter.js'
+import { type DeliveryOutcome, PerReceiverSendQueue, type PerReceiverSendQueueInit } from './receiver-queue.js'
 import { SelfCallUndoLog, type SelfCallUndoLogInit } from './self-call-undo-log.js'
 import {
   computeQueuedCallId,
@@ -15,7 +15,7 @@ import {
   type OutboxControl,
   type OutboxEntry,
   type QueuedCall,
-  type QueuedCallQuery,
+  type QueuedCallListOptions,
   type QueuedCallSelection,
   toQueuedCall
 } from './queued-call.js'
@@ -71,15 +71,15 @@ const counterByOutcome = {
 const almostFullShare = 0.9
 
 /**
- * Keeps the calls that commands have queued for other peers (§9). Each call is stored in the same batch as its command. A {@link OutboxReceiverQueue}
+ * Keeps the calls that commands have queued for other peers (§9). Each call is stored in the same batch as its command. A {@link PerReceiverSendQueue}
  * for each receiver sends the calls, and retries each call until it gets a final response. An undelivered call becomes a dead letter.
  */
 export class Outbox implements OutboxControl {
   readonly deadLetters: DeadLetterQueue
   readonly #init: OutboxInit
-  readonly #receivers = new Map<string, OutboxReceiverQueue>()
+  readonly #receivers = new Map<string, PerReceiverSendQueue>()
   readonly #stopping = new AbortController()
-  readonly #deliveryInit: OutboxReceiverQueueInit
+  readonly #deliveryInit: PerReceiverSendQueueInit
   readonly #ownCalls: SelfCallUndoLog
   #nextOrder = 1
   #waiting = 0
@@ -134,7 +134,7 @@ export class Outbox implements OutboxControl {
     }
   }
 
-  list({ countMax, peer }: QueuedCallQuery): readonly QueuedCall[] {
+  list({ countMax, peer }: QueuedCallListOptions): readonly QueuedCall[] {
     return [...this.#receivers.values()]
       .flatMap(({ calls }) => calls.filter(({ committed, send }) => committed && send.peer === (peer ?? send.peer)))
       .sort((a, b) => toOutboxPosition(a.key) - toOutboxPosition(b.key))
@@ -260,7 +260,7 @@ export class Outbox implements OutboxControl {
       this.#counts.givenUp++
       this.#init.log.warn({ key }, 'a call in the outbox cannot be read and is not sent')
       layer.entries.set(key, null)
-      this.deadLetters.add(toUnreadableDeadLetter(key, value.byteLength, this.#init.now()), value, layer)
+      this.deadLetters.add(createDeadLetterForUnreadableCall(key, value.byteLength, this.#init.now()), value, layer)
       return
     }
     this.#enqueue(createOutboxEntry(key, send, value.byteLength, true))
@@ -271,7 +271,7 @@ export class Outbox implements OutboxControl {
     let delivery = this.#receivers.get(peer)
     if (delivery === undefined) {
       if (this.#receivers.size >= receiversMax) this.#evictIdleReceivers()
-      delivery = new OutboxReceiverQueue(this.#deliveryInit)
+      delivery = new PerReceiverSendQueue(this.#deliveryInit)
       this.#receivers.set(peer, delivery)
     }
     delivery.add(waiting)

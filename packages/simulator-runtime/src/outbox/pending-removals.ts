@@ -11,7 +11,7 @@ interface Removal {
  * Holds an operator's requests to remove queued calls until no delivery attempt is running. During an attempt it is unknown whether the
  * call has run, and a failed attempt would store the removed call again.
  */
-export class PendingCallRemovals {
+export class OutboxRemovalRequests {
   readonly #pending: Removal[] = []
   #requested = new AbortController()
 

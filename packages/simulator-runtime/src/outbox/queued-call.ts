@@ -78,7 +78,7 @@ export interface QueuedCall extends Pick<StoredOutboxCall, 'peer' | 'className' 
 }
 
 /** A query for the oldest queued calls, optionally only those to one receiver. */
-export interface QueuedCallQuery {
+export interface QueuedCallListOptions {
   readonly countMax: number
   readonly peer?: string | undefined
 }
@@ -89,7 +89,7 @@ export type QueuedCallSelection = { readonly ids: readonly string[] } | { readon
 /** The operator's operations on the outbox: listing and removing queued calls. */
 export interface OutboxControl {
   /** Returns the oldest calls, optionally only those to one receiver. */
-  list(query: QueuedCallQuery): readonly QueuedCall[]
+  list(query: QueuedCallListOptions): readonly QueuedCall[]
   /**
    * Moves calls to the dead-letter queue, and returns them. First waits for attempts that are under way, each of which takes at most `outboxAttemptMs`.
    * If such an attempt delivers its call, the call is not returned.

@@ -1,17 +1,17 @@
 import { CallError, isRetryable, messageOf, omitUndefined } from '@instar/core'
-import { callWithCodec, committedMethodName, openSession, outboxSessionArguments } from '../codec/index.js'
+import { callWithCodec, commitCheckMethodName, openSession, outboxSessionArguments } from '../codec/index.js'
 import { classifyOutgoingCallError } from '../code/call-errors.js'
 import type { CompletedOutgoingCall, HostRuntimeInit, HostRuntimeLimits, OutgoingCall } from '../host-types.js'
 import type { DeadLetterCause } from './dead-letter.js'
-import { PendingCallRemovals } from './pending-removals.js'
+import { OutboxRemovalRequests } from './pending-removals.js'
 import { noSequenceNumber, type OutboxCall } from './outbox-call.js'
-import { classifySendError, isDeferredByReceiver } from './send-verdict.js'
+import { classifySendError, shouldRejectionDelayExpiry } from './send-verdict.js'
 import { hasQueuedCallExpired, type OutboxEntry } from './queued-call.js'
 
 /** The final outcome of a queued call: it was delivered, or it became a dead letter for this reason. */
 export type DeliveryOutcome = 'delivered' | DeadLetterCause
 
-export interface OutboxReceiverQueueInit extends Pick<HostRuntimeInit, 'outgoing' | 'now' | 'log' | 'onCallEnded'> {
+export interface PerReceiverSendQueueInit extends Pick<HostRuntimeInit, 'outgoing' | 'now' | 'log' | 'onCallEnded'> {
   readonly limits: HostRuntimeLimits
   /** When this process opened the outbox, in milliseconds since 1970. */
   readonly startedAt: number
@@ -58,9 +58,9 @@ const reasonCharactersMax = 300
  * If a call fails in a version that is not yet committed at the receiver, the call is parked (held back) until the receiver commits or
  * rolls back. Later calls overtake the parked call, because the receiver's trial needs traffic to evaluate that version (decision 9).
  */
-export class OutboxReceiverQueue {
-  readonly #init: OutboxReceiverQueueInit
-  readonly #removals = new PendingCallRemovals()
+export class PerReceiverSendQueue {
+  readonly #init: PerReceiverSendQueueInit
+  readonly #removals = new OutboxRemovalRequests()
   #queue: OutboxEntry[] = []
   #parked: OutboxEntry[] = []
   /** How many later calls have been delivered since the oldest parked call failed. A parked call is held back until the receiver's trial ends. */
@@ -71,12 +71,12 @@ export class OutboxReceiverQueue {
   /** The call whose sequence number was last synced to the disk. A numbered call may be sent only after that sync. */
   #synced: OutboxEntry | undefined
   /**
-   * When the receiver last rejected a call for a temporary reason (see `isDeferredByReceiver`). The time until a call expires restarts at
+   * When the receiver last rejected a call for a temporary reason (see `shouldRejectionDelayExpiry`). The time until a call expires restarts at
    * this moment.
    */
   #heldAt = 0
 
-  constructor(init: OutboxReceiverQueueInit) {
+  constructor(init: PerReceiverSendQueueInit) {
     this.#init = init
   }
 
@@ -223,7 +223,7 @@ export class OutboxReceiverQueue {
     const isInTheWay =
       isUndone(waiting.send.version) &&
       (isAlmostFull(this.size) || this.#queue.some(({ send }) => !isUndone(send.version)))
-    if (isDeferredByReceiver(error, { wasTried: waiting.wasTried === true, isInTheWay })) this.#heldAt = now()
+    if (shouldRejectionDelayExpiry(error, { wasTried: waiting.wasTried === true, isInTheWay })) this.#heldAt = now()
     let verdict = classifySendError(error, waiting.maybeRan)
     // This peer has rolled back or unloaded the version that queued the call. If that version's roll-out was halted, the receiver will
     // never serve it, so stop trying to deliver the call. The call becomes a dead letter, which the operator can retry if the receiver does
@@ -282,8 +282,9 @@ export class OutboxReceiverQueue {
    */
   async #checkParked(first: OutboxEntry): Promise<boolean> {
     try {
-      const ask = (args: Uint8Array) => this.#sendCall(first.send, { method: committedMethodName, args, kind: 'query' })
-      if ((await callWithCodec(committedMethodName, [], ask)) !== true) {
+      const ask = (args: Uint8Array) =>
+        this.#sendCall(first.send, { method: commitCheckMethodName, args, kind: 'query' })
+      if ((await callWithCodec(commitCheckMethodName, [], ask)) !== true) {
         this.#heldAt = this.#init.now()
         // Raise the attempt count to the minimum that expiry requires. A parked call is not retried, so it might otherwise never reach that
         // minimum, and never expire.

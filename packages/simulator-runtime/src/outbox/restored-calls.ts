@@ -20,7 +20,7 @@ import { decodeOutboxCall, encodeOutboxCall, outboxKeyRange } from './outbox-cal
  * @param action if `drop`, the affected queued calls become dead letters
  * @returns the number of affected queued calls
  */
-export async function markRestoredCallsAsMaybeRun(
+export async function markRestoredCallsAsPossiblyDelivered(
   directory: string,
   self: string,
   action: 'send' | 'drop'

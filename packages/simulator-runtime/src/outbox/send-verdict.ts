@@ -76,7 +76,7 @@ export function classifySendError(thrown: unknown, maybeRan: boolean): SendVerdi
  *   newer calls wait behind the call, or the outbox is almost full. The receiver may never get that version, so such a call must also
  *   expire normally.
  */
-export function isDeferredByReceiver(
+export function shouldRejectionDelayExpiry(
   thrown: unknown,
   { wasTried, isInTheWay }: { readonly wasTried: boolean; readonly isInTheWay: boolean }
 ): boolean {

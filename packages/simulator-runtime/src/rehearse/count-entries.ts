@@ -28,7 +28,7 @@ const blankValues = ['0', '[]', '{}'].map(text => Buffer.from(text))
  * Counts the entries that one transform has dropped, and adds the result to `earlier`, the count for the upgrade's previous transforms. The
  * promise never rejects.
  */
-export async function countTransformLosses(
+export async function countEntriesDroppedByTransform(
   db: BinaryLevelDatabase,
   transformed: CompletedTransform,
   order: DataCountRequest,

@@ -1,4 +1,4 @@
-import { messageOf, omitUndefined, type StateSpaces } from '@instar/core'
+import { messageOf, omitUndefined, type StateKeyPrefixes } from '@instar/core'
 import type { BinaryLevelDatabase } from '@instar/disk/level'
 import { formatStateKey } from '../build/entry-converter.js'
 import { LazyStateEntry } from '../build/state-mapping.js'
@@ -17,7 +17,7 @@ export interface EntryReplayResult {
 
 interface EntryReplayInit {
   readonly db: BinaryLevelDatabase
-  readonly spaces: StateSpaces
+  readonly spaces: StateKeyPrefixes
   readonly code: LoadedCode
   /**
    * Loads the code that the peer runs now. It is called only after the new code has rejected an entry. The running code may be faulty, and
@@ -38,7 +38,7 @@ export async function replayStoredEntries(init: EntryReplayInit): Promise<EntryR
   let readCount = 0
   let refused: EntryReplayResult['refused']
   let running: Map<string, FacadeCode> | undefined
-  for (const [space, facade] of mapKeySpacesToCode(spaces, code)) {
+  for (const [space, facade] of indexCodeByKeySpace(spaces, code)) {
     if (facade.readEntry === undefined) continue
     for await (const part of iterateEntryChunks(iterateStoredEntries(db, toPrefixKeyRange(toKeySpacePrefix(space)))))
       for (const [key, value] of part) {
@@ -47,7 +47,7 @@ export async function replayStoredEntries(init: EntryReplayInit): Promise<EntryR
         const entry = new LazyStateEntry(stripKeySpacePrefix(key), value)
         const error = await validateEntry(facade, entry)
         if (error === undefined) continue
-        running ??= mapKeySpacesToCode(spaces, await loadRunning())
+        running ??= indexCodeByKeySpace(spaces, await loadRunning())
         if ((await validateEntry(running.get(space), entry)) === undefined)
           refused = { key: formatStateKey(key), error, ...refused, count: (refused?.count ?? 0) + 1 }
       }
@@ -56,7 +56,10 @@ export async function replayStoredEntries(init: EntryReplayInit): Promise<EntryR
 }
 
 /** Maps each key space to the code of the object or simulation object that uses it. */
-export function mapKeySpacesToCode(spaces: StateSpaces, { object, past, future }: LoadedCode): Map<string, FacadeCode> {
+export function indexCodeByKeySpace(
+  spaces: StateKeyPrefixes,
+  { object, past, future }: LoadedCode
+): Map<string, FacadeCode> {
   const owners = new Map<string, FacadeCode>()
   for (const facade of [object, ...past, ...future]) {
     const space = facade.role === 'object' ? spaces.object : spaces[facade.role][facade.revision]

@@ -14,9 +14,9 @@ import { openStateDatabase, toStateDatabaseError, type DatabaseWithDirectory } f
 import { type LoadedCode, loadHostPlanCode } from '../code/load-code.js'
 import { readMetaRecord } from '../state/meta.js'
 import { rehearseStateRollback, type RollbackRehearsalResult } from './rehearse-rollback.js'
-import { countTransformLosses } from './count-entries.js'
+import { countEntriesDroppedByTransform } from './count-entries.js'
 import { runAuthorVerifyFunction, verifyEntriesAreReadable } from './verify-state.js'
-import { mapKeySpacesToCode, replayStoredEntries, type EntryReplayResult } from './replay-entries.js'
+import { indexCodeByKeySpace, replayStoredEntries, type EntryReplayResult } from './replay-entries.js'
 
 /** The input of a rehearsal (a dry run of an upgrade). `stateDirectory` must hold a copy of the state. */
 export interface TransformRehearsalInit extends Pick<
@@ -132,7 +132,7 @@ export class TransformRehearsal {
       },
       onTransformed: async transformed => {
         if (counts !== undefined)
-          count = await watch.runUntimed(() => countTransformLosses(db, transformed, counts, count))
+          count = await watch.runUntimed(() => countEntriesDroppedByTransform(db, transformed, counts, count))
       },
       onChanged: async change => {
         const stepCode = steps.get(change.to.current)
@@ -163,8 +163,8 @@ export class TransformRehearsal {
     const found = { entries: 0, bytes: 0, unread: [] as string[] }
     const code = this.#code
     invariant(code !== undefined, 'a rehearsal loads its code before it runs it')
-    const checked = new Set(replayed && mapKeySpacesToCode(replayed.spaces, code).values())
-    for (const [space, facade] of mapKeySpacesToCode(spaces, code)) {
+    const checked = new Set(replayed && indexCodeByKeySpace(replayed.spaces, code).values())
+    for (const [space, facade] of indexCodeByKeySpace(spaces, code)) {
       const reader = checked.has(facade) ? { ...facade, readEntry: undefined } : facade
       const { entries, bytes } = await verifyEntriesAreReadable(place, space, reader, this.#init.signal)
       found.entries += entries

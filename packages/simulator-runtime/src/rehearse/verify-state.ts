@@ -4,7 +4,7 @@ import { LazyStateEntry } from '../build/state-mapping.js'
 import { formatStateKey } from '../build/entry-converter.js'
 import type { FacadeCode } from '../code/facade.js'
 import type { UpgradeStepCode } from '../code/load-code.js'
-import { type DatabaseWithDirectory, findMachineFault, toStateDatabaseError } from '../state/database.js'
+import { type DatabaseWithDirectory, findDiskOrSystemError, toStateDatabaseError } from '../state/database.js'
 import { stripKeySpacePrefix, toKeySpacePrefix } from '../state/key-spaces.js'
 import type { StateVersionChange } from '../open/changes.js'
 import { createKeySpaceView } from '../open/transform.js'
@@ -35,7 +35,7 @@ export async function runAuthorVerifyFunction(
     await verify(states)
     if (readError !== undefined) throw readError as Error
   } catch (error) {
-    const fault = findMachineFault(readError ?? error)
+    const fault = findDiskOrSystemError(readError ?? error)
     if (fault !== undefined) throw toStateDatabaseError(fault, directory)
     const what = `The author's check rejects the state after the upgrade to version ${to.current}: ${messageOf(error)}`
     throw new InstarError('TransformFailed', ensureFullStop(what), { cause: error })

@@ -148,7 +148,7 @@ const causesMax = 8
  * Returns the disk or operating system error in an error's `cause` chain, or `undefined` if there is none. Such failures must not be blamed
  * on the version's code (§1).
  */
-export function findMachineFault(error: unknown): Error | undefined {
+export function findDiskOrSystemError(error: unknown): Error | undefined {
   let each = error
   for (let i = 0; i < causesMax && each instanceof Error; i++, each = each.cause) if (isMachineFault(each)) return each
   return undefined

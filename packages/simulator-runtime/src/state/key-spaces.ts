@@ -1,4 +1,4 @@
-import type { StateMeta, StateSpaces } from '@instar/core'
+import type { StateKeyPrefixes, StateMeta } from '@instar/core'
 import type { BinaryLevelDatabase } from '@instar/disk/level'
 import { byteKeyToBuffer, type ByteKey } from './write-layer.js'
 import { toPrefixKeyRange, toPrefixUpperBound } from './view.js'
@@ -23,7 +23,7 @@ export function stripKeySpacePrefix(key: ByteKey): ByteKey {
  * Returns the key prefix of the bookkeeping records that track how old entries were converted while the state `space` is built. These
  * records are deleted later, together with unused states.
  */
-export function toBuildNotesPrefix(space: string): ByteKey {
+export function toBuildBookkeepingPrefix(space: string): ByteKey {
   return toKeySpacePrefix(`${space}.notes`)
 }
 
@@ -118,6 +118,6 @@ async function findNextKeySpace(db: BinaryLevelDatabase, from: ByteKey): Promise
 }
 
 /** Lists the key spaces of the object and of its simulation objects. */
-export function listKeySpaces({ object, past, future }: StateSpaces): string[] {
+export function listKeySpaces({ object, past, future }: StateKeyPrefixes): string[] {
   return [object, ...Object.values(past), ...Object.values(future)]
 }

@@ -2,7 +2,7 @@ import type { QueryReadSet } from './read-set.js'
 import type { EntryChunkIterator, StateAccess } from './access.js'
 import { byteKeyToBuffer, WriteLayer, type ByteKey, type ByteKeyRange } from './write-layer.js'
 import { iterateMergedEntries, iterateStoredEntries } from './merged-entries.js'
-import type { ReadEpoch, StateStore } from './store.js'
+import type { SharedReadSnapshot, StateStore } from './store.js'
 
 /** Access to the database that ends with its request. After `revoke`, every read and write throws the given error. */
 abstract class RevocableAccess {
@@ -41,7 +41,7 @@ abstract class RevocableAccess {
 /** The database access of a query. All its reads see the state as it was when the query began (§9). */
 export class QueryStateAccess extends RevocableAccess implements StateAccess {
   readonly #store: StateStore
-  readonly #epoch: ReadEpoch
+  readonly #epoch: SharedReadSnapshot
   readonly #reads: QueryReadSet | undefined
 
   constructor(store: StateStore, reads?: QueryReadSet) {
@@ -220,7 +220,7 @@ export class ReadOnlyStateAccess extends RevocableAccess implements StateAccess 
  * Refuses all state access by a flow, which is a method with several steps. A flow is not atomic, so it must not write. It must not read
  * either, because commands can run between two reads. Instead, a flow calls queries and commands of its own object (§9).
  */
-export class ForbiddenFlowStateAccess extends RevocableAccess implements StateAccess {
+export class AlwaysThrowingStateAccess extends RevocableAccess implements StateAccess {
   read(): never {
     throw new TypeError('a flow cannot use its state directly: read and change it by ctx.self(contract).method(…)')
   }

@@ -33,12 +33,12 @@ const freeBytesMin = 32 * 1024 * 1024
  * Marks states that hold writes of `version` which exist in no other state. When a marked state goes out of use, it is exported for the
  * operator instead of just being deleted.
  */
-export function markUniqueWrites(meta: StateMeta, spaces: readonly string[], version: number): StateMeta {
+export function markStatesWithUniqueWrites(meta: StateMeta, spaces: readonly string[], version: number): StateMeta {
   return { ...meta, unique: { ...Object.fromEntries(spaces.map(space => [space, version])), ...meta.unique } }
 }
 
-/** Removes the mark that `markUniqueWrites` has set to protect a state from deletion. Call it once the state's writes are also stored elsewhere. */
-export function unmarkUniqueWrites({ unique = {}, ...meta }: StateMeta, space: string | undefined): StateMeta {
+/** Removes the mark that `markStatesWithUniqueWrites` has set to protect a state from deletion. Call it once the state's writes are also stored elsewhere. */
+export function clearUniqueWritesMark({ unique = {}, ...meta }: StateMeta, space: string | undefined): StateMeta {
   const others = Object.entries(unique).filter(([each]) => each !== space)
   return others.length === 0 ? meta : { ...meta, unique: Object.fromEntries(others) }
 }
@@ -53,7 +53,7 @@ export function listStatesToSetAside({ unique = {}, ...meta }: StateMeta): Array
 }
 
 /** Returns the path to which a state is exported for the operator, and creates its parent folder `aside`. */
-export async function prepareSetAsidePath(directory: string, space: string, version: number): Promise<string> {
+export async function prepareStateExportPath(directory: string, space: string, version: number): Promise<string> {
   // Validate the name, because `version` and `space` come from the `meta` record, which the author's code in a host could have forged.
   const name = `version-${version}.${space}`
   invariant(asideNamePattern.test(name), 'the name of a state that is set aside stays in its folder')
@@ -75,7 +75,7 @@ export async function exportStateToAsideFolder(
   const { db, directory } = place
   const { lower, upper } = toPrefixKeyRange(toKeySpacePrefix(space))
   if ((await db.keys({ gte: byteKeyToBuffer(lower), lt: byteKeyToBuffer(upper), limit: 1 }).all()).length === 0) return
-  const path = await prepareSetAsidePath(directory, space, version)
+  const path = await prepareStateExportPath(directory, space, version)
   const unfinished = `${path}.jsonl${partialSuffix}`
   await symlinkSafeFs.remove(unfinished)
   const file = await symlinkSafeFs.at(unfinished, name => open(name, 'wx', 0o600))

@@ -1,4 +1,4 @@
-import type { OldState, StateMeta, StateSpaces } from '@instar/core'
+import type { OldStateBackup, StateKeyPrefixes, StateMeta } from '@instar/core'
 import type { BinaryLevelDatabase } from '@instar/disk/level'
 import { estimateRangeBytesOnDisk } from './database.js'
 import { listKeySpaces, toKeySpacePrefix } from './key-spaces.js'
@@ -7,9 +7,9 @@ import { toPrefixUpperBound } from './view.js'
 /** Lists the old states that are kept for the operator. `measure` returns the size of one state in bytes. */
 export async function listOldStatesWithSizes(
   { kept = [], unique = {} }: StateMeta,
-  measure: (spaces: StateSpaces) => Promise<number>
-): Promise<readonly OldState[]> {
-  const states: OldState[] = []
+  measure: (spaces: StateKeyPrefixes) => Promise<number>
+): Promise<readonly OldStateBackup[]> {
+  const states: OldStateBackup[] = []
   for (const { generation, current: version, chainId, sinceMs, spaces } of kept) {
     const bytes = await measure(spaces)
     states.push({ generation, version, chainId, sinceMs, bytes, ...(spaces.object in unique && { isUnique: true }) })
@@ -18,7 +18,7 @@ export async function listOldStatesWithSizes(
 }
 
 /** Estimates how many bytes a state uses in the database. */
-export async function estimateKeySpacesBytes(db: BinaryLevelDatabase, spaces: StateSpaces): Promise<number> {
+export async function estimateKeySpacesBytes(db: BinaryLevelDatabase, spaces: StateKeyPrefixes): Promise<number> {
   let bytes = 0
   for (const prefix of listKeySpaces(spaces).map(toKeySpacePrefix))
     bytes += await estimateRangeBytesOnDisk(db, prefix, toPrefixUpperBound(prefix))

@@ -5,7 +5,7 @@ import { type ByteKey, byteKeyToBuffer, WriteLayer } from './write-layer.js'
  * The stored state at one point in time, shared by queries. The queries read the live database until the next write. After that, they read
  * a snapshot that was taken just before the write.
  */
-export interface ReadEpoch {
+export interface SharedReadSnapshot {
   readers: number
   snapshot: LevelSnapshot | undefined
   over: boolean
@@ -33,7 +33,7 @@ export class StateStore {
   #pending = new WriteLayer()
   #pendingWaiters: Waiter[] = []
   #flushing: WriteLayer | undefined
-  #epoch: ReadEpoch = createEpoch()
+  #epoch: SharedReadSnapshot = createEpoch()
   #scheduled = false
   #broken: { readonly error: unknown } | undefined
   readonly #idle: Array<() => void> = []
@@ -143,12 +143,12 @@ export class StateStore {
    * Returns a handle on the currently stored state, through which a query reads consistent data. The caller must pass the handle to
    * `release` afterwards.
    */
-  acquire(): ReadEpoch {
+  acquire(): SharedReadSnapshot {
     this.#epoch.readers++
     return this.#epoch
   }
 
-  release(epoch: ReadEpoch): void {
+  release(epoch: SharedReadSnapshot): void {
     epoch.readers--
     if (epoch.over && epoch.readers === 0) closeSnapshot(epoch)
   }
@@ -232,11 +232,11 @@ function toOperations(layer: WriteLayer): Operation[] {
   return operations
 }
 
-function createEpoch(): ReadEpoch {
+function createEpoch(): SharedReadSnapshot {
   return { readers: 0, snapshot: undefined, over: false }
 }
 
-function closeSnapshot(epoch: ReadEpoch): void {
+function closeSnapshot(epoch: SharedReadSnapshot): void {
   // Ignore a failure, because nothing depends on closing the snapshot.
   void epoch.snapshot?.close().catch(() => undefined)
   epoch.snapshot = undefined

@@ -2,20 +2,20 @@ import { cp, readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { existsSync, realpathSync } from 'node:fs'
 import {
+  addRetryHintIfImplementationError,
   assertNodeVersion,
   CallError,
   errorCodeOf,
   InstarError,
-  isProvisionalRevision,
+  isRevisionServedByTemporaryCode,
   omitUndefined,
   planKeepsState,
   type Rollback,
   type StateMeta,
-  toCallError,
-  toProvisionalError
+  toCallError
 } from '@instar/core'
 import {
-  committedMethodName,
+  commitCheckMethodName,
   decodeValue,
   encodeValue,
   openSessionMethodName,
@@ -24,7 +24,7 @@ import {
 import type { Contract, StubOf } from '../contract/contract.js'
 import type { ConfigValues } from '../definition/config.js'
 import { HostRuntime } from '../host-runtime.js'
-import type { HostCallRequest, HostRuntimeInit, OutgoingCall, StateOpenProgress } from '../host-types.js'
+import type { HostCallRequest, HostRuntimeInit, HostStartupProgress, OutgoingCall } from '../host-types.js'
 import {
   createSinglePeerMembership,
   encodeMembers,
@@ -38,9 +38,9 @@ import { mergeExampleConfigs } from './example-config.js'
 import { runDueTimers } from './run-timers.js'
 import type { TestBrowser } from './test-browser.js'
 import {
+  computeServedVersionsAfterUpgrade,
   TestHostPlanBuilder,
-  toVersionStateAfterUpgrade,
-  type TestObjectVersionState,
+  type TestObjectServedVersions,
   type TestVersions
 } from './test-plans.js'
 import { createContractStub } from '../call/peer-calls.js'
@@ -129,14 +129,14 @@ export function createTestObject(init: TestObjectInit): Promise<TestObject> {
 /** An object that runs inside the test process. The test can call it, upgrade it, roll it back, restart it and crash it. */
 export class TestObject {
   /** The progress reports of all hosts that this object has started. */
-  readonly progress: StateOpenProgress[] = []
+  readonly progress: HostStartupProgress[] = []
   /** The value of `ctx.id`: `overrides.peer`, or `self`. */
   readonly id: string
   #members: readonly ClassMembers[]
   readonly #init: TestObjectInit
   readonly #plans: TestHostPlanBuilder
   readonly #config: ConfigValues
-  #servedVersions: TestObjectVersionState
+  #servedVersions: TestObjectServedVersions
   #directory: string
   #copies = 0
   readonly #crashedHosts: HostRuntime[] = []
@@ -230,9 +230,9 @@ export class TestObject {
         message: `no version of this object has the called contract of ${call.className}`
       })
     const isProvisional = (): boolean =>
-      isProvisionalRevision(revision, this.#plans.revisionOf(this.current), this.#servedVersions.onTrial)
+      isRevisionServedByTemporaryCode(revision, this.#plans.revisionOf(this.current), this.#servedVersions.onTrial)
     const wasProvisional = isProvisional()
-    if (call.method === committedMethodName) return encodeValue(!wasProvisional)
+    if (call.method === commitCheckMethodName) return encodeValue(!wasProvisional)
     try {
       return await this.#host.call({
         ...call,
@@ -245,7 +245,7 @@ export class TestObject {
       })
     } catch (thrown) {
       const error = toCallError(thrown)
-      throw wasProvisional || isProvisional() ? toProvisionalError(error) : error
+      throw wasProvisional || isProvisional() ? addRetryHintIfImplementationError(error) : error
     }
   }
 
@@ -304,7 +304,10 @@ export class TestObject {
 
   /** Builds as much as possible of the state for the upgrade to this version, while calls continue. {@link upgrade} uses the result. */
   prepare(version: number, signal: AbortSignal = new AbortController().signal): Promise<void> {
-    return this.#host.prepare(this.#plans.buildPlan(toVersionStateAfterUpgrade(this.#servedVersions, version)), signal)
+    return this.#host.prepare(
+      this.#plans.buildPlan(computeServedVersionsAfterUpgrade(this.#servedVersions, version)),
+      signal
+    )
   }
 
   /** Copies the current state, and prepares a test of the upgrade on this copy. */
@@ -315,7 +318,7 @@ export class TestObject {
     const to = join(this.#init.directory, `copy-${++this.#copies}`)
     const { signal } = new AbortController()
     const copied = await this.#host.copyState(to, { signal, sample, onProgress: () => undefined })
-    const plan = this.#plans.buildPlan(toVersionStateAfterUpgrade(this.#servedVersions, version))
+    const plan = this.#plans.buildPlan(computeServedVersionsAfterUpgrade(this.#servedVersions, version))
     const steps = plan.steps.filter(step => step.to > copied.meta.current)
     const rehearsal = new TransformRehearsal({
       plan,
@@ -334,7 +337,7 @@ export class TestObject {
 
   /** Upgrades through all versions up to `version` in one operation. */
   upgrade(version = this.#servedVersions.current + 1): Promise<StateMeta> {
-    return this.#switchHost(toVersionStateAfterUpgrade(this.#servedVersions, version))
+    return this.#switchHost(computeServedVersionsAfterUpgrade(this.#servedVersions, version))
   }
 
   /**
@@ -416,7 +419,7 @@ export class TestObject {
     return next
   }
 
-  async #switchHost(to: Partial<TestObjectVersionState>, rollBack?: Rollback['by']): Promise<StateMeta> {
+  async #switchHost(to: Partial<TestObjectServedVersions>, rollBack?: Rollback['by']): Promise<StateMeta> {
     const last = this.#servedVersions
     if ((to.current ?? last.current) !== last.current && this.#plans.buildPlan(last).object.program !== undefined)
       throw new InstarError('BadInput', cannotStartProgramMessage)

@@ -10,7 +10,7 @@ import {
   type TransformKind,
   type UpgradeStep
 } from '@instar/core'
-import { contractOfDeclaredCall, type Contract, type DeclaredCall } from '../contract/contract.js'
+import { getDeclaredContract, type Contract, type DeclaredCall } from '../contract/contract.js'
 import type { ClassDefinition } from '../definition/define-class.js'
 import type { UpgradeDefinition } from '../definition/define-upgrade.js'
 import { compareContractTypes, serialiseContractTypes } from '../definition/derive/derive.js'
@@ -22,7 +22,7 @@ import { compareContractTypes, serialiseContractTypes } from '../definition/deri
 export type TestVersions = readonly [ClassDefinition, ...Array<UpgradeDefinition | ClassDefinition>]
 
 /** The versions that a test object runs and serves. */
-export interface TestObjectVersionState {
+export interface TestObjectServedVersions {
   /** The version that the object runs. */
   readonly current: number
   readonly lowest: number
@@ -33,7 +33,10 @@ export interface TestObjectVersionState {
 }
 
 /** Returns the served versions after an upgrade. */
-export function toVersionStateAfterUpgrade(served: TestObjectVersionState, version: number): TestObjectVersionState {
+export function computeServedVersionsAfterUpgrade(
+  served: TestObjectServedVersions,
+  version: number
+): TestObjectServedVersions {
   const highest = Math.max(served.highest, version)
   return { ...served, current: version, highest, onTrial: true, before: served.current }
 }
@@ -64,7 +67,7 @@ export class TestHostPlanBuilder {
    * Builds the host plan for the given versions.
    * @param from in a rollback, the version that is being undone
    */
-  buildPlan(served: TestObjectVersionState, rollBack?: Rollback['by'], from = served.current + 1): HostPlan {
+  buildPlan(served: TestObjectServedVersions, rollBack?: Rollback['by'], from = served.current + 1): HostPlan {
     const { current, lowest, highest } = served
     const undoneExtensions = rollBack === 'exact' ? this.#listExtensions(current, from) : []
     const revision = this.revisionOf(current)
@@ -88,7 +91,7 @@ export class TestHostPlanBuilder {
   }
 
   /** Returns the plan for rolling back the given version, if the author has written a reverse transform. */
-  buildRollbackPlan(version: number, served: TestObjectVersionState): { readonly back?: HostPlan } {
+  buildRollbackPlan(version: number, served: TestObjectServedVersions): { readonly back?: HostPlan } {
     const definition = this.#definitionOf(version)
     if (definition?.instar !== 'upgrade' || definition.reverse === undefined) return {}
     const current = version - 1
@@ -184,9 +187,9 @@ export class TestHostPlanBuilder {
     calls: readonly DeclaredCall[] = []
   ): Pick<ObjectPlan, 'revision' | 'contractId' | 'isExtension' | 'calls'> {
     const called = calls.map(call => {
-      const alike = this.#distinctRevisions.filter(each => this.#hasContract(each, contractOfDeclaredCall(call)))
+      const alike = this.#distinctRevisions.filter(each => this.#hasContract(each, getDeclaredContract(call)))
       const own = alike.find(each => 'version' in call && each === this.revisionOf(call.version)) ?? alike[0]
-      return omitUndefined({ revision: own, contractId: contractIdOf(contractOfDeclaredCall(call)) })
+      return omitUndefined({ revision: own, contractId: contractIdOf(getDeclaredContract(call)) })
     })
     const contractId = contractIdOf(contractOf(this.#definitionOf(revision)))
     return { revision, contractId, calls: called, ...(this.#isExtension(revision) && { isExtension: true }) }
@@ -239,7 +242,7 @@ export class TestHostPlanBuilder {
     }
   }
 
-  #rollback({ current, onTrial, before }: TestObjectVersionState): { rollback?: Rollback } {
+  #rollback({ current, onTrial, before }: TestObjectServedVersions): { rollback?: Rollback } {
     const definition = this.#definitionOf(current)
     if (!onTrial) return {}
     if (definition?.instar === 'upgrade' && definition.reverse !== undefined) return { rollback: { by: 'transform' } }

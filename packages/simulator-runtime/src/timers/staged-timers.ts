@@ -1,4 +1,4 @@
-import { toTimerCaller } from '@instar/core'
+import { toTimerCallerName } from '@instar/core'
 import { encodeValue } from '../codec/codec.js'
 import type { Contract, ArgumentsSchema } from '../contract/contract.js'
 import type { TimerOptions } from '../definition/timer.js'
@@ -34,7 +34,7 @@ export class StagedTimers {
   constructor(access: CommandStateAccess, nowMs: number, caller: string) {
     this.#access = access
     this.#nowMs = nowMs
-    this.#caller = toTimerCaller(caller)
+    this.#caller = toTimerCallerName(caller)
   }
 
   /**

@@ -8,7 +8,7 @@ export interface StoredTimer {
   readonly revision: number
   readonly method: string
   readonly args: Uint8Array
-  /** The caller under whose name the timer's command runs. `toTimerCaller` derives it from the caller that set the timer. */
+  /** The caller under whose name the timer's command runs. `toTimerCallerName` derives it from the caller that set the timer. */
   readonly caller: string
   readonly dueMs: number
   /** The period of a recurring timer, or 0. */

@@ -1,4 +1,4 @@
-import { CallError, toTimerCaller, type StateMeta } from '@instar/core'
+import { CallError, toTimerCallerName, type StateMeta } from '@instar/core'
 import { encodeValue } from '../codec/codec.js'
 import { placeholderPeerId } from '../members.js'
 import type { SerialCommandQueue } from '../state/command-queue.js'
@@ -156,7 +156,7 @@ export class TimerManager implements TimerControl {
         name: membersChangedTimerName,
         revision: anyTimerRevision,
         args: encodeValue([]),
-        caller: toTimerCaller(peer)
+        caller: toTimerCallerName(peer)
       }
       const times = { dueMs: nowMs, nextMs: nowMs, writtenMs: nowMs, everyMs: 0, isDate: false, attempts: 0 }
       this.put(layer, membersChangedTimerName, watched && { ...call, ...times, method: watched.method })

@@ -14,7 +14,7 @@ const historyKey = 'history'
  * Adds the deletion of all history ids to a batch that rolls the state back. Subscribers then see a new id, which tells them that the state
  * was rolled back.
  */
-export function resetHistoryIdsInBatch(layer = new WriteLayer()): WriteLayer {
+export function deleteSubscriptionHistoryIds(layer = new WriteLayer()): WriteLayer {
   layer.entries.set(historyKey, null)
   return layer
 }
@@ -24,7 +24,7 @@ export function resetHistoryIdsInBatch(layer = new WriteLayer()): WriteLayer {
  * point. No host may have the state open.
  */
 export async function resetSubscriptionHistory(directory: string): Promise<void> {
-  await useAndClose(await openStateDatabase(directory), db => writeBatchSynced(db, resetHistoryIdsInBatch()))
+  await useAndClose(await openStateDatabase(directory), db => writeBatchSynced(db, deleteSubscriptionHistoryIds()))
 }
 
 /** The random ids by which subscribers detect that the state was rolled back. Each contract version has its own id. */

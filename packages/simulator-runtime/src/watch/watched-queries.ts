@@ -4,7 +4,7 @@
 
 import { CallError } from '@instar/core'
 import { resolveCallTarget } from '../call/dispatch.js'
-import type { ServingComponents } from '../call/request-environment.js'
+import type { HostComponents } from '../call/request-environment.js'
 import { encodeValue } from '../codec/codec.js'
 import type { HostCallRequest } from '../host-types.js'
 import { isKeyInRange, type ByteKey, type WriteLayer } from '../state/write-layer.js'
@@ -27,7 +27,7 @@ export interface WatchedQueryResult {
   readonly inputs: readonly QueryDependency[]
 }
 
-interface WatchedQueryTrackerInit extends Pick<ServingComponents, 'store' | 'simulations'> {
+interface WatchedQueryTrackerInit extends Pick<HostComponents, 'store' | 'simulations'> {
   readonly bytesMax: number
   readonly onStale: ((ids: readonly number[]) => void) | undefined
 }

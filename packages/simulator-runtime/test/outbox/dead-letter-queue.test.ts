@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { CallError, useAndClose } from '@instar/core'
 import { afterEach, beforeEach, expect, it } from 'vitest'
 import type { HostRuntimeLimits } from '../../src/host-types.js'
-import { markRestoredCallsAsMaybeRun } from '../../src/outbox/restored-calls.js'
+import { markRestoredCallsAsPossiblyDelivered } from '../../src/outbox/restored-calls.js'
 import { toOutboxKey } from '../../src/outbox/outbox-call.js'
 import { openStateDatabase } from '../../src/state/database.js'
 import { createTestObject, type TestObject } from '../../src/testing/index.js'
@@ -195,7 +195,7 @@ it('the dead letters and dropped calls of a restored backup may have run', async
   await payInVain(bug, [1])
   await sender.at(1, bank).pay('gone', [2])
   await sender.close()
-  expect(await markRestoredCallsAsMaybeRun(stateDirectory(), 'self', 'drop')).toBe(1)
+  expect(await markRestoredCallsAsPossiblyDelivered(stateDirectory(), 'self', 'drop')).toBe(1)
   await openSender()
   expect(sender.host.stats().outbox.waiting).toBe(0)
   expect(letters()).toMatchObject(['error', 'removed'].map(cause => ({ cause, mayHaveRun: true })))

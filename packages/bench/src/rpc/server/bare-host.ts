@@ -3,13 +3,13 @@
 import { Socket } from 'node:net'
 import { Channel, SocketTransport } from '@instar/rpc'
 import { decodeValue, encodeValue } from '@instar/simulator-runtime/codec'
-import { bareChannelLimits, bareHostSocketFd } from '../subjects/bare-host-socket.js'
+import { unversionedChannelLimits, unversionedHostSocketFd } from '../subjects/bare-host-socket.js'
 
 const methods: Readonly<Record<string, (...args: unknown[]) => unknown>> = { echo: bytes => bytes }
 
 new Channel({
-  transport: new SocketTransport(new Socket({ fd: bareHostSocketFd, readable: true, writable: true })),
-  limits: bareChannelLimits,
+  transport: new SocketTransport(new Socket({ fd: unversionedHostSocketFd, readable: true, writable: true })),
+  limits: unversionedChannelLimits,
   onCall: async ({ method }, body) => encodeValue(await methods[method]?.(...(decodeValue(body) as unknown[])))
 })
 process.on('SIGINT', () => undefined)

@@ -1,7 +1,7 @@
 /** File descriptor of the socket between peer and host process in the benchmark case `Instar without versions`. */
-export const bareHostSocketFd = 4
+export const unversionedHostSocketFd = 4
 
-export const bareChannelLimits = {
+export const unversionedChannelLimits = {
   servingMax: 20_000,
   pendingMax: 20_000,
   queuedBytesMax: 128 * 1024 * 1024,

@@ -4,7 +4,7 @@ import { connect } from '@instar/client'
 import { Channel, exchangeHellos, Libp2pTransport, type RpcHello, rpcProtocol, SocketTransport } from '@instar/rpc'
 import { benchContract } from '../../fixtures/contract.js'
 import type { EchoFunction } from '../../measurement/generate-load.js'
-import { bareChannelLimits, bareHostSocketFd } from './bare-host-socket.js'
+import { unversionedChannelLimits, unversionedHostSocketFd } from './bare-host-socket.js'
 import { startProtocolListener } from './libp2p-node.js'
 import type { RpcBenchTarget } from './target.js'
 
@@ -20,8 +20,8 @@ export async function serveUnversionedEcho(): Promise<RpcBenchTarget> {
     stdio: ['ignore', 'ignore', 'inherit', 'ipc', 'pipe']
   })
   const host = new Channel({
-    transport: new SocketTransport(child.stdio[bareHostSocketFd] as Socket),
-    limits: bareChannelLimits
+    transport: new SocketTransport(child.stdio[unversionedHostSocketFd] as Socket),
+    limits: unversionedChannelLimits
   })
   const hello: RpcHello = {
     format: { min: 1, max: 1 },

@@ -1,5 +1,5 @@
 import { serviceTraitsOf } from '../../service-traits.js'
-import { awaitedPeersMax } from '../../announcement/announcement.js'
+import { announcedAwaitedPeersMax } from '../../announcement/announcement.js'
 import { upgradeSharesState, type ClassUpgrade } from '../../descriptor/descriptor.js'
 import { formatDuration } from '../../format.js'
 import type { HostPlan } from '../../host-plan/host-plan.js'
@@ -10,7 +10,7 @@ import { computeBackoffMs, isFinalFailure } from '../../config.js'
 import {
   buildHostPlan,
   buildReverseTransformPlan,
-  isPatchOfBadCode,
+  isRepairingPatch,
   isServableBeforeUpgrade
 } from '../../hosting/goal.js'
 import { findUnrunnableVersion } from '../../hosting/programs.js'
@@ -24,12 +24,12 @@ import {
 import type { LoadOutcome } from '../../state/input.js'
 import type { PreflightStep } from '../../state/host-state.js'
 import { comparePhases, isFailurePhase, isStoppedPhase, isSwitchingPhase } from '../../phase.js'
-import { maybeMeasureMachine, recheckResourceShortage, runPreflightCheck } from './preflight.js'
+import { maybeMeasureMachineResources, recheckResourceShortage, runPreflightCheck } from './preflight.js'
 import { isInRestartLoop } from '../../hosting/supervise.js'
 import { recentCrashes } from '../../health/crashes.js'
 import { isStuckRollingBack } from '../trial/trial.js'
 import {
-  type IntroductionWait,
+  type IntroductionWaitState,
   isCheckWaivedByOperator,
   type PeerState,
   type VersionProgress
@@ -57,8 +57,8 @@ import {
   type WaveStatus
 } from '../../gates/waves.js'
 import { findAnnouncedPhase, isReachable, isServingVersion } from '../../roster/entry.js'
-import type { RemotePeerAttributes, WaveWait } from '../../state/schedule-inputs.js'
-import { buildSelfFacts, scheduleThrottleMs } from '../schedule/schedule-inputs.js'
+import type { RemotePeerAttributes, WaveWaitReason } from '../../state/schedule-inputs.js'
+import { buildLocalPeerAttributes, scheduleThrottleMs } from '../schedule/schedule-inputs.js'
 import { buildSchedulePeerInputs, recordAwaitedPeers, totalWaitedMs } from '../schedule/schedule-peers.js'
 
 /**
@@ -213,7 +213,7 @@ function maybeBeginLoading(turn: StepContext, progress: VersionProgress, upgrade
   // Reset the timeouts of the waits for earlier peers. A gate that is closed here probably blocks those peers too, so the delay must not
   // count against them.
   if (!loads) progress.loading = undefined
-  progress.wait = wait && { kind: wait.kind, for: wait.waitsFor.slice(0, awaitedPeersMax) }
+  progress.wait = wait && { kind: wait.kind, for: wait.waitsFor.slice(0, announcedAwaitedPeersMax) }
   const reason = gate ?? wait?.reason
   if (reason !== undefined) progress.reason = embedReasonInSentence(reason, clause => `its rehearsal passed: ${clause}`)
   else if (checkMachine(turn, progress, 'introduce')) setPhase(turn, progress.version, 'introducing')
@@ -255,7 +255,7 @@ function startRehearsal(turn: StepContext, progress: VersionProgress): void {
     // The second plan upgrades. A third plan tests the rollback, if the upgrade has a reverse transform.
     plans: [
       // Omit the old version if the patch repairs it. Otherwise the bad old code could fail the patch's rehearsal.
-      ...(isPatchOfBadCode(state, version) ? [] : [old]),
+      ...(isRepairingPatch(state, version) ? [] : [old]),
       buildHostPlan(state, { object: version, high: version, low: before, rollBack: false }, 0),
       ...planRollbackTest(state, version, before, old)
     ]
@@ -268,7 +268,7 @@ function planRollbackTest(state: PeerState, version: number, before: number, old
   return isByCode ? [{ ...buildReverseTransformPlan(state, version, before), past: old.past }] : []
 }
 
-export function recordLoadRehearsal(turn: StepContext, progress: VersionProgress, outcome: LoadOutcome): void {
+export function recordTestLoadOutcome(turn: StepContext, progress: VersionProgress, outcome: LoadOutcome): void {
   progress.effect = undefined
   if (outcome.ok) {
     progress.attempt = 0
@@ -330,7 +330,8 @@ const builtBytesPerMsMin = 100
 /** Marks a twin's build as slow if it takes too long, so that other peers stop waiting for this peer (§1). The build itself continues. */
 function maybeMarkBuildAsSlow(turn: StepContext, progress: VersionProgress): void {
   const { state, now } = turn
-  if (!isTwinBeingBuilt(state, progress.version) || !maybeMeasureMachine(turn, progress.version, Infinity)) return
+  if (!isTwinBeingBuilt(state, progress.version) || !maybeMeasureMachineResources(turn, progress.version, Infinity))
+    return
   const allowedMs = state.config.timing.introduceGraceMs + (state.machine.facts?.stateBytes ?? 0) / builtBytesPerMsMin
   if (now.wallMs < progress.sinceWallMs + allowedMs) wakeAtWallClockTime(turn, progress.sinceWallMs + allowedMs)
   else progress.isBuildSlow = true
@@ -346,7 +347,11 @@ export function recordSimulationBuilt(turn: StepContext, plan: number, revision:
  * waves in which they upgrade, but each wave waits only for the probations of the earlier waves. So a bad module is noticed before it runs
  * in every host.
  */
-function checkLoadingWave(turn: StepContext, progress: VersionProgress, upgrade: ClassUpgrade): WaveWait | undefined {
+function checkLoadingWave(
+  turn: StepContext,
+  progress: VersionProgress,
+  upgrade: ClassUpgrade
+): WaveWaitReason | undefined {
   const { state, now } = turn
   if (!isIntroducedInWaves(upgrade) || isCheckWaivedByOperator(progress, 'turn')) return undefined
   const loading = (progress.loading ??= {
@@ -382,11 +387,11 @@ function decideLoadingWave(
   turn: StepContext,
   progress: VersionProgress,
   { schedule, probationMs }: ClassUpgrade,
-  { sinceMs, waited }: IntroductionWait
-): WaveWait | undefined {
+  { sinceMs, waited }: IntroductionWaitState
+): WaveWaitReason | undefined {
   const { state, now } = turn
   const { version } = progress
-  const own = buildSelfFacts(state, { ...progress, freeSinceMs: sinceMs }, now)
+  const own = buildLocalPeerAttributes(state, { ...progress, freeSinceMs: sinceMs }, now)
   const { self, members } = buildSchedulePeerInputs(state, progress, { self: own, isWholeClass: true }, now)
   const unproven = listMatchingPeers(
     state,

@@ -90,7 +90,7 @@ function remeasureDelayMs({ config: { timing } }: PeerState, lack: ResourceShort
 }
 
 /** Measures the machine if the last measurement is older than `ageMsMax`. Returns whether there is any measurement yet. */
-export function maybeMeasureMachine(turn: StepContext, version: number, ageMsMax: number): boolean {
+export function maybeMeasureMachineResources(turn: StepContext, version: number, ageMsMax: number): boolean {
   const { facts, measuredMonoMs } = turn.state.machine
   if (facts === undefined || turn.now.monoMs - measuredMonoMs > ageMsMax) startMeasurement(turn, version, 'fetch')
   return facts !== undefined

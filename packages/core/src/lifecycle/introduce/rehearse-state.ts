@@ -21,7 +21,7 @@ import { rollbackTargetOf } from '../../state/history.js'
 import type { RehearsalOutcome, SwitchOutcome } from '../../state/input.js'
 import type { Now } from '../../now.js'
 import {
-  sampleRehearsalDefaults,
+  unmeasuredRehearsalDefaults,
   type RollbackTestPlans,
   type StateRehearsalSummary
 } from '../../state/rehearsal-summary.js'
@@ -37,7 +37,7 @@ import { isSwitchingPhase } from '../../phase.js'
 import type { InconclusiveRehearsalKind } from '../../health/inconclusive.js'
 import { ensureClassBundles } from './bundles.js'
 import { isCaughtByRehearsal } from '../../hosting/monitored-version.js'
-import { buildDataCountRequest, reconcileDataCount } from '../../state/data-counts.js'
+import { buildDataCountRequest, mergeWithPreviousDataCount } from '../../state/data-counts.js'
 import {
   acceptReplayDifferences,
   buildSampleReplayRequest,
@@ -155,7 +155,7 @@ function findValidRehearsal(
 }
 
 /** The host plans that a rehearsal tests: `plan` for the upgrade, and `back` for the rollback if there is a reverse transform. */
-export interface RehearsedPlans {
+export interface RehearsalHostPlans {
   readonly plan: HostPlan
   readonly back?: HostPlan
   readonly roundTrip?: RollbackTestPlans
@@ -178,7 +178,7 @@ export function buildRehearsalPlans(
   state: Readonly<PeerState>,
   version: number,
   now: Now
-): RehearsedPlans | { readonly refused: string } {
+): RehearsalHostPlans | { readonly refused: string } {
   const { lineage, running, host } = state
   if (lineage === undefined) return refused('it has not joined the network yet')
   if (version <= running) return refused(`version ${running} runs here already`)
@@ -244,7 +244,7 @@ export function recordStateRehearsal(turn: StepContext, progress: VersionProgres
     const before = findValidRehearsal(state, progress)
     const last = before?.replay
     const counted = omitUndefined({
-      count: reconcileDataCount(count, before?.count, buildDataCountRequest(state, version))
+      count: mergeWithPreviousDataCount(count, before?.count, buildDataCountRequest(state, version))
     })
     const { routes = [], ...kept } = replay ?? { reads: 0, differences: [] }
     // If an earlier replay has blocked the release, only a replay that covers the same routes can lift the block. This does not apply if
@@ -295,7 +295,7 @@ function maybeSkipSample(turn: StepContext, progress: VersionProgress, cause: Re
   const skipped = `${sampleAttemptsMax} attempts failed: ${fullTextOf(cause)}`
   const replay = { isOfEntries: true, reads: 0, differences: [], skipped } as const
   Object.assign(progress.rehearsal, { attempt: 0, retryMonoMs: 0, cause: undefined })
-  recordRehearsalResult(turn, progress, { ...sampleRehearsalDefaults, stateVersion, atMs: now.wallMs, replay })
+  recordRehearsalResult(turn, progress, { ...unmeasuredRehearsalDefaults, stateVersion, atMs: now.wallMs, replay })
 }
 
 const stagesWithNewProgram = new Set<SwitchStage | undefined>(['opened', 'transforming', 'transformed'])
@@ -304,7 +304,7 @@ const stagesWithNewProgram = new Set<SwitchStage | undefined>(['opened', 'transf
  * After an inconclusive rehearsal, uses the outcome of the real switch to find out whether the program had failed to start only because the
  * rehearsal isolates it. If so, the peer does not ask its operator again when a later rehearsal is inconclusive for the same cause.
  */
-export function compareRehearsalWithSwitch(
+export function diagnoseRehearsalFromSwitch(
   turn: StepContext,
   { rehearsal }: VersionProgress,
   outcome: SwitchOutcome

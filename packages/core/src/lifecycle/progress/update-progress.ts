@@ -3,7 +3,7 @@
 import {
   announcedUpdatesMax,
   type AnnouncementContent,
-  buildExplanationFields,
+  buildAnnouncedReasonFields,
   type ReasonFormatter
 } from '../../announcement/announcement.js'
 import { chainIdPrefixOf } from '../../version-log/version-log.js'
@@ -20,14 +20,14 @@ import {
   type StepContext,
   wakeAtMonotonicTime
 } from '../../state/step-context.js'
-import type { LauncherReport, UpdateTask } from '../../state/update.js'
+import type { InstarUpdateTask, LauncherReport } from '../../state/update.js'
 import { fromStoredReason, fullTextOf, type Reason, toStoredReason } from '../../reason.js'
-import { buildResumeFields } from '../../gates/peer-queries.js'
+import { buildResumeAnnouncementFields } from '../../gates/peer-queries.js'
 import { isSwitchBlockedLocally } from '../../gates/schedule-gate.js'
 import { findInconclusiveReason } from '../../hosting/monitored-version.js'
 import { isChangingVersion } from '../../hosting/availability.js'
 import type { Now } from '../../now.js'
-import { findWaitNeedingPerson } from '../../problems/problems.js'
+import { findWaitRequiringIntervention } from '../../problems/problems.js'
 
 /** Returns the progress of an update, and creates it if there is none. */
 export function ensureUpdateProgress({ state, now }: StepContext, version: number): UpdateProgress {
@@ -35,7 +35,12 @@ export function ensureUpdateProgress({ state, now }: StepContext, version: numbe
   const known = state.update.versions.get(version)
   if (known?.chainId === prefix) return known
   const empty = createVersionProgress(version, 'known', now.wallMs)
-  const progress = { ...empty, ...buildResumeFields(state, version), chainId: prefix, isUpdate: true } as const
+  const progress = {
+    ...empty,
+    ...buildResumeAnnouncementFields(state, version),
+    chainId: prefix,
+    isUpdate: true
+  } as const
   state.update.versions.set(version, progress)
   return progress
 }
@@ -63,7 +68,10 @@ export function setUpdatePhase(
 
 /** Tries a failed update again. Its record repeats the marks of the resume, because `restoreUpdates` reads them there. */
 export function resumeUpdate(turn: StepContext, version: number): void {
-  const progress = Object.assign(ensureUpdateProgress(turn, version), buildResumeFields(turn.state, version))
+  const progress = Object.assign(
+    ensureUpdateProgress(turn, version),
+    buildResumeAnnouncementFields(turn.state, version)
+  )
   if (isFailurePhase(progress.phase)) setUpdatePhase(turn, progress, 'known')
   else turn.entries.push(toUpdateEntry(turn.state, progress))
 }
@@ -137,7 +145,7 @@ export function restoreUpdates(
 }
 
 /** Starts a task for an update of Instar, unless another task is running or the retry delay has not passed. */
-export function maybeStartUpdateTask(turn: StepContext, progress: UpdateProgress, task: UpdateTask): void {
+export function maybeStartUpdateTask(turn: StepContext, progress: UpdateProgress, task: InstarUpdateTask): void {
   const { update } = turn.state
   if (update.work !== undefined) return
   if (turn.now.monoMs < progress.retryMonoMs) return wakeAtMonotonicTime(turn, progress.retryMonoMs)
@@ -163,13 +171,13 @@ export function buildAnnouncedUpdates(
         version,
         chainId,
         phase,
-        ...buildExplanationFields(format, reason, findInconclusiveReason(progress)),
+        ...buildAnnouncedReasonFields(format, reason, findInconclusiveReason(progress)),
         ...omitUndefined({
           wait,
           afterResume,
           isExcused,
           isBlocked,
-          needs: findWaitNeedingPerson(state, progress, now)
+          needs: findWaitRequiringIntervention(state, progress, now)
         })
       }
     })

@@ -10,7 +10,7 @@ import {
   chainIdPrefixOf,
   classAtVersion,
   classesAtVersion,
-  findLineage,
+  findClassLineage,
   hasChannels,
   listReleasedChannels,
   newestVersionInChannel,
@@ -24,9 +24,9 @@ import { runsStandalone } from '../join.js'
 import { channelOf, isVersionInChannel, listMissingMigrations } from '../../version-log/channels.js'
 import { followedChannel, isVersionOfOtherChannel } from '../../state/upgrade-path.js'
 import { stableChannel } from '../../descriptor/channel-name.js'
-import { listMissingSteps, minimumAppliedSteps } from '../../descriptor/migration-steps.js'
-import { findLastReleaseWithStep, migrationStepsAtVersion } from '../../version-log/migration-steps.js'
-import type { OldState } from '../../state/host-state.js'
+import { listBaselineMigrationSteps, listUnappliedMigrationSteps } from '../../descriptor/migration-steps.js'
+import { findLastReleaseWithMigrationStep, migrationStepsAtVersion } from '../../version-log/migration-steps.js'
+import type { OldStateBackup } from '../../state/host-state.js'
 import { effectivePolicy, setHoldOnAllVersions } from '../../state/policy.js'
 
 /** The bundles and states that a clean-up would keep now. */
@@ -152,7 +152,7 @@ function listUpgradesNeededByChannels(state: Readonly<PeerState>): ClassUpgrade[
     ...members
   ]
   const newest = listReleasedChannels(log).flatMap(channel => newestVersionInChannel(log, channel) ?? [])
-  const lineages = [...classesAtVersion(log, newest[0] ?? 1).keys()].flatMap(name => findLineage(log, name) ?? [])
+  const lineages = [...classesAtVersion(log, newest[0] ?? 1).keys()].flatMap(name => findClassLineage(log, name) ?? [])
   const distinct = new Map(places.map(each => [`${channelOf(each)} ${each.floor}`, each]))
   return [
     ...newest.flatMap(version => [...classesAtVersion(log, version).values()]),
@@ -185,13 +185,13 @@ function listSourcesOfDeletedSteps(
   floor: number,
   version: number
 ): number[] {
-  const gone = listMissingSteps(
+  const gone = listUnappliedMigrationSteps(
     { ...migrationStepsAtVersion(log, lineage, version), files: {} },
-    minimumAppliedSteps(migrationStepsAtVersion(log, lineage, floor))
+    listBaselineMigrationSteps(migrationStepsAtVersion(log, lineage, floor))
   )
   // Also keep a halted release, because peers take the migration step from that release again if it is resumed.
   return gone.flatMap(name =>
-    [halted, new Set()].flatMap(stopped => findLastReleaseWithStep(log, lineage, name, version, stopped) || [])
+    [halted, new Set()].flatMap(stopped => findLastReleaseWithMigrationStep(log, lineage, name, version, stopped) || [])
   )
 }
 
@@ -280,10 +280,10 @@ function listVersionsNeededByMembers(state: Readonly<PeerState>): NeededVersion[
 }
 
 /** Returns the state backups that the operator's policy keeps: the newest ones that fit into the size limit and are not too old. */
-function retainedStates(state: Readonly<PeerState>, wallMs: number): readonly OldState[] {
+function retainedStates(state: Readonly<PeerState>, wallMs: number): readonly OldStateBackup[] {
   const { keepMs, bytesMax } = effectivePolicy(state).oldStates
   const newestFirst = [...(state.oldStates ?? [])].sort((a, b) => b.generation - a.generation)
-  const retained: OldState[] = []
+  const retained: OldStateBackup[] = []
   // The state from before an upgrade stays during the trial, whatever its size.
   const trial = state.versions.get(state.running)
   let bytes = 0
@@ -296,7 +296,10 @@ function retainedStates(state: Readonly<PeerState>, wallMs: number): readonly Ol
 }
 
 /** Explains why an old state cannot be restored now. Returns undefined if a restore is possible. */
-export function findRestoreBlocker(state: Readonly<PeerState>, { version, chainId }: OldState): string | undefined {
+export function findRestoreBlocker(
+  state: Readonly<PeerState>,
+  { version, chainId }: OldStateBackup
+): string | undefined {
   const { lineage, versions, running } = state
   if (lineage === undefined) return 'this peer has not joined its network yet'
   if (state.damage !== undefined) return state.damage

@@ -1,6 +1,6 @@
 import { invariant } from '../../errors.js'
 import type { ClassUpgrade } from '../../descriptor/descriptor.js'
-import { extendTimeLimitMs } from '../../gates/schedule-gate.js'
+import { toLocalTimeLimitMs } from '../../gates/schedule-gate.js'
 import { evaluateTrustGate } from '../../gates/trust-gate.js'
 import { formatShortPeerIds } from '../../state/gate.js'
 import { hasService, type RosterEntry } from '../../roster/entry.js'
@@ -27,7 +27,7 @@ import {
 import { omitUndefined } from '../../primitives/defined.js'
 import { formatCount, formatDuration } from '../../format.js'
 import type { Reason } from '../../reason.js'
-import { isSkippedLocally, isVersionOfOtherChannel } from '../../state/upgrade-path.js'
+import { isVersionOfOtherChannel, isVersionSkippedByThisPeer } from '../../state/upgrade-path.js'
 import { channelOf } from '../../version-log/channels.js'
 import type { AdmittedPeerSnapshot } from '../../roster/roster-queries.js'
 import { findRetirementFault, findSimulationFault } from '../../hosting/past-failures.js'
@@ -101,7 +101,7 @@ export function retireByOperatorCommand(turn: StepContext, newest: number): void
  * back to it.
  */
 function retireVersion(turn: StepContext, version: number, cause?: Reason): void {
-  if (isSkippedLocally(turn.state, version)) turn.entries.push({ type: 'served', low: version + 1 })
+  if (isVersionSkippedByThisPeer(turn.state, version)) turn.entries.push({ type: 'served', low: version + 1 })
   else setPhase(turn, version, 'retired', omitUndefined({ cause, reason: cause }))
   turn.state.lowest = version + 1
 }
@@ -268,7 +268,7 @@ function retirementDeadlineMs(state: PeerState, version: number, upgrades: reado
   for (const next of upgrades) {
     if (next.version <= version) continue
     const { notAfter } = next.upgrade.retirement
-    if (notAfter !== undefined) dates.push(extendTimeLimitMs(state, next.version, notAfter))
+    if (notAfter !== undefined) dates.push(toLocalTimeLimitMs(state, next.version, notAfter))
     if (next.version >= floor) break
   }
   return dates.length === 0 ? undefined : Math.min(...dates)

@@ -52,7 +52,7 @@ export function toPeerRowKey(
 // The next two functions list every field explicitly. Spread syntax would create objects that are larger and several times slower.
 
 /** Returns the entry of one peer in a schedule's `members` input. */
-export function toMemberFacts(
+export function toRemotePeerAttributes(
   row: PeerRowKey,
   { announcement: { peer, load = 0 } }: AdmittedPeerSnapshot,
   overstays: boolean

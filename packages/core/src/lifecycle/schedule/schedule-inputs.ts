@@ -6,10 +6,10 @@ import { versionEntryOf } from '../../version-log/version-log.js'
 import type { Now } from '../../now.js'
 import { effectivePolicy } from '../../state/policy.js'
 import { isCheckWaivedByOperator, type PeerState, type VersionProgress } from '../../state/state.js'
-import { buildSchedulePeerInputs, expandSampledPeers, upgradeStartTimeoutMs } from './schedule-peers.js'
+import { buildSchedulePeerInputs, expandAwaitedPeerSamples, upgradeStartTimeoutMs } from './schedule-peers.js'
 import { findRollOutClassName, findRollOutSettings, type RollOutSettings } from '../../state/roll-out-settings.js'
 import { evaluateHealthGate, isPausedBySchedule } from '../../gates/health-gate.js'
-import { evaluateOthersServingGate } from '../../gates/schedule-gate.js'
+import { evaluatePeerReadinessGate } from '../../gates/schedule-gate.js'
 import { evaluateTrustGate } from '../../gates/trust-gate.js'
 import { nextUpgradeVersion } from '../../hosting/goal.js'
 import type { StepContext } from '../../state/step-context.js'
@@ -24,7 +24,7 @@ export function buildScheduleInputs(
   now: Now
 ): ScheduleInputs {
   const { version } = progress
-  const self = buildSelfFacts(state, progress, now)
+  const self = buildLocalPeerAttributes(state, progress, now)
   const isWholeClass = hasWaves(strategy)
   return {
     version,
@@ -44,8 +44,8 @@ export function listPeersAwaitedBySchedule(
 ): readonly string[] {
   const schedule = findRollOutSettings(state, progress)?.schedule
   if (schedule === undefined) return []
-  const inputs = { self: buildSelfFacts(state, progress, now), isWholeClass: hasWaves(schedule.strategy) }
-  return expandSampledPeers(state, progress, inputs, now)
+  const inputs = { self: buildLocalPeerAttributes(state, progress, now), isWholeClass: hasWaves(schedule.strategy) }
+  return expandAwaitedPeerSamples(state, progress, inputs, now)
 }
 
 /**
@@ -58,7 +58,11 @@ export function scheduleThrottleMs({ roster }: Readonly<PeerState>): number {
 }
 
 /** Returns what a schedule may read about this peer. */
-export function buildSelfFacts(state: Readonly<PeerState>, progress: VersionProgress, now: Now): LocalPeerAttributes {
+export function buildLocalPeerAttributes(
+  state: Readonly<PeerState>,
+  progress: VersionProgress,
+  now: Now
+): LocalPeerAttributes {
   const { config, running, machine, log, lineage } = state
   const { version, phase, readyMs } = progress
   return {
@@ -94,7 +98,7 @@ function isPunctual(
 // afterwards.
 
 /** Adds up the time for which the whole roll-out is paused, for example by a halt, after this peer has become ready to upgrade. */
-export function accumulateRollOutPause(
+export function accumulateRollOutPauseTime(
   { state, now }: StepContext,
   progress = state.versions.get(nextUpgradeVersion(state) ?? 0)
 ): void {
@@ -103,7 +107,7 @@ export function accumulateRollOutPause(
   const isOpen =
     evaluateTrustGate(state, version, now).open &&
     evaluateHealthGate(state, version, now, progress).open &&
-    evaluateOthersServingGate(state, progress, now).open
+    evaluatePeerReadinessGate(state, progress, now).open
   const isFree =
     isOpen &&
     !(progress.isUpdate ? isUpdateBlocked(state, progress, now) : isUpgradeBlockedLocally(state, version, now))

@@ -1,8 +1,12 @@
-import { findPeerCausingPause } from '../../announcement/announcement.js'
+import { findFailedPeerPausingRollOut } from '../../announcement/announcement.js'
 import { omitUndefined } from '../../primitives/defined.js'
 import { isEarlierInRollOut } from '../../roster/roll-out-position.js'
 import type { LocalPeerAttributes, RemotePeerAttributes, ScheduleInputs } from '../../state/schedule-inputs.js'
-import { createFailureClassifier, listInconclusiveInOwnClass, queryRollOutPeers } from '../../gates/peer-queries.js'
+import {
+  createFailureClassifier,
+  listInconclusivePeersInOwnClass,
+  queryRollOutPeers
+} from '../../gates/peer-queries.js'
 import {
   cachedRollOutPosition,
   peerIdListFormat,
@@ -19,8 +23,8 @@ import {
   buildPeerCounts,
   roundRollOutPosition,
   runsFailedVersion,
-  toMemberFacts,
   toPeerRowKey,
+  toRemotePeerAttributes,
   type FirstPeerOfClass,
   type PeerRowKey
 } from './peer-rows.js'
@@ -45,13 +49,15 @@ export function buildSchedulePeerInputs(
   const firsts = listFirstPeers(self, queryRollOutPeers(state, now, queries.order))
 
   const members = queryRollOutPeers(state, now, queries.members).get('members')?.toArray() ?? []
-  for (const { peer } of firsts) updateMemberFacts(members, peer, facts => ({ ...facts, place: 0 }))
-  for (const peer of listInconclusiveInOwnClass(state, version, now))
-    updateMemberFacts(members, peer, facts => ({ ...facts, isInconclusive: true }))
+  for (const { peer } of firsts) updateMemberAttributes(members, peer, facts => ({ ...facts, place: 0 }))
+  for (const peer of listInconclusivePeersInOwnClass(state, version, now))
+    updateMemberAttributes(members, peer, facts => ({ ...facts, isInconclusive: true }))
   for (const peer of waited.sinceMonoMs.keys()) {
     const ms = totalWaitedMs(waited, peer, now.monoMs)
     if (ms > upgradeStartTimeoutMs)
-      updateMemberFacts(members, peer, facts => (overstays(facts.phase, ms) ? { ...facts, overstays: true } : facts))
+      updateMemberAttributes(members, peer, facts =>
+        overstays(facts.phase, ms) ? { ...facts, overstays: true } : facts
+      )
   }
 
   const counts = buildPeerCounts(queryRollOutPeers(state, now, queries.rows), firsts)
@@ -62,7 +68,7 @@ export function buildSchedulePeerInputs(
  * Returns all peers that the schedule waits for. A schedule sees only a sample of the peer ids in each `PeerCountRow`. If the schedule has
  * named all peers of a sample, it is assumed to wait for every peer in that row.
  */
-export function expandSampledPeers(
+export function expandAwaitedPeerSamples(
   state: Readonly<PeerState>,
   progress: VersionProgress,
   inputs: Pick<ScheduleInputs, 'self' | 'isWholeClass'>,
@@ -156,10 +162,14 @@ function buildScheduleQueries(
         itemOf(peer) {
           const row = toPeerRowKey(peer, self.class, version, cachedRollOutPosition(chainId, peer).place)
           const endedMs = waited.endedMs.get(peer.announcement.peer) ?? 0
-          const member = toMemberFacts(row, peer, overstays(findAnnouncedPhase(peer.announcement, version), endedMs))
+          const member = toRemotePeerAttributes(
+            row,
+            peer,
+            overstays(findAnnouncedPhase(peer.announcement, version), endedMs)
+          )
           if (runsFailedVersion(peer.announcement, version)) return { ...member, hasFailed: true }
           const announced = peer.announcement.versions.find(each => each.version === version)
-          const [isBlocked, pausedBy] = [announced?.isBlocked, announced && findPeerCausingPause(announced)]
+          const [isBlocked, pausedBy] = [announced?.isBlocked, announced && findFailedPeerPausingRollOut(announced)]
           return (isBlocked ?? pausedBy) === undefined
             ? member
             : { ...member, ...omitUndefined({ isBlocked, pausedBy }) }
@@ -185,7 +195,7 @@ function buildScheduleQueries(
 }
 
 /** Updates one peer's entry in `members`, if it has an entry. `members` must be sorted by id. */
-function updateMemberFacts(
+function updateMemberAttributes(
   members: RemotePeerAttributes[],
   peer: string,
   change: (facts: RemotePeerAttributes) => RemotePeerAttributes

@@ -2,10 +2,10 @@ import { describeInconclusiveTrial } from '../../health/inconclusive.js'
 import {
   evaluateErrorRates,
   hasPassedWithRealCalls,
-  restartCallCounts,
+  resetTrialCallCounts,
   type TrialMonitor
 } from '../../health/evaluate-health.js'
-import { activeAfterCommitMonitor } from '../../hosting/monitored-version.js'
+import { findPostCommitMonitoring } from '../../hosting/monitored-version.js'
 import { resolveTrialHealthPolicy } from '../../state/policy.js'
 import type { StepContext } from '../../state/step-context.js'
 import { findClassUpgrade } from '../../version-log/version-log.js'
@@ -33,7 +33,7 @@ export function startMonitoringAfterCommit(turn: StepContext, version: number, w
     watch.before = earlier.watch.before
     watch.outgoing.before = earlier.watch.outgoing.before
     watch.answersBefore = earlier.watch.answersBefore
-    restartCallCounts(watch)
+    resetTrialCallCounts(watch)
   } else if (hasPassedWithRealCalls(watch, policy)) return recordFinalVerdict(turn, version, 'passed')
   recordOpenVerdict(turn, version, watch)
 }
@@ -42,7 +42,7 @@ export function startMonitoringAfterCommit(turn: StepContext, version: number, w
  * Evaluates the newest call statistics of a committed version. Rejected calls and high latency only make a trial inconclusive. After the
  * commit they count as failures, because a failure can no longer cause a rollback.
  */
-export function evaluateAfterCommit(turn: StepContext, version: number, watch: TrialMonitor): void {
+export function evaluateHealthAfterCommit(turn: StepContext, version: number, watch: TrialMonitor): void {
   const policy = resolveTrialHealthPolicy(turn.state, version)
   if (hasPassedWithRealCalls(watch, policy)) return recordFinalVerdict(turn, version, 'passed')
   // Keep the first recorded failure, so that the announcement does not change with each call.
@@ -62,10 +62,10 @@ export function stopMonitoringAfterCommit(turn: StepContext): void {
 
 /** After a `resume`, clears the failure that monitoring has found in a committed version, and resets the version's call statistics. */
 export function restartMonitoringAfterCommit(turn: StepContext, version: number): void {
-  const monitored = activeAfterCommitMonitor(turn.state)
+  const monitored = findPostCommitMonitoring(turn.state)
   if (monitored?.version !== version || monitored.watch.failure === undefined) return
   const { watch } = monitored
-  restartCallCounts(watch)
+  resetTrialCallCounts(watch)
   watch.failure = watch.doubt = undefined
   recordOpenVerdict(turn, version, watch)
 }

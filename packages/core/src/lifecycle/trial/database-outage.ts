@@ -31,7 +31,7 @@ export function advanceDatabaseOutageCheck(turn: StepContext): void {
 }
 
 /** Handles the result of the effect `checkDatabases`, which tests whether the program's databases respond. */
-export function handleDatabaseCheck(turn: StepContext, id: number, outcome: DatabaseCheckOutcome): void {
+export function handleDatabaseCheckResult(turn: StepContext, id: number, outcome: DatabaseCheckOutcome): void {
   const { state, now } = turn
   const progress = state.versions.get(state.running)
   const trial = progress?.trial

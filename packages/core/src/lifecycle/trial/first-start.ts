@@ -18,7 +18,7 @@ import type { Reason } from '../../reason.js'
 import type { VersionProgress } from '../../state/state.js'
 import type { StepContext } from '../../state/step-context.js'
 import { findClassUpgrade } from '../../version-log/version-log.js'
-import { appendTrialEntry, toFirstStartFields } from './trial-journal.js'
+import { appendTrialEntry, toFirstStartJournalFields } from './trial-journal.js'
 
 /**
  * The reason that is shown while a commit, a backup or a restart waits for the end of a first start, the period in which a program may
@@ -33,7 +33,7 @@ export const firstStartWaitReason: Reason = {
  * Records the state of a version's first start, the period in which the program may still be migrating its data. The journal entry is
  * written before the entry that marks the version as running.
  */
-export function recordFirstStart(
+export function recordFirstStartState(
   turn: StepContext,
   progress: VersionProgress,
   firstStart: VersionProgress['firstStart']
@@ -42,7 +42,7 @@ export function recordFirstStart(
   progress.firstStart = firstStart
   if (firstStart === undefined) progress.undoNeedsOperator = undefined
   if (firstStart === 'interrupted') progress.interruptions++
-  appendTrialEntry(turn, progress.version, toFirstStartFields(progress))
+  appendTrialEntry(turn, progress.version, toFirstStartJournalFields(progress))
 }
 
 /**
@@ -52,7 +52,7 @@ export function recordFirstStart(
 export function beginFirstStart(turn: StepContext, progress: VersionProgress, writesOutside: boolean): void {
   if (progress.firstStart === 'interrupted') return
   if (writesOutside) progress.undoNeedsOperator = true
-  recordFirstStart(turn, progress, 'running')
+  recordFirstStartState(turn, progress, 'running')
 }
 
 /**
@@ -63,7 +63,7 @@ export function endFirstStart(turn: StepContext, outcome: 'finished' | 'interrup
   const progress = turn.state.versions.get(turn.state.running)
   if (progress?.firstStart !== 'running') return
   if (outcome === 'stopped') progress.undoNeedsOperator = true
-  recordFirstStart(turn, progress, outcome === 'finished' ? undefined : 'interrupted')
+  recordFirstStartState(turn, progress, outcome === 'finished' ? undefined : 'interrupted')
 }
 
 /**
@@ -75,7 +75,7 @@ export function assumeFirstStartInterrupted(turn: StepContext, progress: Version
   const program = lineage && findClassUpgrade(log, lineage, progress.version)?.program
   if (program === undefined || program.replicated === true || !hasContainers(program)) return
   if (listProgramProcesses(program).some(each => !each.once && !hasCustomReadyCheck(each)))
-    recordFirstStart(turn, progress, 'interrupted')
+    recordFirstStartState(turn, progress, 'interrupted')
 }
 
 /**
@@ -87,12 +87,12 @@ export function closeUpgradeAttempt(turn: StepContext, progress: VersionProgress
   const mayRetry = progress.interruptions < turn.state.config.timing.upgradeAttemptsMax
   if (progress.firstStart === undefined) return mayRetry
   if (!mayRetry) progress.interruptions = 0
-  recordFirstStart(turn, progress, undefined)
+  recordFirstStartState(turn, progress, undefined)
   return mayRetry
 }
 
 /** Describes the interruptions of a version so far. */
-export function describeInterruptions({ interruptions }: VersionProgress): Reason {
+export function describeFirstStartInterruptions({ interruptions }: VersionProgress): Reason {
   const times = interruptions > 1 ? ` ${interruptions} times` : ''
   return { code: 'interrupted', words: `its first start was interrupted${times}, possibly in a migration` }
 }

@@ -5,7 +5,7 @@ import { isProbeConclusive, type ProbeOutcome, recordProbeOutcome } from '../../
 import type { PeerState, VersionProgress } from '../../state/state.js'
 import { allocateEffectId, progressOf, wakeAtMonotonicTime, type StepContext } from '../../state/step-context.js'
 import { resolveTrialHealthPolicy } from '../../state/policy.js'
-import { resolveProgressHealthPolicy } from '../../state/roll-out-settings.js'
+import { resolveVersionOrUpdateHealthPolicy } from '../../state/roll-out-settings.js'
 
 /**
  * Sends the health probe that the descriptor defines (§15). The probe's target depends on the phase:
@@ -24,7 +24,7 @@ function maybeProbe(turn: StepContext, progress: VersionProgress): void {
   const { state, now } = turn
   const { lineage, host } = state
   if (lineage === undefined) return
-  const { probe } = resolveProgressHealthPolicy(state, progress)
+  const { probe } = resolveVersionOrUpdateHealthPolicy(state, progress)
   if (probe === undefined || progress.probe.effect !== undefined) return
   if (host.status !== 'up' || host.switching !== undefined) return
   if (now.monoMs < progress.probe.nextMonoMs) {
@@ -78,7 +78,7 @@ export function lacksProbeBaseline(turn: StepContext, progress: VersionProgress)
   const { state } = turn
   if (progress.probe.before !== undefined || state.host.status !== 'up' || !listProbedVersions(turn).includes(progress))
     return false
-  return resolveProgressHealthPolicy(state, progress).probe !== undefined
+  return resolveVersionOrUpdateHealthPolicy(state, progress).probe !== undefined
 }
 
 /**

@@ -88,13 +88,13 @@ function toTrialStartFields({
 }
 
 /** Returns the fields that the journal stores about a trial's incoming and outgoing calls. */
-export function toCallSignalFields(trial: TrialMonitor): TrialEntryFields {
+export function toCallStatsJournalFields(trial: TrialMonitor): TrialEntryFields {
   const kept = ({ before, wasSuspect }: CallSignals) => ({ wasSuspect, ...omitUndefined({ before }) })
   return { ...kept(trial), outgoing: kept(trial.outgoing) }
 }
 
 /** Returns the fields that the journal stores about a version's first start, the period in which the program may still be migrating its data. */
-export function toFirstStartFields({
+export function toFirstStartJournalFields({
   firstStart,
   interruptions,
   undoNeedsOperator
@@ -158,7 +158,7 @@ const writesMax = 16
 /**
  * Writes to the journal how long the trial has lasted. This happens once a minute, or less often if the health policy allows long trials.
  */
-export function maybeJournalTrialDuration(turn: StepContext, { version }: VersionProgress, trial: TrialMonitor): void {
+export function maybePersistTrialDuration(turn: StepContext, { version }: VersionProgress, trial: TrialMonitor): void {
   const { state, now } = turn
   const { timeoutMs, idleCommitMs } = resolveTrialHealthPolicy(state, version)
   const firstMs = Math.min(idleCommitMs, timeoutMs === 0 ? Infinity : timeoutMs)
@@ -186,7 +186,7 @@ export function toCompactTrialEntry(
     ...toDurationFields(trial, monoMs),
     ...omitUndefined({ doubt: trial.doubt, wasInTime: trial.wasInTime || undefined }),
     ...(trial.hadOutage === true && { hadOutage: true }),
-    ...toCallSignalFields(trial),
+    ...toCallStatsJournalFields(trial),
     ...omitUndefined({ failure: fullTextOf(trial.failure), reason: toStoredReason(trial.failure) }),
     ...omitUndefined({
       unreadable: fullTextOf(trial.unreadable),

@@ -1,7 +1,7 @@
 import { findClassUpgrade } from '../../version-log/version-log.js'
 import {
   errorPercentOf,
-  hadCrashLoopBefore,
+  wasPreviousVersionInCrashLoop,
   type CallStats,
   type FailedOutgoingCall,
   type TrialMonitor
@@ -86,7 +86,9 @@ function listRemarks(trial: TrialMonitor, isKept: boolean): readonly string[] {
   if (isKept) return ['an operator has approved it, so its health is not checked']
   return [
     ...(unreadable === undefined ? [] : [`it does not roll back by itself: ${fullTextOf(unreadable)}`]),
-    ...(hadCrashLoopBefore(trial) ? ['its crashes are ignored: the previous version kept crashing too'] : []),
+    ...(wasPreviousVersionInCrashLoop(trial)
+      ? ['its crashes are ignored: the previous version kept crashing too']
+      : []),
     ...(missedBefore ? ['its probes are ignored: the previous version missed them too'] : [])
   ]
 }

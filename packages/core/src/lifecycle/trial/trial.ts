@@ -10,9 +10,9 @@ import {
   emptyCallStats,
   evaluateHealth,
   findTrialCommitBlocker,
-  hadCrashLoopBefore,
   hasElevatedErrorRate,
-  restartCallCounts,
+  resetTrialCallCounts,
+  wasPreviousVersionInCrashLoop,
   type CallReport,
   type CallSignals,
   type FailedCall,
@@ -26,8 +26,8 @@ import { isCheckWaivedByOperator, type PeerState, type VersionProgress } from '.
 import { findHeldVersionOnPath, findOperatorStop, findVersionStop } from '../../state/stop.js'
 import {
   appendTrialEntry,
-  maybeJournalTrialDuration,
-  toCallSignalFields,
+  maybePersistTrialDuration,
+  toCallStatsJournalFields,
   toCompactTrialEntry
 } from './trial-journal.js'
 import { resolveTrialHealthPolicy } from '../../state/policy.js'
@@ -39,7 +39,7 @@ import {
   findMonitoredVersion
 } from '../../hosting/monitored-version.js'
 import {
-  evaluateAfterCommit,
+  evaluateHealthAfterCommit,
   restartMonitoringAfterCommit,
   startMonitoringAfterCommit,
   stopMonitoringAfterCommit
@@ -53,14 +53,14 @@ import {
   type Reason,
   type ReasonOrText
 } from '../../reason.js'
-import { findRollOutSettings, resolveProgressHealthPolicy } from '../../state/roll-out-settings.js'
-import { describeInterruptions, firstStartWaitReason, recordFirstStart } from './first-start.js'
+import { findRollOutSettings, resolveVersionOrUpdateHealthPolicy } from '../../state/roll-out-settings.js'
+import { describeFirstStartInterruptions, firstStartWaitReason, recordFirstStartState } from './first-start.js'
 import { setUpdatePhase } from '../progress/update-progress.js'
 import { describeInconclusiveVersion } from '../../problems/command-blockers.js'
 import {
   evaluateFailingRoutes,
   evaluateResponseStats,
-  longInconclusiveMs,
+  inconclusiveAutoRollbackLimitMs,
   type InconclusiveTrial
 } from '../../health/inconclusive.js'
 
@@ -90,7 +90,7 @@ export function advanceTrial(turn: StepContext): void {
   }
   const rollbackBlocker = findAutoRollbackBlocker(state, progress.version, trial)
   progress.reason = rollbackBlocker === undefined ? missing : withRollbackBlocker(rollbackBlocker, missing)
-  maybeJournalTrialDuration(turn, progress, trial)
+  maybePersistTrialDuration(turn, progress, trial)
   const { timeoutMs, idleCommitMs } = resolveTrialHealthPolicy(state, progress.version)
   for (const atMs of [timeoutMs, idleCommitMs].map(ms => trial.begunMonoMs + ms))
     if (atMs > now.monoMs) wakeAtMonotonicTime(turn, atMs)
@@ -104,7 +104,7 @@ function handleInterruption(turn: StepContext, progress: VersionProgress, watch:
   const { state } = turn
   const { version } = progress
   if (watch.failure !== undefined || watch.outage !== undefined) return
-  const [back, cause] = [findRollbackMode(state, version), describeInterruptions(progress)]
+  const [back, cause] = [findRollbackMode(state, version), describeFirstStartInterruptions(progress)]
   if (mayUndoFirstStart(state, progress) && (back === 'none' || rollsBackAutomatically(state, version, watch)))
     beginRollback(turn, version, cause)
   else holdTrial(turn, progress, watch, cause)
@@ -115,12 +115,12 @@ function handleInterruption(turn: StepContext, progress: VersionProgress, watch:
  * (R25). The repair does not wait for the migration to finish, but must not receive half-migrated data. Does nothing if no rollback is
  * allowed. Returns whether the rollback has begun.
  */
-export function maybeUndoFirstStart(turn: StepContext, repair: number): boolean {
+export function maybeRollBackFirstStartForRepair(turn: StepContext, repair: number): boolean {
   const { state } = turn
   const progress = state.versions.get(state.running)
   if (progress?.phase !== 'trial' || progress.firstStart !== 'running' || !mayUndoFirstStart(state, progress))
     return false
-  recordFirstStart(turn, progress, 'undone')
+  recordFirstStartState(turn, progress, 'undone')
   beginRollback(turn, state.running, {
     code: 'replaced',
     words: `version ${repair} supersedes it during its first start`
@@ -151,7 +151,7 @@ function withRollbackBlocker(rollbackBlocker: ReasonOrText, missing: ReasonOrTex
 /** Marks a trial as failed if it is unhealthy or has timed out. A failure can start a rollback, so the caller must check the phase afterwards. */
 export function evaluateTrial(turn: StepContext, progress: VersionProgress, watch: TrialMonitor): void {
   const { state, now } = turn
-  const policy = resolveProgressHealthPolicy(state, progress)
+  const policy = resolveVersionOrUpdateHealthPolicy(state, progress)
   const isKept = isCheckWaivedByOperator(progress, 'health')
   // A version that does not change the class cannot be unhealthy.
   const cause = findRollOutSettings(state, progress) === undefined || isKept ? undefined : evaluateHealth(watch, policy)
@@ -216,7 +216,7 @@ function findLocalCommitBlocker(
   now: Now
 ): ReasonOrText | undefined {
   // The host must be up, with one exception: an update of Instar may be committed if the service already kept crashing before the update.
-  if (state.host.status !== 'up' && !(progress.isUpdate && hadCrashLoopBefore(watch)))
+  if (state.host.status !== 'up' && !(progress.isUpdate && wasPreviousVersionInCrashLoop(watch)))
     return embedReasonInSentence(state.host.lastError ?? 'it is starting', clause => `host process is down: ${clause}`)
   const stableMs = stableMsOf(state, progress)
   if (now.monoMs < progress.watchedMonoMs + stableMs)
@@ -225,14 +225,16 @@ function findLocalCommitBlocker(
     return undefined
   const evidence = findTrialCommitBlocker(
     watch,
-    resolveProgressHealthPolicy(state, progress),
+    resolveVersionOrUpdateHealthPolicy(state, progress),
     now.monoMs - watch.begunMonoMs
   )
   return evidence && embedReasonInSentence(evidence, clause => `not committed yet: ${clause}`)
 }
 
 function stableMsOf(state: PeerState, progress: VersionProgress): number {
-  return (findRollOutSettings(state, progress)?.stableMs ?? 0) + resolveProgressHealthPolicy(state, progress).waitMs
+  return (
+    (findRollOutSettings(state, progress)?.stableMs ?? 0) + resolveVersionOrUpdateHealthPolicy(state, progress).waitMs
+  )
 }
 
 /**
@@ -330,7 +332,7 @@ export function beginRollback(turn: StepContext, version: number, cause: Reason)
   // If the trial waits because its first start (a possible data migration) was interrupted, the operator's rollback also marks that first
   // start as undone. Only the operator may discard writes that the authors have promised to keep.
   const { code } = cause.code === 'operator' ? (progress.trial?.failure ?? cause) : cause
-  if (code === 'interrupted') recordFirstStart(turn, progress, 'undone')
+  if (code === 'interrupted') recordFirstStartState(turn, progress, 'undone')
   // A version that did not change the class can always be rolled back, because only the version number changes.
   if (!canRollBack(state, version)) {
     progress.cause = cause
@@ -366,7 +368,7 @@ export function handleRollbackFailure(turn: StepContext, cause: Reason, isResour
 }
 
 /** Cancels a rollback and continues the trial, if neither the new program nor the old program starts. Returns whether the rollback was cancelled. */
-export function maybeReturnToTrial(turn: StepContext): boolean {
+export function maybeCancelRollbackAndResumeTrial(turn: StepContext): boolean {
   const { state, now } = turn
   const progress = state.versions.get(state.running)
   const trial = progress?.unstartedTrial
@@ -417,12 +419,12 @@ export function recordCallStats(turn: StepContext, fact: Extract<CoreEvent, { fa
   }
   const watch = progress?.trial ?? state.afterCommit?.watch
   if (version !== findMonitoredVersion(state)?.version || watch === undefined) return
-  recordTrialCalls(turn, watch, fact)
-  if (progress?.trial === undefined) evaluateAfterCommit(turn, version, watch)
+  recordTrialCallStats(turn, watch, fact)
+  if (progress?.trial === undefined) evaluateHealthAfterCommit(turn, version, watch)
 }
 
 /** Stores a report on the calls of a trial. */
-export function recordTrialCalls(
+export function recordTrialCallStats(
   turn: StepContext,
   watch: TrialMonitor,
   fact: Extract<CoreEvent, { fact: 'health' }>
@@ -445,7 +447,7 @@ export function recordTrialCalls(
   recordResponseStats(turn, watch, fact)
   if (round === watch.round) watch.answered = fact.answered
   if ([record(watch, fact), record(watch.outgoing, outgoing)].includes(true))
-    appendTrialEntry(turn, version, toCallSignalFields(watch))
+    appendTrialEntry(turn, version, toCallStatsJournalFields(watch))
 }
 
 function toCallSignals<Call>({
@@ -466,7 +468,7 @@ export function recordTrialCrash(turn: StepContext, cause: Reason, call?: Failed
     trial.failure !== undefined
   )
     return
-  if (hadCrashLoopBefore(trial) || resolveTrialHealthPolicy(state, state.running).off) return
+  if (wasPreviousVersionInCrashLoop(trial) || resolveTrialHealthPolicy(state, state.running).off) return
   trial.lastCrash = { cause, call, ...(isFirstStart && { isFirstStart }) }
   appendTrialEntry(turn, state.running, { crashes: ++trial.crashes })
   restartStablePeriod(turn)
@@ -485,7 +487,7 @@ export function restartStablePeriod({ state, now }: StepContext): void {
 export function restartTrialChecks(turn: StepContext, progress: VersionProgress): void {
   const { trial, version } = progress
   if (progress.phase !== 'trial' || trial === undefined) return restartMonitoringAfterCommit(turn, version)
-  restartCallCounts(trial)
+  resetTrialCallCounts(trial)
   acceptFailingRoute(turn, progress)
   trial.crashes = 0
   trial.probes.missed = 0
@@ -493,7 +495,7 @@ export function restartTrialChecks(turn: StepContext, progress: VersionProgress)
   trial.failure = undefined
   progress.cause = undefined
   progress.watchedMonoMs = turn.now.monoMs
-  appendTrialEntry(turn, version, { failure: '', lastedMs: 0, crashes: 0, ...toCallSignalFields(trial) })
+  appendTrialEntry(turn, version, { failure: '', lastedMs: 0, crashes: 0, ...toCallStatsJournalFields(trial) })
 }
 
 /** Applies the operator's approval to a trial: clears its failure, and stops evaluating its health. */
@@ -502,7 +504,7 @@ export function approveTrial(turn: StepContext, progress: VersionProgress): void
   if (findFailureAfterCommit(turn.state)?.version === version) stopMonitoringAfterCommit(turn)
   if (progress.phase !== 'trial' || trial === undefined) return
   progress.approval.add('keepTrial')
-  if (progress.firstStart === 'interrupted') recordFirstStart(turn, progress, undefined)
+  if (progress.firstStart === 'interrupted') recordFirstStartState(turn, progress, undefined)
   trial.failure = trial.outage = undefined
   progress.cause = undefined
   appendTrialEntry(turn, version, { approved: true, failure: '' })
@@ -568,7 +570,7 @@ function findAutoRollbackBlocker(
   version: number,
   trial: TrialMonitor
 ): ReasonOrText | undefined {
-  if (trial.unreadable !== undefined || trial.doubtedMs < longInconclusiveMs) return trial.unreadable
+  if (trial.unreadable !== undefined || trial.doubtedMs < inconclusiveAutoRollbackLimitMs) return trial.unreadable
   const upgrade = state.lineage && findClassUpgrade(state.log, state.lineage, version)
   if (upgrade === undefined || upgrade.back === 'none') return undefined
   return effectiveRollbackMode(state, version, upgrade) !== 'exact' || !upgradeSharesState(upgrade)
@@ -588,7 +590,7 @@ function acceptFailingRoute(turn: StepContext, { version, trial }: VersionProgre
  * Marks an inconclusive trial as excused after the authors have signed a `resume`. An excused trial no longer makes other peers wait. If
  * the trial becomes inconclusive again later, other peers wait again.
  */
-export function excuseInconclusiveTrial(turn: StepContext, progress: VersionProgress): void {
+export function markInconclusiveTrialNonBlocking(turn: StepContext, progress: VersionProgress): void {
   const { version, trial } = progress
   acceptFailingRoute(turn, progress)
   if (trial?.doubt !== undefined) setInconclusive(turn, version, trial, { ...trial.doubt, isExcused: true })

@@ -11,7 +11,7 @@
 // runs that release of Instar or a newer one.
 
 import { computeBackoffMs } from '../../config.js'
-import { skipsReleaseSeries } from '../../descriptor/runtime.js'
+import { isMoreThanOneMinorVersionAhead } from '../../descriptor/runtime.js'
 import { listMatchingPeers } from '../../gates/peer-queries.js'
 import { requestSlot } from '../../gates/limit-gate.js'
 import { crashLoopThreshold, recentCrashes } from '../../health/crashes.js'
@@ -42,9 +42,9 @@ import { findFirstClosedGate } from '../../gates/all-gates.js'
 import { evaluateHealthGate } from '../../gates/health-gate.js'
 import { scheduleOf } from '../../gates/schedule-gate.js'
 import { findInconclusiveReason } from '../../hosting/monitored-version.js'
-import { accumulateRollOutPause } from '../schedule/schedule-inputs.js'
+import { accumulateRollOutPauseTime } from '../schedule/schedule-inputs.js'
 import { lacksProbeBaseline } from '../trial/probe.js'
-import { evaluateTrial, findCommitBlocker, recordTrialCalls } from '../trial/trial.js'
+import { evaluateTrial, findCommitBlocker, recordTrialCallStats } from '../trial/trial.js'
 import { omitUndefined } from '../../primitives/defined.js'
 import { hasService } from '../../roster/entry.js'
 
@@ -84,7 +84,7 @@ function findUpdateBlocker(
   if (stop !== undefined) return stop
   if (files[platform] === undefined)
     return { phase: 'halted', reason: `Instar ${release} has no archive for ${platform}` }
-  if (!skipsReleaseSeries(release, state.config.instar)) return undefined
+  if (!isMoreThanOneMinorVersionAhead(release, state.config.instar)) return undefined
   return { phase: 'known', reason: `the peer must first run the series after Instar ${state.config.instar}` }
 }
 
@@ -118,7 +118,7 @@ function prepareUpdate(turn: StepContext, progress: UpdateProgress, update: Publ
       Object.assign(progress, { reason: gate.why, wait: toAnnouncedWait(gate) })
     return gate.open
   }
-  accumulateRollOutPause(turn, progress)
+  accumulateRollOutPauseTime(turn, progress)
   if (now.monoMs < progress.retryMonoMs) {
     const why = progress.cause ?? 'no cause is known'
     Object.assign(progress, {
@@ -226,7 +226,7 @@ function refreshTrialMonitor(
 }
 
 /** Stores a report on the service's calls: as the baseline before an update, or as evidence in its trial. */
-export function recordUpdateCalls(turn: StepContext, report: Extract<CoreEvent, { fact: 'calls' }>): void {
+export function recordCallStatsForInstarUpdate(turn: StepContext, report: Extract<CoreEvent, { fact: 'calls' }>): void {
   const { update } = turn.state
   const { figures: calls, outgoing, answers } = report
   update.calls = { calls, ...omitUndefined({ outgoing: outgoing?.figures, answers }) }
@@ -236,7 +236,7 @@ export function recordUpdateCalls(turn: StepContext, report: Extract<CoreEvent, 
   // it has not caused them.
   const { outgoing: _, ...incoming } = report
   const evaluated = before?.outgoing === undefined ? incoming : report
-  recordTrialCalls(turn, trial, {
+  recordTrialCallStats(turn, trial, {
     ...evaluated,
     fact: 'health',
     version,
@@ -321,7 +321,7 @@ function listFetchSources({ state, now }: StepContext): Array<{ peer: string; bu
 }
 
 /** Records the result of an `updateInstar` effect. A task that stops the peer has a result only if the task fails. */
-export function handleUpdateTaskResult(turn: StepContext, id: number, outcome: LoadOutcome): void {
+export function handleInstarUpdateTaskResult(turn: StepContext, id: number, outcome: LoadOutcome): void {
   const { update, config } = turn.state
   if (update.work?.id !== id) return
   const { task } = update.work

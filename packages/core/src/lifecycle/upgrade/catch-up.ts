@@ -1,17 +1,17 @@
 import { serviceTraitsOf } from '../../service-traits.js'
 import { isExtension, isSkippableInCatchUp, type ClassUpgrade } from '../../descriptor/descriptor.js'
 import { formatDuration } from '../../format.js'
-import { gateOpenState, type GateState } from '../../state/gate.js'
+import { type GateState, openGateState } from '../../state/gate.js'
 import { evaluateHealthGate } from '../../gates/health-gate.js'
 import { requestSlot } from '../../gates/limit-gate.js'
 import {
   evaluateConnectivityGate,
-  evaluatePolicyGate,
+  evaluateOperatorPolicyGate,
   evaluateStrategyGate,
   mayBypassStrategy
 } from '../../gates/schedule-gate.js'
 import { evaluateTrustGate } from '../../gates/trust-gate.js'
-import { countAdmittedInOwnClass, isInRollOut, listMatchingPeers } from '../../gates/peer-queries.js'
+import { countAdmittedPeersInOwnClass, isInRollOut, listMatchingPeers } from '../../gates/peer-queries.js'
 import { chainIdPrefixOf, findClassUpgrade } from '../../version-log/version-log.js'
 import { findUnavailableBundle } from '../../hosting/programs.js'
 import { ensureClassBundles } from '../introduce/bundles.js'
@@ -32,7 +32,7 @@ import {
 } from '../../state/step-context.js'
 import { maybeEvaluateSchedule } from './upgrade.js'
 import type { ReasonOrText } from '../../reason.js'
-import { announcesSkip } from '../../roster/entry.js'
+import { announcesVersionSkip } from '../../roster/entry.js'
 
 // A peer that has fallen behind upgrades through several versions in one host switch (§14). Such a *multi-version upgrade* is stored in the
 // field `walk`. It has one rehearsal, and only its last version gets a trial. This is safe because other peers have already committed all
@@ -193,7 +193,7 @@ function canIncludeVersion(turn: StepContext, progress: VersionProgress): boolea
   const gates = [
     evaluateTrustGate(state, version, now),
     evaluateHealthGate(state, version, now),
-    evaluatePolicyGate(state, progress, upgrade?.schedule, now)
+    evaluateOperatorPolicyGate(state, progress, upgrade?.schedule, now)
   ]
   if (gates.some(each => !each.open) || !isCommittedByMajority(state, version, now)) return false
   if (upgrade === undefined) return true
@@ -219,9 +219,9 @@ export function isCommittedByMajority(state: PeerState, version: number, now: No
       peer.isOwnClass &&
       isInRollOut(state, peer, version) &&
       peer.committed >= version &&
-      !announcesSkip(peer.announcement, version)
+      !announcesVersionSkip(peer.announcement, version)
   )
-  return committed.length > countAdmittedInOwnClass(state, version, now) / 2
+  return committed.length > countAdmittedPeersInOwnClass(state, version, now) / 2
 }
 
 /** Like `evaluateScheduleGate`, but does not check that all other peers serve the version. The first peer to upgrade already checked that (§1). */
@@ -232,7 +232,7 @@ function evaluateCatchUpGate(
   now: Now
 ): GateState {
   const strategy = mayBypassStrategy(state, progress, schedule, now)
-    ? gateOpenState
+    ? openGateState
     : evaluateStrategyGate(state, progress, now)
   return strategy.open ? evaluateConnectivityGate(state, progress, now) : strategy
 }

@@ -4,8 +4,8 @@ import { planKeepsState } from '../../host-plan/host-plan.js'
 import { buildHostPlan, hostGoalForVersion } from '../../hosting/goal.js'
 import { isInRestartLoop } from '../../hosting/supervise.js'
 import { omitUndefined } from '../../primitives/defined.js'
-import { buildDataCountRequest, reconcileDataCount } from '../../state/data-counts.js'
-import { explainReplayOrCountFailure, sampleRehearsalDefaults } from '../../state/rehearsal-summary.js'
+import { buildDataCountRequest, mergeWithPreviousDataCount } from '../../state/data-counts.js'
+import { explainReplayOrCountFailure, unmeasuredRehearsalDefaults } from '../../state/rehearsal-summary.js'
 import { buildSampleReplayRequest, findReasonToSkipReplay, recordRehearsalResult } from '../../state/replays.js'
 import type { LoadOutcome, RehearsalOutcome } from '../../state/input.js'
 import type { MultiVersionUpgrade, PeerState } from '../../state/state.js'
@@ -29,7 +29,11 @@ export function isMultiVersionUpgradeStopped(state: Readonly<PeerState>, { from,
 }
 
 /** Handles the result of loading all steps of a multi-version upgrade in a test process, on an empty state. */
-export function handleMultiVersionLoadTest(turn: StepContext, walk: MultiVersionUpgrade, outcome: LoadOutcome): void {
+export function handleMultiVersionCodeLoadResult(
+  turn: StepContext,
+  walk: MultiVersionUpgrade,
+  outcome: LoadOutcome
+): void {
   walk.effect = undefined
   if (outcome.ok) walk.isRehearsed = !maybeRehearseOnCopy(turn, walk, outcome.hasReadEntry === true)
   else if (outcome.transient && outcome.needsConfig !== true) retryLater(turn, walk)
@@ -81,7 +85,7 @@ function findCountRequest(state: PeerState, { to }: MultiVersionUpgrade): DataCo
  * Handles the result of rehearsing a multi-version upgrade on a copy of the state. If the rehearsal has not passed, the peer upgrades one
  * version at a time instead. The peer then stops before the version that is at fault.
  */
-export function handleMultiVersionRehearsal(
+export function handleMultiVersionRehearsalResult(
   turn: StepContext,
   walk: MultiVersionUpgrade,
   outcome: RehearsalOutcome
@@ -90,12 +94,17 @@ export function handleMultiVersionRehearsal(
   // Retry a transient failure, because a peer that has just come back online may still be starting its host.
   if (!outcome.ok && outcome.transient && walk.attempt < copyRetriesMax) return retryLater(turn, walk)
   if (!outcome.ok) return failMultiVersionUpgrade(turn, walk, undefined)
-  const count = reconcileDataCount(outcome.rehearsed.count, undefined, findCountRequest(turn.state, walk))
+  const count = mergeWithPreviousDataCount(outcome.rehearsed.count, undefined, findCountRequest(turn.state, walk))
   const { stateVersion, atMs, replay } = outcome.rehearsed
   const { routes: _, ...kept } = replay ?? { reads: 0, differences: [] }
   // Keep the results of the data count and the replay, because the peer reports what it has tested. Drop the times and sizes, because they
   // belong to no single version.
-  const passed = { ...sampleRehearsalDefaults, stateVersion, atMs, ...omitUndefined({ count, replay: replay && kept }) }
+  const passed = {
+    ...unmeasuredRehearsalDefaults,
+    stateVersion,
+    atMs,
+    ...omitUndefined({ count, replay: replay && kept })
+  }
   if (explainReplayOrCountFailure(passed) !== undefined) return failMultiVersionUpgrade(turn, walk, undefined)
   walk.isRehearsed = true
   recordRehearsalResult(turn, progressOf(turn.state, walk.to), passed)

@@ -5,7 +5,7 @@ import {
   listUpgradePathToVersion,
   type ClassLineage
 } from '../../version-log/version-log.js'
-import { isLoadedBeforeUpgrade } from '../../phase.js'
+import { isIntroducingOrAwaitingUpgrade } from '../../phase.js'
 import {
   cancelRehearsalAndSchedule,
   refreshPeerLineage,
@@ -16,7 +16,7 @@ import { lowestVersionAfterRollback } from '../../hosting/goal.js'
 import { retireVersionsBelow } from '../retire/retire.js'
 import { recentCrashes } from '../../health/crashes.js'
 import { resetCrashCounts } from '../../hosting/supervise.js'
-import { closeUpgradeAttempt, recordFirstStart } from '../trial/first-start.js'
+import { closeUpgradeAttempt, recordFirstStartState } from '../trial/first-start.js'
 import { inheritProbeBaseline } from '../trial/probe.js'
 import { beginRollback, findRollbackMode, operatorRollbackReason } from '../trial/trial.js'
 import { findHeldVersionOnPath } from '../../state/stop.js'
@@ -37,7 +37,7 @@ export function recordUpgradeTo(turn: StepContext, version: number): void {
   const before = state.versions.get(state.running)
   const [left, replaced] = [before?.phase, isCheckWaivedByOperator(before, 'health') ? undefined : before?.trial]
   if (left === 'trial' || left === 'rollingBack') setPhase(turn, state.running, 'committed')
-  if (before !== undefined) recordFirstStart(turn, before, undefined)
+  if (before !== undefined) recordFirstStartState(turn, before, undefined)
   // A multi-version upgrade can move past an intermediate version whose probation has not ended. Reset that version, so that it is not
   // blamed for crashes in the trial of the target version.
   for (const { version: passed, phase } of state.versions.values())
@@ -89,7 +89,7 @@ export function recordRollback(turn: StepContext, version: number): void {
   const isUndone = progress.firstStart === 'undone'
   // If the rollback keeps the data, the version's first start stays marked as interrupted. The data may contain an unfinished migration,
   // and another upgrade attempt would skip the rest of that migration (R25).
-  if (keepsData) recordFirstStart(turn, progress, progress.firstStart && 'interrupted')
+  if (keepsData) recordFirstStartState(turn, progress, progress.firstStart && 'interrupted')
   else if (closeUpgradeAttempt(turn, progress) && isUndone && cause?.code !== 'operator')
     resetVersionProgress(turn, progress)
   if (lineage === undefined) return
@@ -110,7 +110,7 @@ function keepIntermediateVersions(turn: StepContext, left: number, lineage: Clas
     // record is missing and must be created.
     const progress = state.versions.get(version) ?? createVersionProgress(version, 'known', now.wallMs)
     state.versions.set(version, progress)
-    if (progress.phase !== 'known' && !isLoadedBeforeUpgrade(progress.phase)) continue
+    if (progress.phase !== 'known' && !isIntroducingOrAwaitingUpgrade(progress.phase)) continue
     // The multi-version upgrade has rebuilt the state of the version's twin (its simulation object). So the host may load the twin again,
     // despite earlier failures.
     progress.leftOut = undefined
@@ -141,7 +141,7 @@ function reintroduceAbove(turn: StepContext, left: number, before: ClassLineage)
   const { log, lineage = before, versions } = turn.state
   for (const progress of [...versions.values()]) {
     const { version, phase } = progress
-    if (version <= left || !(phase === 'rehearsing' || isLoadedBeforeUpgrade(phase))) continue
+    if (version <= left || !(phase === 'rehearsing' || isIntroducingOrAwaitingUpgrade(phase))) continue
     const [was, is] = [before, lineage].map(each => findClassUpgrade(log, each, version))
     if (was?.bundle === is?.bundle && was?.migrations?.join() === is?.migrations?.join()) continue
     cancelRehearsalAndSchedule(turn, progress)

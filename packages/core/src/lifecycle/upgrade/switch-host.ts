@@ -19,13 +19,13 @@ import { isStoppedPhase, isSwitchingPhase, type Phase } from '../../phase.js'
 import { recordRollback, recordUpgradeTo } from './record-upgrade.js'
 import { findHeldVersionOnPath, findVersionStop } from '../../state/stop.js'
 import { needsUnrunnableVersion } from '../../hosting/programs.js'
-import { currentHostGoal, recordHostCrash, rehearsePendingAgain } from '../../hosting/supervise.js'
+import { currentHostGoal, recordHostCrash, restartPendingIntroductions } from '../../hosting/supervise.js'
 import { assumeFirstStartInterrupted, beginFirstStart } from '../trial/first-start.js'
 import { trialCrashesMax } from '../../health/evaluate-health.js'
 import {
   failTrial,
   handleRollbackFailure,
-  maybeReturnToTrial,
+  maybeCancelRollbackAndResumeTrial,
   recordUnreadableData,
   restartStablePeriod
 } from '../trial/trial.js'
@@ -44,7 +44,7 @@ import {
   failMultiVersionUpgrade,
   isMultiVersionUpgradeStopped
 } from './multi-version-upgrade.js'
-import { compareRehearsalWithSwitch } from '../introduce/rehearse-state.js'
+import { diagnoseRehearsalFromSwitch } from '../introduce/rehearse-state.js'
 import { createFailureReason, embedReasonInSentence, fullTextOf, type ReasonOrText } from '../../reason.js'
 
 /**
@@ -217,7 +217,7 @@ export function handleSwitchOutcome(turn: StepContext, outcome: SwitchOutcome): 
   // the mark. Clear the mark after a failed replacement (`renew`), because the peer then reports `hostSpent` again later.
   if (outcome.ok || !outcome.restored || switching.purpose === 'renew') host.isSpent = false
   const upgraded = switching.purpose === 'upgrade' ? state.versions.get(switching.version ?? 0) : undefined
-  if (upgraded !== undefined) compareRehearsalWithSwitch(turn, upgraded, outcome)
+  if (upgraded !== undefined) diagnoseRehearsalFromSwitch(turn, upgraded, outcome)
   if (outcome.stateVersion !== undefined) {
     host.stateVersion = outcome.stateVersion
     host.steps = outcome.steps
@@ -257,7 +257,7 @@ export function handleSwitchOutcome(turn: StepContext, outcome: SwitchOutcome): 
   if (!outcome.restored) host.status = 'down'
   handleSwitchFailure(turn, switching, outcome)
   if (outcome.needsConfig !== true) return
-  rehearsePendingAgain(turn)
+  restartPendingIntroductions(turn)
   // The operator changed the service's configuration during the switch, so retry without a delay.
   if (switching.plan.configChanges !== host.configChanges) host.retryMonoMs = 0
 }
@@ -305,7 +305,7 @@ function handleSwitchFailure(
   }
   // If the stored state is already at the old version, the rollback has succeeded. Only the host still needs to start.
   const isStuck = purpose === 'rollBack' && outcome.stateVersion !== switching.plan.object.version
-  if (isStuck && !(outcome.programFailed === true && maybeReturnToTrial(turn)))
+  if (isStuck && !(outcome.programFailed === true && maybeCancelRollbackAndResumeTrial(turn)))
     handleRollbackFailure(turn, outcome.cause, isResourceShortage && outcome.restoreFailed !== true)
   // The new version could not start, because its database already contains the old version's data and could not be restored. Only the old
   // version can run on that data, so restart the rollback.

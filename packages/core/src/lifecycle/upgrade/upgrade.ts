@@ -1,4 +1,4 @@
-import { awaitedPeersMax, type AnnouncedWait } from '../../announcement/announcement.js'
+import { announcedAwaitedPeersMax, type AnnouncedWait } from '../../announcement/announcement.js'
 import { omitUndefined } from '../../primitives/defined.js'
 import { formatDuration } from '../../format.js'
 import { listSchedulingFunctions, type Schedule } from '../../descriptor/schedule.js'
@@ -15,7 +15,7 @@ import { ensureProgramSettled, settledCheckPendingText } from '../../gates/settl
 import { type ClosedGate } from '../../state/gate.js'
 import type { ScheduleDecision } from '../../state/schedule-inputs.js'
 import { takeFirst } from '../../roster/sorted-list.js'
-import { listRepairedVersions } from '../../state/upgrade-path.js'
+import { listVersionsSupersededBy } from '../../state/upgrade-path.js'
 import { computeBackoffMs } from '../../config.js'
 import { awaitAnnouncements } from '../join.js'
 import { describeUpgradeRetry } from './switch-host.js'
@@ -24,11 +24,11 @@ import type { ScheduleOutcome } from '../../state/input.js'
 import type { Now } from '../../now.js'
 import { describeExpectedPause, rehearseBeforeUpgrade, withExpectedPause } from '../introduce/rehearse-state.js'
 import { ensureScheduleBundles } from '../introduce/bundles.js'
-import { maybeMeasureMachine, recheckResourceShortage, runPreflightCheck } from '../introduce/preflight.js'
+import { maybeMeasureMachineResources, recheckResourceShortage, runPreflightCheck } from '../introduce/preflight.js'
 import { recordUpgradeTo } from './record-upgrade.js'
 import { isInRestartLoop } from '../../hosting/supervise.js'
 import { lacksProbeBaseline } from '../trial/probe.js'
-import { isStuckRollingBack, maybeUndoFirstStart } from '../trial/trial.js'
+import { isStuckRollingBack, maybeRollBackFirstStartForRepair } from '../trial/trial.js'
 import type { PeerState, VersionProgress } from '../../state/state.js'
 import {
   allocateEffectId,
@@ -56,7 +56,7 @@ export function maybeBeginUpgrade(turn: StepContext): void {
   if (progress.phase !== 'introduced' && progress.phase !== 'waiting') return
   const waitBecause = (reason: ReasonOrText): void => setPhase(turn, version, 'waiting', { reason })
   // During a trial, only a version that repairs the running one is allowed to replace it (§4).
-  const isRepair = listRepairedVersions(state, version).includes(state.running)
+  const isRepair = listVersionsSupersededBy(state, version).includes(state.running)
   const runs = state.versions.get(state.running)?.phase
   if (runs === 'trial' && !isRepair)
     return waitBecause(`it waits until the trial of version ${state.running} has ended here`)
@@ -118,7 +118,7 @@ function beginUpgrade(turn: StepContext, progress: VersionProgress): void {
   if (!limit.open) return setPhase(turn, version, 'waiting', { reason: limit.why, wait: toAnnouncedWait(limit) })
   if (!ensureProgramSettled(turn, progress))
     return setPhase(turn, version, 'waiting', { reason: settledCheckPendingText })
-  if (maybeUndoFirstStart(turn, version)) return
+  if (maybeRollBackFirstStartForRepair(turn, version)) return
   setPhase(turn, version, 'preparing', describeExpectedPause(state, progress))
   // The restart backoff applies only to the old version's host, so the new version's host starts immediately.
   if (host.status === 'down') host.retryMonoMs = now.monoMs
@@ -179,7 +179,7 @@ function prepareSchedulingFunctions(turn: StepContext, progress: VersionProgress
   const isFetched = ensureScheduleBundles(turn, schedule).every(
     ({ status, attempt }) => status === 'ready' || attempt > 0
   )
-  return maybeMeasureMachine(turn, progress.version, stateSizeAgeMsMax) && isFetched
+  return maybeMeasureMachineResources(turn, progress.version, stateSizeAgeMsMax) && isFetched
 }
 
 /** Whether the time at which a schedule's decision expires has not come yet. */
@@ -270,7 +270,7 @@ export function toAnnouncedWait({ waitsFor, cause: { kind, untilMs } }: ClosedGa
     kind,
     ...omitUndefined({
       untilMs: untilMs === undefined || untilMs < 0 ? undefined : Math.round(untilMs),
-      for: waitsFor.length === 0 ? undefined : takeFirst(waitsFor, awaitedPeersMax)
+      for: waitsFor.length === 0 ? undefined : takeFirst(waitsFor, announcedAwaitedPeersMax)
     })
   }
 }

@@ -1,6 +1,6 @@
 import { hash } from 'node:crypto'
-import { CallError, isHttpCaller, toCallError, toProvisionalError } from '@instar/core'
-import type { HostCallHeader, ServedPlan } from '@instar/driver'
+import { addRetryHintIfImplementationError, CallError, isHttpCaller, toCallError } from '@instar/core'
+import type { HostCallHeader, ServedHostPlan } from '@instar/driver'
 import { fromResultEnvelope, toRequestEnvelope } from '@instar/host'
 import type { Cancellation } from '@instar/rpc'
 import { contractMethodName, decodeValue, encodeValue } from '@instar/simulator-runtime/codec'
@@ -12,7 +12,7 @@ import type { WatchRequest } from './subscription.js'
 
 export interface QueryRunnerInit extends Pick<RouterInit, 'routes' | 'host' | 'record'> {
   /** Returns the plan (the versions and their code) that the service runs now. If the service is stopped, returns its last plan. */
-  readonly plan?: () => ServedPlan['plan'] | undefined
+  readonly plan?: () => ServedHostPlan['plan'] | undefined
   /** The machine's boot id. It changes whenever the machine may have lost writes that were not synced. */
   readonly bootId?: string
 }
@@ -94,7 +94,9 @@ export class QueryRunner {
             const after = this.route(request)
             if ('refusal' in after) return after.refusal
             const error = toCallError(thrown, 'the host failed: ')
-            return (before.isProvisional ?? after.isProvisional) && isRerun ? toProvisionalError(error) : error
+            return (before.isProvisional ?? after.isProvisional) && isRerun
+              ? addRetryHintIfImplementationError(error)
+              : error
           })
     if (!isRerun)
       this.#init.record.add(request.caller, request.header, outcome instanceof CallError ? outcome.code : 'ok')

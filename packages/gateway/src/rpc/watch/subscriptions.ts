@@ -13,7 +13,7 @@ import { QueryRunQueue } from './run-queue.js'
 import { Subscriber, type FinishedQueryRun, type SubscriberInit } from './subscriber.js'
 import type { Subscribe } from './subscription.js'
 
-export interface SubscriptionsInit extends QueryRunnerInit {
+export interface SubscriptionManagerInit extends QueryRunnerInit {
   /** Tells the host to stop tracking the state keys that the given query runs have read. The host then no longer reports their results as stale. */
   readonly forgetRuns?: (numbers: readonly number[]) => void
   readonly watchLimits?: Partial<typeof defaultWatchLimits>
@@ -53,8 +53,8 @@ interface SubscriberGroup {
 }
 
 /** Reruns watched queries, and passes changed results to their subscribers. */
-export class Subscriptions {
-  readonly #init: SubscriptionsInit
+export class SubscriptionManager {
+  readonly #init: SubscriptionManagerInit
   readonly #runner: QueryRunner
   readonly #queue: QueryRunQueue<SubscriberGroup>
   readonly #shared: SubscriberInit
@@ -69,7 +69,7 @@ export class Subscriptions {
   #runCount = 0
   #timer: NodeJS.Timeout | undefined
 
-  constructor(init: SubscriptionsInit) {
+  constructor(init: SubscriptionManagerInit) {
     const limits = { ...defaultWatchLimits, ...init.watchLimits }
     this.#init = init
     this.#runner = new QueryRunner(init)

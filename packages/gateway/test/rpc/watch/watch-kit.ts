@@ -3,12 +3,12 @@ import { decodeValue, encodeValue } from '@instar/simulator-runtime/codec'
 import { onTestFinished, vi } from 'vitest'
 import { CallStatistics } from '../../../src/rpc/call-statistics.js'
 import type { WatchRequest } from '../../../src/rpc/watch/subscription.js'
-import { Subscriptions, type SubscriptionsInit } from '../../../src/rpc/watch/subscriptions.js'
+import { SubscriptionManager, type SubscriptionManagerInit } from '../../../src/rpc/watch/subscriptions.js'
 
 export type WatchOptions = Partial<WatchRequest> & { readonly version?: number; readonly isSlow?: boolean }
 
 /** Creates subscriptions for versions 1 to 3 of a class. Their clock ticks only when the test calls `tick`. */
-export function createSubscriptions(init: Pick<SubscriptionsInit, 'host'> & Partial<SubscriptionsInit>) {
+export function createSubscriptions(init: Pick<SubscriptionManagerInit, 'host'> & Partial<SubscriptionManagerInit>) {
   vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval'] })
   const entries = [1, 2, 3].map((version): VersionRoute => ({
     version,
@@ -25,7 +25,7 @@ export function createSubscriptions(init: Pick<SubscriptionsInit, 'host'> & Part
     monoMs: () => monoMs,
     wallMs: () => 0
   })
-  const subscriptions = new Subscriptions({
+  const subscriptions = new SubscriptionManager({
     routes: () => ({ entries, served: [1, 3], newest: 3 }),
     record,
     now: () => 0,

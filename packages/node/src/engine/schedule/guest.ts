@@ -1,5 +1,5 @@
 /** The file name of the author's module in the sandbox. Stack traces contain it. */
-export const authorModuleName = 'schedule'
+export const scheduleModuleName = 'schedule'
 
 /**
  * The wrapper module that calls the author's function inside the sandbox. It exchanges only strings with the peer. The author's code can

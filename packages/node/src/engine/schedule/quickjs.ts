@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs'
 import { toLocalTime } from '@instar/core/for-schedules'
 import { EvalFlags, JSException, QuickJS, type JSValueHandle, type QuickJSOptions, type Snapshot } from 'quickjs-wasi'
-import { authorModuleName, sandboxWrapperSource } from './guest.js'
+import { sandboxWrapperSource, scheduleModuleName } from './guest.js'
 
 // Runs scheduling functions in QuickJS, a JavaScript engine in WebAssembly (R15). It loads `@instar/scheduler` once and takes a snapshot of
 // the engine's memory. Each run begins with a copy of that snapshot, so a function keeps nothing from one run to the next.
@@ -51,7 +51,7 @@ export async function startQuickJs(): Promise<(run: ScheduleRun) => Promise<Sche
     })
     try {
       vm.registerHostCallback('hostTimeIn', zone => vm.newString(localTimeJson(zone.toString(), nowMs)))
-      const schedule = (await importModule(vm, code, authorModuleName)).getProp('default')
+      const schedule = (await importModule(vm, code, scheduleModuleName)).getProp('default')
       if (vm.typeof(schedule) !== 'function')
         return { failure: 'its default export is not a function: write export default defineSchedule(…)' }
       if (inputs === undefined) return { answer: '' }
@@ -145,6 +145,6 @@ function describeFailure(thrown: unknown, scale = 1): string {
     return `it threw ${thrown.handle.toString()}`
   const { name, message, stack = '' } = thrown instanceof Error ? thrown : new Error(String(thrown))
   if (message === 'out of memory') return `it needs more than ${scale * memoryMiB} MiB of memory`
-  const line = new RegExp(`[( ]${authorModuleName}:(\\d{1,7}):`).exec(stack)?.[1]
+  const line = new RegExp(`[( ]${scheduleModuleName}:(\\d{1,7}):`).exec(stack)?.[1]
   return `${name}: ${message}`.slice(0, 200) + (line === undefined ? '' : ` (line ${line})`)
 }

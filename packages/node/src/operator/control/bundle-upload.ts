@@ -14,7 +14,7 @@ const uploadsMax = 16
 const listedMissingFilesMax = 10
 
 /** The operations of {@link PeerControl} for uploading bundles. Each part of a file is verified before it is stored. */
-export class BundleUpload {
+export class BundleUploadHandler {
   readonly #store: BundleStore
   readonly #uploads = new Map<string, PartialBundle>()
 

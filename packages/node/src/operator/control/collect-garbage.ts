@@ -14,7 +14,7 @@ import {
   toIsoTime,
   unlessAborted
 } from '@instar/core'
-import type { DataPaths, ScratchFolder } from '@instar/disk'
+import type { DataPaths, ScratchFolderManager } from '@instar/disk'
 import type { Driver } from '@instar/driver'
 import type { BundleStore } from '@instar/network/store'
 import { snapshotStoreOf, type FolderVolumes } from '@instar/program'
@@ -24,29 +24,29 @@ import {
   listMatchingPaths,
   measurePathBytes,
   oldStateToDiskItem,
-  type Cleaner,
   type CleanupResult,
+  type DiskCleaner,
   type UnneededDiskItem
 } from '../../storage/cleaner.js'
 
-export interface GarbageCollectionInit {
+export interface GarbageCollectorInit {
   readonly state: () => Readonly<PeerState>
   readonly input: (fact: CoreEvent) => void
-  readonly cleaner: Pick<Cleaner, 'preview' | 'waitForManualCleanup'>
+  readonly cleaner: Pick<DiskCleaner, 'preview' | 'waitForManualCleanup'>
   readonly bundles: Pick<BundleStore, 'listIncludingPartial' | 'folderOf'>
   readonly driver: Pick<Driver, 'keepStates'>
   readonly paths: Pick<DataPaths, 'root' | 'aside' | 'databases' | 'state'>
   readonly volumes: Pick<FolderVolumes, 'listSetAside'>
-  readonly scratch: ScratchFolder
+  readonly scratch: ScratchFolderManager
   readonly wallMs: () => number
   readonly monoMs: () => number
 }
 
 /** Cleans the data directory for an operator, and reports the result. */
-export class GarbageCollection {
-  readonly #init: GarbageCollectionInit
+export class GarbageCollector {
+  readonly #init: GarbageCollectorInit
 
-  constructor(init: GarbageCollectionInit) {
+  constructor(init: GarbageCollectorInit) {
     this.#init = init
   }
 
@@ -71,7 +71,7 @@ export class GarbageCollection {
 }
 
 async function buildGarbageReport(
-  init: GarbageCollectionInit,
+  init: GarbageCollectorInit,
   retained: RetainedData,
   dryRun: boolean,
   { removed, later, failed }: CleanupResult
@@ -122,7 +122,7 @@ function explainUnneeded(state: Readonly<PeerState>, { kind, name, isSetAside }:
 }
 
 async function listRetainedBundles(
-  init: GarbageCollectionInit,
+  init: GarbageCollectorInit,
   { bundles }: RetainedData,
   garbageNames: ReadonlySet<string>
 ): Promise<GarbageItem[]> {
@@ -135,7 +135,7 @@ async function listRetainedBundles(
 }
 
 async function listRetainedStates(
-  { driver, state }: GarbageCollectionInit,
+  { driver, state }: GarbageCollectorInit,
   garbageNames: ReadonlySet<string>
 ): Promise<GarbageItem[]> {
   const states = await driver.keepStates('all')
@@ -152,7 +152,7 @@ async function listRetainedStates(
     .filter(({ name }) => !garbageNames.has(name))
 }
 
-async function listRetainedFiles({ paths, volumes, scratch }: GarbageCollectionInit): Promise<GarbageItem[]> {
+async function listRetainedFiles({ paths, volumes, scratch }: GarbageCollectorInit): Promise<GarbageItem[]> {
   const kept: GarbageItem[] = []
   const add = async (path: string, because: string): Promise<void> =>
     void kept.push({ kind: 'file', name: relative(paths.root, path), bytes: await measurePathBytes(path), because })

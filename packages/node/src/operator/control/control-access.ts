@@ -1,12 +1,18 @@
 import { randomBytes } from 'node:crypto'
 import { constants, readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { errorCodeOf, InstarError, satisfiesRuntime, skipsReleaseSeries, toReleaseSeries } from '@instar/core'
+import {
+  errorCodeOf,
+  InstarError,
+  isMoreThanOneMinorVersionAhead,
+  satisfiesRuntime,
+  toReleaseSeries
+} from '@instar/core'
 import { replaceFileAtomically, withDiskErrors } from '@instar/disk'
 import { findControlSocket } from './control-socket.js'
 
 /** The address and the secret of a peer's control API. */
-export interface ControlAccess {
+export interface ControlApiAccess {
   readonly socketPath: string
   /** The value of the `Authorization` header for each request. Keep it secret: do not write it on a command line or into a log. */
   readonly authorization: string
@@ -24,7 +30,7 @@ const headerName = 'Authorization: '
  *
  * @throws Error `ENOENT` if the directory has no secret because no peer runs there, `EACCES` if the peer belongs to another user
  */
-export async function readControlAccess(dataDirectory: string): Promise<ControlAccess> {
+export async function readControlApiAccess(dataDirectory: string): Promise<ControlApiAccess> {
   const path = join(dataDirectory, secretFileName)
   // Do not follow symbolic links. Otherwise the peer's user could link to any file, and a command that root runs would send that file's
   // content to the peer.
@@ -64,7 +70,7 @@ export const instarReleaseHeader = 'instar-release'
  */
 export function validateCliRelease(path: string, command: string, peer: string): InstarError | undefined {
   const isCompatible =
-    [command, peer].every(each => satisfiesRuntime('>=0.2.0', each)) && !skipsReleaseSeries(command, peer)
+    [command, peer].every(each => satisfiesRuntime('>=0.2.0', each)) && !isMoreThanOneMinorVersionAhead(command, peer)
   if (path === '/v1/stop' || isCompatible) return undefined
   const remedy = satisfiesRuntime(`>=${toReleaseSeries(peer)}`, command)
     ? 'restart this peer with the new Instar'

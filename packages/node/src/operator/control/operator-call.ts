@@ -1,13 +1,13 @@
 import { CallError, InstarError, isAdmitted, noServiceClassName, type Json } from '@instar/core'
-import type { Rpc } from '@instar/gateway'
+import type { PeerRpcService } from '@instar/gateway'
 import { toJsonText } from '@instar/gateway/control'
 import type { Overlay } from '@instar/network'
 import { callWithCodec, contractMethodName, parseServedContract, watchWithCodec } from '@instar/simulator-runtime/codec'
 import type {
-  ContractAtPeer,
   ContractRequest,
   OperatorCallRequest,
   OperatorCallResponse,
+  PeerContractResponse,
   WatchedResult,
   WatchQuery
 } from '../schema/control-types.js'
@@ -17,11 +17,11 @@ import { monoMs, sampleClocks } from '../../clock.js'
 export interface OperatorCallInit {
   readonly engine: Engine
   readonly overlay: Pick<Overlay, 'peerId'>
-  readonly rpc: Rpc
+  readonly rpc: PeerRpcService
 }
 
 /** Calls a service method on the operator's behalf, with the usual retry rules (§12). @throws CallError, InstarError BadInput */
-export async function callForOperator(
+export async function callServiceAsOperator(
   init: OperatorCallInit,
   request: OperatorCallRequest,
   signal: AbortSignal
@@ -31,7 +31,7 @@ export async function callForOperator(
 }
 
 /** Yields the results of a query on the operator's behalf. @throws CallError, InstarError BadInput */
-export async function* watchForOperator(
+export async function* watchQueryAsOperator(
   init: OperatorCallInit,
   query: WatchQuery,
   signal: AbortSignal
@@ -46,11 +46,11 @@ export async function* watchForOperator(
 }
 
 /** Requests the contract (the methods) of a version from a peer. @throws CallError, InstarError BadInput */
-export async function fetchContractForOperator(
+export async function fetchContractAsOperator(
   init: OperatorCallInit,
   request: ContractRequest,
   signal: AbortSignal
-): Promise<ContractAtPeer> {
+): Promise<PeerContractResponse> {
   const { value, peer } = await callMethod(init, { ...request, method: contractMethodName, args: [] }, signal)
   const contract = parseServedContract(value)
   if (contract !== undefined) return { ...contract, peer }

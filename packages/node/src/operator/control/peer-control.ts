@@ -1,27 +1,31 @@
-import { describeDownload, encodeTicket, findRunningVersionCoverage, omitUndefined } from '@instar/core'
-import type { Rpc } from '@instar/gateway'
-import type { ClassDriver, FaultRecord } from '@instar/host'
-import type { ExecRequest, ProgramOutput, RunningExec } from '@instar/program'
+import { describeDownload, encodeTicket, findRunningVersionTestCoverage, omitUndefined } from '@instar/core'
+import type { PeerRpcService } from '@instar/gateway'
+import type { ClassDriver, MethodFaultLog } from '@instar/host'
+import type { ExecRequest, ProgramFailureOutput, RunningExec } from '@instar/program'
 import {
   type AdmissionService,
-  type Announcements,
+  type AnnouncementService,
   type BundleExchange,
   type Overlay,
-  pullFromAllNeighbours,
-  type SyncCredentials,
+  pullDocumentsFromNeighbours,
+  type SyncCredentialManager,
   type SyncService,
-  toAdmission,
+  toPeerAdmission,
   type TrustService
 } from '@instar/network'
 import type { BundleStore } from '@instar/network/store'
 import { toCertificateStatus } from '../status/admission-status.js'
-import type { GarbageCollection } from './collect-garbage.js'
+import type { GarbageCollector } from './collect-garbage.js'
 import type { PeerCopy } from '../../backup/copy-peer.js'
 import { sampleClocks } from '../../clock.js'
 import type { PeerMetrics } from '../metrics/peer-metrics.js'
 import { tailLog, type LogQuery } from './log.js'
 import { createFixedChannelError, type PeerConfiguration } from '../settings/options.js'
-import { rehearseForOperator, type StateRehearsals, type RehearsalReport } from '../../engine/state-rehearsals.js'
+import {
+  type RehearsalReport,
+  runManualRehearsal,
+  type StateRehearsalCoordinator
+} from '../../engine/state-rehearsals.js'
 import { listPolicyRules, type PolicyRuleStatus } from '../settings/policy-rules.js'
 import { ServiceConfigControl, type ServiceConfigControlInit } from '../settings/config-control.js'
 import { buildPeerPage, withMemberNames } from '../status/known-peers.js'
@@ -31,31 +35,31 @@ import { buildWhyReport } from '../status/why.js'
 import type { ServiceExceptionLog } from '../status/exceptions.js'
 import { toCallSummary } from '../status/outbox-status.js'
 import { toTimerSummary } from '../status/timer-status.js'
-import { BundleUpload } from './bundle-upload.js'
+import { BundleUploadHandler } from './bundle-upload.js'
 import { selectAnnouncementsToExport, submitAnnouncements } from './exported-announcements.js'
 import type {
-  BundleCopy,
   BundleUploadStatus,
   CertificateResponse,
-  ContractAtPeer,
   ContractRequest,
   DocumentVerdict,
   ExportedAnnouncement,
   GarbageReport,
   HoldTarget,
-  NeighbourHeads,
+  NeighbourTrustHeads,
   OperatorCallRequest,
   OperatorCallResponse,
+  PeerBundleAvailability,
+  PeerContractResponse,
   PeerPageQuery,
   TrustDocuments,
   TrustDocumentSubmission,
   WatchedResult,
   WatchQuery
 } from '../schema/control-types.js'
-import { callForOperator, fetchContractForOperator, watchForOperator } from './operator-call.js'
+import { callServiceAsOperator, fetchContractAsOperator, watchQueryAsOperator } from './operator-call.js'
 import { assertVersionKnown, retireVersion, submitOperatorCommand } from '../../engine/operator-commands.js'
 import type { ControlEvent } from '../schema/events.js'
-import { assertPreviousKnowsSettings } from '../settings/stored-config.js'
+import { assertPreviousReleaseSupportsSettings } from '../settings/stored-config.js'
 import type { PolicyChange } from '../schema/policy.js'
 import type { ConfigChange, ConfigReport } from '../schema/service-config.js'
 import type { PeerPage, PeerStatus } from '../schema/status.js'
@@ -67,7 +71,7 @@ import type {
   QueuedCallTarget
 } from '../schema/outbox.js'
 import type { TimerSummary, TimerTarget } from '../schema/timers.js'
-import type { HistoryRecorder } from '../roll-out/history.js'
+import type { RollOutHistoryRecorder } from '../roll-out/history.js'
 import {
   buildNetworkOverview,
   buildRollOutReport,
@@ -75,8 +79,8 @@ import {
   type PeerStateSnapshot
 } from '../roll-out/roll-out.js'
 import type { NetworkOverview, RollOut, RollOutHistory } from '../schema/roll-out.js'
-import type { MemberDetails } from '../status/member-details.js'
-import { withSharedOutput } from '../status/shared-output.js'
+import type { MemberDetailsFetcher } from '../status/member-details.js'
+import { withSharedFailureOutput } from '../status/shared-output.js'
 import type { WhyReport } from '../schema/why.js'
 import { collectTrustDocuments, submitTrustDocuments } from './trust-documents.js'
 import { assertApprovalIsCurrent } from '../status/awaited-approval.js'
@@ -85,23 +89,23 @@ export interface PeerControllerInit extends ServiceConfigControlInit {
   readonly config: PeerConfiguration
   readonly logPath: string
   readonly host: Pick<ClassDriver, 'serving' | 'timers' | 'outbox' | 'deadLetters'>
-  readonly failed: { readonly output?: ProgramOutput }
+  readonly failed: { readonly output?: ProgramFailureOutput }
   readonly reporter: StatusReporter
-  readonly history: HistoryRecorder
+  readonly history: RollOutHistoryRecorder
   readonly trust: TrustService
   readonly admission: AdmissionService
-  readonly credentials: SyncCredentials
+  readonly credentials: SyncCredentialManager
   readonly overlay: Overlay
-  readonly announcements: Announcements
+  readonly announcements: AnnouncementService
   readonly sync: SyncService
-  readonly details: MemberDetails
-  readonly rpc: Rpc
+  readonly details: MemberDetailsFetcher
+  readonly rpc: PeerRpcService
   readonly bundles: BundleStore
   readonly exchange: BundleExchange
-  readonly stateRehearsals: StateRehearsals
+  readonly stateRehearsals: StateRehearsalCoordinator
   readonly copyPeer: (signal: AbortSignal) => Promise<PeerCopy>
-  readonly garbage: GarbageCollection
-  readonly faultRecord: FaultRecord
+  readonly garbage: GarbageCollector
+  readonly faultRecord: MethodFaultLog
   readonly exceptions: ServiceExceptionLog
   readonly metrics: PeerMetrics
 }
@@ -119,14 +123,14 @@ export type PeerControl = Pick<PeerController, keyof PeerController>
 export class PeerController {
   readonly #init: PeerControllerInit
   readonly #serviceConfig: ServiceConfigControl
-  readonly #upload: BundleUpload
+  readonly #upload: BundleUploadHandler
   readonly #names = new PeerDisplayNames()
   #execsCount = 0
 
   constructor(init: PeerControllerInit) {
     this.#init = init
     this.#serviceConfig = new ServiceConfigControl(init)
-    this.#upload = new BundleUpload(init.bundles)
+    this.#upload = new BundleUploadHandler(init.bundles)
   }
 
   /** Returns the peer's status. To stay small in a large network, the status lists only the most important other peers. */
@@ -167,10 +171,10 @@ export class PeerController {
     const { engine, faultRecord, admission } = this.#init
     const now = sampleClocks()
     const why = buildWhyReport(engine.state, now, faultRecord.list(), admission.ownAdmission(), { peer, limit })
-    if (!why.self) return withSharedOutput(why, engine.state, this.#init.details)
+    if (!why.self) return withSharedFailureOutput(why, engine.state, this.#init.details)
     for (const each of this.#init.exchange.progress().values())
       why.summary += ` It is ${describeDownload(each)}${each.reason === undefined ? '' : `, but ${each.reason}`}.`
-    why.coverage = findRunningVersionCoverage(engine.state)
+    why.coverage = findRunningVersionTestCoverage(engine.state)
     why.exceptions = this.#init.exceptions.list()
     const { output } = this.#init.failed
     return output !== undefined && output.version >= engine.state.running ? { ...why, output } : why
@@ -212,7 +216,7 @@ export class PeerController {
 
   /** Changes rules of the operator's policy. Resolves when the change is stored. */
   async changePolicy({ set = {}, unset = [] }: PolicyChange): Promise<readonly PolicyRuleStatus[]> {
-    assertPreviousKnowsSettings(this.#init.engine.state.update.launch.trial?.previous, { policy: set })
+    assertPreviousReleaseSupportsSettings(this.#init.engine.state.update.launch.trial?.previous, { policy: set })
     const { fixedChannel } = this.#init.engine.state.config
     if (fixedChannel !== undefined && (set.channel !== undefined || unset.includes('channel')))
       throw createFixedChannelError(fixedChannel)
@@ -312,7 +316,7 @@ export class PeerController {
    * @throws InstarError `BadInput` if no upgrade can be tried now; `Stopped`, `DiskFull`, or the error of the upgrade
    */
   rehearse(version: number | undefined, signal: AbortSignal): Promise<RehearsalReport> {
-    return rehearseForOperator(this.#init, version, signal)
+    return runManualRehearsal(this.#init, version, signal)
   }
 
   /**
@@ -344,8 +348,8 @@ export class PeerController {
    * Fetches missing trust documents from all connected peers now, and returns one entry for each peer. Call it before you create or publish
    * a proposal. Otherwise the proposal could conflict with documents that this peer has missed.
    */
-  catchUp(signal: AbortSignal): Promise<readonly NeighbourHeads[]> {
-    return pullFromAllNeighbours(this.#init, signal)
+  catchUp(signal: AbortSignal): Promise<readonly NeighbourTrustHeads[]> {
+    return pullDocumentsFromNeighbours(this.#init, signal)
   }
 
   /**
@@ -356,7 +360,7 @@ export class PeerController {
    */
   async submitCertificate(bytes: Uint8Array): Promise<CertificateResponse> {
     const { certificate, outcome } = await this.#init.admission.submitCertificate(bytes)
-    return { peer: certificate.peer, certificate: toCertificateStatus(toAdmission(certificate)), outcome }
+    return { peer: certificate.peer, certificate: toCertificateStatus(toPeerAdmission(certificate)), outcome }
   }
 
   /** Returns the trust documents of this peer. Tools create proposals from them. */
@@ -417,11 +421,11 @@ export class PeerController {
    * Asks the connected members how much of a bundle they have, and returns as soon as one has all of it. The peer named by `keeper` is also
    * told to download the bundle. If `keeper` is this peer, the result lists only this peer.
    */
-  async copies(id: string, keeper: string | undefined): Promise<BundleCopy[]> {
+  async copies(id: string, keeper: string | undefined): Promise<PeerBundleAvailability[]> {
     const { overlay, exchange } = this.#init
     const members = overlay.admittedNeighbours()
     if (keeper === overlay.peerId) return [{ peer: keeper, ...exchange.replicate(id, members) }]
-    const copies: BundleCopy[] = []
+    const copies: PeerBundleAvailability[] = []
     const found = Promise.withResolvers<undefined>()
     const asked = members.map(async peer => {
       const copy = await exchange.requestCopyStatus(peer, id, peer === keeper)
@@ -444,17 +448,17 @@ export class PeerController {
 
   /** Calls a service method at any peer on the operator's behalf. Follows the same retry rules as the client library (§12). */
   call(request: OperatorCallRequest, signal: AbortSignal): Promise<OperatorCallResponse> {
-    return callForOperator(this.#init, request, signal)
+    return callServiceAsOperator(this.#init, request, signal)
   }
 
   /** Watches a query at any peer on the operator's behalf, until the signal aborts or this peer stops. */
   watch(query: WatchQuery, signal: AbortSignal): AsyncIterable<WatchedResult> {
-    return watchForOperator(this.#init, query, signal)
+    return watchQueryAsOperator(this.#init, query, signal)
   }
 
   /** Lists the methods of a version at a peer, and marks those that the peer refuses to run (R8). @throws CallError */
-  contract(request: ContractRequest, signal: AbortSignal): Promise<ContractAtPeer> {
-    return fetchContractForOperator(this.#init, request, signal)
+  contract(request: ContractRequest, signal: AbortSignal): Promise<PeerContractResponse> {
+    return fetchContractAsOperator(this.#init, request, signal)
   }
 
   metrics(): Promise<string> {

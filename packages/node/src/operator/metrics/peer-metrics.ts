@@ -9,12 +9,12 @@ import type { CallStatistics } from '@instar/gateway'
 import type { HostProcessStats, MethodFault } from '@instar/host'
 import type { RejectionCount } from '@instar/network'
 import type { RetryCounters } from '@instar/rpc'
-import { committedMethodName, contractMethodName, openSessionMethodName } from '@instar/simulator-runtime/codec'
+import { commitCheckMethodName, contractMethodName, openSessionMethodName } from '@instar/simulator-runtime/codec'
 import type { FacadeDescription } from '@instar/simulator-runtime/host'
 import type * as Prometheus from '@prometheus-io/client'
 import type { ExpiryStatus, PeerStatus } from '../schema/status.js'
 
-export interface MetricsInit {
+export interface PeerMetricsInit {
   readonly state: () => Readonly<PeerState>
   readonly routes: () => RoutingTable
   readonly hostStats: () => Promise<HostProcessStats>
@@ -36,7 +36,7 @@ export interface PeerHealthSummary extends Pick<PeerStatus, 'expiries' | 'proble
 /** The built-in methods that every service has, each with the `kind` that the metrics show for it. */
 const builtInMethodKinds: ReadonlyMap<string, string> = new Map([
   [contractMethodName, 'describe'],
-  [committedMethodName, 'describe'],
+  [commitCheckMethodName, 'describe'],
   [openSessionMethodName, 'session']
 ])
 
@@ -50,11 +50,11 @@ interface FaultCount {
 
 /** The metrics of the peer in the text format of Prometheus. Counters continue when the host process is replaced. */
 export class PeerMetrics {
-  readonly #init: MetricsInit
+  readonly #init: PeerMetricsInit
   readonly #faults = new Map<string, FaultCount>()
   #renderer: Promise<(health?: PeerHealthSummary) => Promise<string>> | undefined
 
-  constructor(init: MetricsInit) {
+  constructor(init: PeerMetricsInit) {
     this.#init = init
   }
 
@@ -82,7 +82,7 @@ export class PeerMetrics {
 /** Defines all metrics, and returns a function that prints their current values. */
 function createMetricsRenderer(
   { Counter, Gauge, Registry }: Pick<typeof Prometheus, 'Counter' | 'Gauge' | 'Registry'>,
-  init: MetricsInit,
+  init: PeerMetricsInit,
   faultCounts: ReadonlyMap<string, FaultCount>
 ): (health?: PeerHealthSummary) => Promise<string> {
   const registry = new Registry()

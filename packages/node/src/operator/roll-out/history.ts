@@ -92,7 +92,7 @@ export function readVersionStatus(
   return { state, kind, detail: describeStateDetail({ phase, reason: listed?.reason }) ?? '' }
 }
 
-export interface HistoryInit {
+export interface RollOutHistoryRecorderInit {
   readonly path: string
   readonly state: () => Readonly<PeerState>
   /** If `version` is the newest version, returns the keys that have signed the current list of versions. */
@@ -102,8 +102,8 @@ export interface HistoryInit {
 }
 
 /** Records when this peer and the other members reach each state in the roll-outs of the newest releases. The record survives restarts. */
-export class HistoryRecorder {
-  readonly #init: HistoryInit
+export class RollOutHistoryRecorder {
+  readonly #init: RollOutHistoryRecorderInit
   #releases: ReleaseHistory[] = []
   #log: VersionLog = []
   /** The roster entries that are already recorded in the history. The set is cleared when the version log (`#log`) changes. */
@@ -113,7 +113,7 @@ export class HistoryRecorder {
   #saveTimer: NodeJS.Timeout | undefined
   readonly #writeQueue = pLimit(1)
 
-  constructor(init: HistoryInit) {
+  constructor(init: RollOutHistoryRecorderInit) {
     this.#init = init
   }
 

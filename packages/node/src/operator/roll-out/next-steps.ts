@@ -25,7 +25,7 @@ import {
   type VersionProgress
 } from '@instar/core'
 import type { OperatorAction, RollOut, SuggestedCommand } from '../schema/roll-out.js'
-import { describeRollbackTerms } from '../status/why.js'
+import { describeRollbackCausesAndLosses } from '../status/why.js'
 import { describeAwaitedApproval } from '../status/awaited-approval.js'
 
 const routeByOrder = { approve: 'approve', goNow: 'approve', hold: 'hold', resume: 'resume', rollBack: 'roll-back' }
@@ -90,7 +90,7 @@ function* listActionCandidates(
     }
   }
   if (phase === 'trial') {
-    const terms = describeRollbackTerms(state, progress)
+    const terms = describeRollbackCausesAndLosses(state, progress)
     const loss = terms?.backLosesWrites === true ? 'The old version will lack some writes.' : 'No write is lost.'
     if (terms !== undefined) yield ['rollBack', 'Roll back', `${loss} The rollback is ${terms.back}.`, risky]
     if (isUpdate) yield ['rollBack', 'Roll back', 'This peer restarts with its previous release of Instar.', risky]

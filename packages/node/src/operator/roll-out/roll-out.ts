@@ -33,7 +33,7 @@ import {
   describeStateDetail,
   describeSuperseded,
   describeVersionProgress,
-  isWaitOutdated,
+  isAnnouncedWaitOutdated,
   resolveAnnouncedReason,
   toDisplayPhase,
   untestedVersionText
@@ -41,7 +41,7 @@ import {
 import { countCohortPeers } from '../status/cohorts.js'
 import { selectFirstSorted } from '../status/select-first.js'
 import { narrowAnnouncementToUpdate } from '../status/update-progress.js'
-import { readVersionStatus, type HistoryRecorder } from './history.js'
+import { readVersionStatus, type RollOutHistoryRecorder } from './history.js'
 import { listOperatorActions, suggestRollOutCommands } from './next-steps.js'
 import {
   listMemberCohorts,
@@ -57,7 +57,7 @@ export interface PeerStateSnapshot {
   readonly state: Readonly<PeerState>
   readonly now: Now
   readonly status: PeerStatus
-  readonly history: HistoryRecorder
+  readonly history: RollOutHistoryRecorder
 }
 
 type RollOutSnapshot = Omit<PeerStateSnapshot, 'status'> & { readonly status: Pick<PeerStatus, 'versions'> }
@@ -259,7 +259,7 @@ const waitTargetLabels = {
 }
 
 function describeWaitTarget(state: Readonly<PeerState>, listed: ParticipantCohort['listed']): string | undefined {
-  if (listed !== undefined && isWaitOutdated(state, listed)) return 'its wave'
+  if (listed !== undefined && isAnnouncedWaitOutdated(state, listed)) return 'its wave'
   const { phase = 'known', wait, code } = listed ?? {}
   if (code === 'approval') return waitTargetLabels.approval
   if (wait === undefined) return phase === 'known' || phase === 'fetching' ? 'the download' : undefined

@@ -3,15 +3,15 @@ import {
   channelOf,
   type ClassUpgrade,
   comparePhases,
+  type DownLimitGroup,
   estimateIntroductionMs,
+  findClassLineage,
   findClassUpgrade,
   findInstarUpdate,
-  findLineage,
-  type LimitedGroup,
-  listLimitedGroups,
+  listDownLimitGroups,
   omitUndefined,
   type PeerState,
-  requiredCaughtUpMs,
+  requiredHealthyDurationMs,
   serviceTraitsOf,
   sortIntoWaves,
   toPositionedPeer,
@@ -69,7 +69,7 @@ export function forecastWaves(
   }
   const reached = participants.filter(each => each.missesVersion === undefined)
   const byUpgrade = Map.groupBy(reached, ({ announced }) => {
-    const lineage = findLineage(log, announced.class, announced.running.version)
+    const lineage = findClassLineage(log, announced.class, announced.running.version)
     return lineage && findClassUpgrade(log, { ...lineage, ...omitUndefined({ channel: announced.channel }) }, version)
   })
   // Each release channel, such as `beta`, has its own waves.
@@ -80,7 +80,7 @@ export function forecastWaves(
   for (const { upgrade, members } of rollOuts) {
     if (upgrade?.oldClass === undefined) continue
     const { peers, waves } = divide(members, upgrade.schedule)
-    const groups = listLimitedGroups(slots.signed, serviceTraitsOf(upgrade).isReplicated ? listIds(members) : [])
+    const groups = listDownLimitGroups(slots.signed, serviceTraitsOf(upgrade).isReplicated ? listIds(members) : [])
     const isIntroduced = members.every(each => toWaveStatus(each) !== 'waiting')
     const punctual = isIntroduced ? [] : peers.filter(each => each.status !== 'late')
     endMs = Math.max(
@@ -137,11 +137,11 @@ function earliestStartMs({ listed }: ParticipantCohort): number {
 function estimateEndMs(
   waves: readonly CohortInWave[][],
   { stableMs, program, schedule }: Pick<ClassUpgrade, 'stableMs' | 'program' | 'schedule'>,
-  groups: readonly LimitedGroup[],
+  groups: readonly DownLimitGroup[],
   fromMs: number,
   sinceMs: StateSinceLookup
 ): number {
-  const trialMs = Math.max(stableMs, requiredCaughtUpMs({ program })) + waveOverheadMs
+  const trialMs = Math.max(stableMs, requiredHealthyDurationMs({ program })) + waveOverheadMs
   const parts = waves.flat()
   const isLeft = ({ cohort }: CohortInWave): boolean => cohort.reachable && cohort.state === 'waiting'
   const left = parts.filter(isLeft)

@@ -30,7 +30,7 @@ export interface ExportedAnnouncement {
 export type DocumentVerdict = ControlApiBody<'Verdicts'>['verdicts'][number]
 
 /** The versions and hashes of a connected peer's newest trust documents. */
-export type NeighbourHeads = ControlApiBody<'CaughtUp'>['peers'][number]
+export type NeighbourTrustHeads = ControlApiBody<'CaughtUp'>['peers'][number]
 
 export interface TrustDocuments {
   /** All documents except descriptors, in verification order, starting with the root documents. */
@@ -43,7 +43,7 @@ export type CertificateResponse = ControlApiBody<'CertificateAnswer'>
 
 export type BundleUploadStatus = ControlApiBody<'BundleState'>
 /** How much of a bundle one peer has. */
-export type BundleCopy = ControlApiBody<'BundleCopies'>['copies'][number]
+export type PeerBundleAvailability = ControlApiBody<'BundleCopies'>['copies'][number]
 
 export interface OperatorCallRequest {
   /** The peer to call. Default: any reachable peer that runs `class`. If `class` is omitted too, this peer is called. */
@@ -59,7 +59,7 @@ export interface OperatorCallRequest {
 
 export type ContractRequest = Omit<OperatorCallRequest, 'method' | 'args'>
 
-export interface ContractAtPeer extends ServedContract {
+export interface PeerContractResponse extends ServedContract {
   readonly peer: string
 }
 

@@ -32,7 +32,7 @@ export const deadLetterTargetSchema = z.union([
   ...queuedCallTargetSchema.options,
   z.strictObject({ all: z.literal(true) })
 ])
-export const deadLetterRetrySchema = z.strictObject({
+export const deadLetterRetryRequestSchema = z.strictObject({
   target: deadLetterTargetSchema,
   evenIfRun: z.boolean().optional().describe('Also sends the calls that may have run. They can then run twice.')
 })

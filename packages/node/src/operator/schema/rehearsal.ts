@@ -43,7 +43,7 @@ const lossSchema = z.object({
   acceptedBy: z.enum(['authors', 'operator']).optional().describe('Set if the loss does not stop the release.')
 })
 
-export const rehearsalCountSchema = z
+export const rehearsalDataCountSchema = z
   .object({
     counted: z.object({ tables: amount, rows: amount, files: amount, entries: amount }).partial(),
     gaps: z.array(z.string()).readonly().describe('The parts of the data that were not counted, with the causes.'),
@@ -62,7 +62,7 @@ const roundTripSchema = z
   )
 
 /** The fields of a rehearsal's result that say how thoroughly it could test a program. */
-export const programTestFields = {
+export const programRehearsalFields = {
   doubt: z
     .enum(inconclusiveRehearsalKinds)
     .optional()
@@ -75,7 +75,7 @@ export const programTestFields = {
 }
 
 /** The fields of a rehearsal's result that say whether the old and the new release will run side by side during the switch. */
-export const overlapFields = {
+export const releaseOverlapFields = {
   overlaps: z.literal(true).optional().describe('Set if the new release will start beside the running one.'),
   portWaitMs: z.number().optional().describe('The part of the pause that waits for services without a check.'),
   whyNoOverlap: z.string().optional().describe('Why the releases will not overlap, although the authors allow it.')

@@ -1,7 +1,12 @@
 import type { Json } from '@instar/core'
 import * as z from 'zod'
 import { certificateStatusSchema } from './status.js'
-import { overlapFields, programTestFields, rehearsalCountSchema, rehearsalReplaySchema } from './rehearsal.js'
+import {
+  programRehearsalFields,
+  rehearsalDataCountSchema,
+  rehearsalReplaySchema,
+  releaseOverlapFields
+} from './rehearsal.js'
 
 const version = z.int().min(1)
 const count = z.int().min(0)
@@ -57,10 +62,10 @@ export const rehearsalResponseSchema = z.object({
     })
     .optional()
     .describe('The rollback by a reverse transform, which was tried right after the upgrade.'),
-  ...programTestFields,
+  ...programRehearsalFields,
   replay: rehearsalReplaySchema.optional(),
-  count: rehearsalCountSchema.optional(),
-  ...overlapFields,
+  count: rehearsalDataCountSchema.optional(),
+  ...releaseOverlapFields,
   unread: z
     .array(z.string())
     .describe(
@@ -98,7 +103,7 @@ export const trustDocumentSubmissionSchema = z.object({
   descriptor: bytes.optional()
 })
 
-export const announcementsSchema = z.object({
+export const exportedAnnouncementsSchema = z.object({
   announcements: z.array(
     z.object({ envelope: bytes, ageMs: count.describe('How long the peer has been silent, or 0.') })
   )
@@ -161,9 +166,11 @@ export const bundleUploadStatusSchema = z.object({
     .describe('Paths of missing files. If this is empty and `complete` is false, the manifest is missing.')
 })
 
-export const deltasResponseSchema = z.object({ bytes: z.number().describe('The size of all deltas of the bundle.') })
+export const bundleDeltasResponseSchema = z.object({
+  bytes: z.number().describe('The size of all deltas of the bundle.')
+})
 
-export const bundleCopiesSchema = z.object({
+export const bundleAvailabilityResponseSchema = z.object({
   copies: z.array(
     z.object({
       peer: z.string(),

@@ -1,6 +1,11 @@
 import { versionPhases } from '@instar/core'
 import { trialReportSchema } from './trial.js'
-import { overlapFields, programTestFields, rehearsalCountSchema, rehearsalReplaySchema } from './rehearsal.js'
+import {
+  programRehearsalFields,
+  rehearsalDataCountSchema,
+  rehearsalReplaySchema,
+  releaseOverlapFields
+} from './rehearsal.js'
 import { awaitedApprovalSchema } from './approval.js'
 import * as z from 'zod'
 import { programLimitsSchema } from './program-limits.js'
@@ -120,8 +125,8 @@ const versionStatusSchema = z.object({
       files: count,
       bytesBefore: count,
       bytesAfter: count,
-      ...programTestFields,
-      ...overlapFields,
+      ...programRehearsalFields,
+      ...releaseOverlapFields,
       diskBytes: count.describe('The disk space that the upgrade needs in addition to the current state.')
     })
     .optional()
@@ -447,7 +452,7 @@ export const peerStatusSchema = z.object({
   differences,
   coverage,
   replay: rehearsalReplaySchema.extend({ version }).optional(),
-  count: rehearsalCountSchema.extend({ version }).optional(),
+  count: rehearsalDataCountSchema.extend({ version }).optional(),
   failsCalls: z
     .object({ version, cause: z.string() })
     .optional()

@@ -21,8 +21,8 @@ import { sampleClocks } from '../../clock.js'
 import type { Engine } from '../../engine/engine.js'
 import type { PeerEvents } from '../../engine/peer-events.js'
 import type { ServiceConfigFile } from './config-file.js'
-import { assertPathsUsable, isConfigUsedByProgram } from './operator-values.js'
-import { assertPreviousKnowsSettings } from './stored-config.js'
+import { assertConfiguredPathsUsable, isConfigUsedByProgram } from './operator-values.js'
+import { assertPreviousReleaseSupportsSettings } from './stored-config.js'
 
 export interface ServiceConfigControlInit {
   readonly serviceConfig: ServiceConfigFile
@@ -79,8 +79,8 @@ export class ServiceConfigControl {
     const { serviceConfig, driver, log, engine, endpoints } = this.#init
     const values = serviceConfig.previewChange(change)
     const kinds = Object.keys(change.set ?? {}).map(name => [name.replace(/\..*|^\w+$/, ''), true] as const)
-    assertPreviousKnowsSettings(engine.state.update.launch.trial?.previous, Object.fromEntries(kinds))
-    assertPathsUsable(change.set ?? {}, values, this.#init.volumes)
+    assertPreviousReleaseSupportsSettings(engine.state.update.launch.trial?.previous, Object.fromEntries(kinds))
+    assertConfiguredPathsUsable(change.set ?? {}, values, this.#init.volumes)
     const problem = await driver.checkConfig(values)
     if (
       problem !== undefined &&

@@ -35,7 +35,7 @@ export function isConfigUsedByProgram(name: string, program: ProgramPlan | undef
 }
 
 /** Checks the folders and mounts that a change sets. @param values all values after the change @throws InstarError BadInput */
-export function assertPathsUsable(
+export function assertConfiguredPathsUsable(
   set: ConfigValues,
   values: ConfigValues,
   volumes: Pick<FolderVolumes, 'assertBindable' | 'listPrivateFolders'>

@@ -27,10 +27,10 @@ import { type CallQueueLimits, defaultCallQueueLimits } from '@instar/host'
 import { assertUsableAddresses, isValidBootstrapAddress, type OnlineKeysOptions } from '@instar/network'
 import { parseInvitation } from '@instar/signer'
 import type { Logger } from 'pino'
-import { loadDeliveredRelease } from '../../storage/launcher-files.js'
+import { loadDeliveredInstarRelease } from '../../storage/launcher-files.js'
 import {
   applyPeerSettings,
-  assertPreviousKnowsSettings,
+  assertPreviousReleaseSupportsSettings,
   readStoredConfig,
   writeStoredConfig,
   type StoredConfig
@@ -133,7 +133,7 @@ export async function resolvePeerConfig(options: PeerOptions, seed: string | und
   const className = options.className ?? stored?.className ?? invitedTo
   const { name, labels } = resolveNameAndLabels(options, stored)
   const invitedBy = selectBootstrapAddresses(ticket)
-  const previous = options.runsAs === 'candidate' ? (await loadDeliveredRelease(candidate))?.previous : undefined
+  const previous = options.runsAs === 'candidate' ? (await loadDeliveredInstarRelease(candidate))?.previous : undefined
   const given = omitUndefined({
     ...withOptions(stored ?? {}, options),
     ...({ format: 1, network, className } as const),
@@ -152,7 +152,7 @@ export async function resolvePeerConfig(options: PeerOptions, seed: string | und
   if (next.http !== undefined) assertValidHttpSettings(next.http)
   if (next.tcp !== undefined) assertValidTcpSettings(next.tcp)
   if (className === noServiceClassName) assertNoServiceOptions(next)
-  assertPreviousKnowsSettings(previous, next)
+  assertPreviousReleaseSupportsSettings(previous, next)
   return {
     /** Stores the configuration for the next start. */
     async save() {

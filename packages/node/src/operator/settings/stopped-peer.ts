@@ -16,7 +16,7 @@ import { loadTextOrEmpty } from '../../storage/launcher-files.js'
 import type { ConfigChange, ConfigReport } from '../schema/service-config.js'
 import { ServiceConfigFile } from './config-file.js'
 import { listSigningKeyFolders } from './key-folders.js'
-import { assertPathsUsable } from './operator-values.js'
+import { assertConfiguredPathsUsable } from './operator-values.js'
 import { applyPeerSettings, type StoredConfig } from './stored-config.js'
 
 /**
@@ -84,7 +84,7 @@ export async function configureBeforeStart(dataDirectory: string, change?: Confi
   try {
     const file = await ServiceConfigFile.open(paths.serviceConfig)
     const values = file.previewChange(change ?? {})
-    assertPathsUsable(
+    assertConfiguredPathsUsable(
       change?.set ?? {},
       values,
       new FolderVolumes({ ...paths, keys: listSigningKeyFolders(paths.root) }, () => file.values)

@@ -149,7 +149,7 @@ export function findUnsupportedSetting(release: string, config: object): string 
  * @param previous the release to which the peer may roll back, while an update is on trial
  * @throws InstarError BadInput
  */
-export function assertPreviousKnowsSettings(previous: string | undefined, config: object): void {
+export function assertPreviousReleaseSupportsSettings(previous: string | undefined, config: object): void {
   const name = previous === undefined ? undefined : findUnsupportedSetting(previous, config)
   if (name !== undefined)
     throw new InstarError(

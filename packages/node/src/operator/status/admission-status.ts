@@ -10,7 +10,7 @@ import {
   toIsoTime,
   validateCertificateForPeer
 } from '@instar/core'
-import { toAdmission, type AdmissionService } from '@instar/network'
+import { toPeerAdmission, type AdmissionService } from '@instar/network'
 import {
   effectiveAdmissionRules,
   mayBeMissingRevocations,
@@ -44,7 +44,7 @@ export function buildAdmissionStatus(
     : explainNotAdmitted(admission.ownAdmission(), state, wallMs)
   return {
     admitted: reason === undefined,
-    ...omitUndefined({ reason, certificate: own && toCertificateStatus(toAdmission(own.certificate)) }),
+    ...omitUndefined({ reason, certificate: own && toCertificateStatus(toPeerAdmission(own.certificate)) }),
     ...(support.has(state.config.peer) && { isMarked: true }),
     revoked: revoked.size,
     ...listExcluded([...excluded.values()], state),
@@ -79,7 +79,7 @@ function listExcluded(
 }
 
 /** Reports a missing page of the admission document, with its effect and the remedies. */
-export function findMissingPageProblem(trusted: TrustState): string | undefined {
+export function findMissingAdmissionPageProblem(trusted: TrustState): string | undefined {
   const [hash] = missingAdmissionPages(trusted)
   if (hash === undefined) return undefined
   const effect = mayBeMissingRevocations(trusted)

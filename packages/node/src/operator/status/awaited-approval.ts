@@ -18,7 +18,7 @@ import {
   InstarError,
   isNotYetInstalled,
   lacksScheduleApproval,
-  listDeclaredDrops,
+  listDeclaredDataLosses,
   listProgramChangeWarnings,
   listUnacceptedLosses,
   needsOperatorConsent,
@@ -69,7 +69,7 @@ export function describeAwaitedApproval(
     : []
   const revert = findSnapshotRevert(state, version)?.effect
   const counted = listUnacceptedLosses(progress.rehearsal.passed?.count).map(describeDataLoss)
-  const drops = lineage ? listDeclaredDrops(log, lineage, state.running, version) : []
+  const drops = lineage ? listDeclaredDataLosses(log, lineage, state.running, version) : []
   const declared = drops.length === 0 ? [] : [`the authors drop ${drops.join(', ')}`]
   const loss = revert ?? ([...counted, ...declared].join(';\n') || undefined)
   return {

@@ -1,5 +1,5 @@
 import { isAdmitted, shortenPeerId, type Now, type PeerState } from '@instar/core'
-import type { MemberDetails } from './member-details.js'
+import type { MemberDetailsFetcher } from './member-details.js'
 
 interface NameClaim {
   readonly peer: string
@@ -16,7 +16,11 @@ export class PeerDisplayNames {
   #displayNames: Readonly<Record<string, string>> | undefined
 
   /** Returns the display names by peer id. The result is the same object until a peer, a name or an admission changes. */
-  list(state: Readonly<PeerState>, now: Now, details: Pick<MemberDetails, 'nameOf'>): Readonly<Record<string, string>> {
+  list(
+    state: Readonly<PeerState>,
+    now: Now,
+    details: Pick<MemberDetailsFetcher, 'nameOf'>
+  ): Readonly<Record<string, string>> {
     let count = 0
     for (const entry of state.roster.values()) {
       const { peer, name = details.nameOf(peer) } = entry.announcement

@@ -112,7 +112,7 @@ export function listExpiryProblems(expiries: readonly ExpiryStatus[], wallMs: nu
 }
 
 /** Reports trust documents that are missing, or invalid after a key rotation. These have no expiry date, so `listExpiries` does not list them. */
-export function listUnsignedDocumentProblems(trusted: TrustState, { log }: Readonly<PeerState>): string[] {
+export function listStaleTrustDocumentProblems(trusted: TrustState, { log }: Readonly<PeerState>): string[] {
   if (log.length === 0 || trustFreshUntilMs(trusted) > 0 || mayBeMissingRevocations(trusted)) return []
   const roles = listRolesNeedingRenewal(trusted, 0)
   const remedy =

@@ -43,7 +43,7 @@ type AnnouncedWait = Pick<Announcement['versions'][number], 'version' | 'reason'
  * Whether a member's last announcement says that the member waits for a wave, although that wave has since committed the version. This can
  * happen in a large network, where members do not announce each new wait.
  */
-export function isWaitOutdated(
+export function isAnnouncedWaitOutdated(
   { roster, announced, config }: Readonly<PeerState>,
   { version, reason, wait }: AnnouncedWait
 ): boolean {
@@ -55,7 +55,7 @@ export function isWaitOutdated(
 
 /** Returns the reason that a member has announced, or a generic text if that reason is outdated. */
 export function resolveAnnouncedReason(state: Readonly<PeerState>, announced: AnnouncedWait): string | undefined {
-  return isWaitOutdated(state, announced) ? 'it waits for its wave' : announced.reason
+  return isAnnouncedWaitOutdated(state, announced) ? 'it waits for its wave' : announced.reason
 }
 
 /** Returns the detail that is shown next to a version's state, such as the reason for a wait. Undefined if there is nothing to add. */

@@ -1,10 +1,10 @@
 import {
   buildSlotView,
   describeUngroupedReplicas,
+  type DownLimitGroup,
   formatGroupName,
   formatShortPeerIds,
   fullTextOf,
-  type LimitedGroup,
   type Now,
   omitUndefined,
   type PeerState,
@@ -12,7 +12,7 @@ import {
   stripFullStop
 } from '@instar/core'
 import type { PeerStatus } from '../schema/status.js'
-import { formatExcludeCommand, isPeerLost } from './silent-peers.js'
+import { formatExcludePeersCommand, isPeerLost } from './silent-peers.js'
 
 /** Lists the groups whose limits apply to this peer, with the members that count as down. Undefined if there are none. */
 export function listGroupLimits(state: Readonly<PeerState>, now: Now): PeerStatus['limits'] {
@@ -49,12 +49,12 @@ export function listGroupProblems(state: Readonly<PeerState>, now: Now, { isOwnO
 }
 
 /** Formats the command line that takes these members out of a group. */
-export function formatLeaveGroupCommand({ group }: LimitedGroup, peers: readonly string[]): string {
-  if (group === undefined) return formatExcludeCommand('gone', peers)
+export function formatLeaveGroupCommand({ group }: DownLimitGroup, peers: readonly string[]): string {
+  if (group === undefined) return formatExcludePeersCommand('gone', peers)
   return `\`instar member group ${group} ${peers.map(peer => `--remove ${shortenPeerId(peer)}`).join(' ')} --keys <dir>\``
 }
 
-function listLostMembers(state: Readonly<PeerState>, { members }: LimitedGroup, now: Now): string[] {
+function listLostMembers(state: Readonly<PeerState>, { members }: DownLimitGroup, now: Now): string[] {
   return members.filter(peer => {
     if (peer === state.config.peer) return false
     const entry = state.roster.get(peer)

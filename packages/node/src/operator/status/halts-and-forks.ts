@@ -1,8 +1,8 @@
 import {
   buildOperatorAdvice,
   classAtVersion,
-  describeChannelWait,
   describeDivergence,
+  describeMissingUpgradePath,
   findApprovalBlocker,
   findDivergedVersion,
   findInstarUpdate,
@@ -10,7 +10,7 @@ import {
   findSupersedingVersion,
   followedChannel,
   isOffUpgradePath,
-  lacksUpgradeToRepair,
+  lacksUpgradePathToRepairVersion,
   needsOperatorConsent,
   newestVersionInChannel,
   type PeerState,
@@ -95,7 +95,7 @@ function listInvalidRepairProblems({ log }: Readonly<PeerState>): ProblemRecord[
 function listMissingUpgradeProblems(state: Readonly<PeerState>): ProblemRecord[] {
   const { log, running } = state
   return log
-    .filter(({ version }) => lacksUpgradeToRepair(state, version) && !isOffUpgradePath(state, version))
+    .filter(({ version }) => lacksUpgradePathToRepairVersion(state, version) && !isOffUpgradePath(state, version))
     .flatMap(({ version }) => {
       const revert = findSnapshotRevert(state, version)
       if (revert === undefined && needsOperatorConsent(state, version)) return []
@@ -113,7 +113,7 @@ function listMissingUpgradeProblems(state: Readonly<PeerState>): ProblemRecord[]
  * has chosen that wait, so it becomes a problem only when the peer misses newer releases.
  */
 function listMissedReleaseProblems(state: Readonly<PeerState>): ProblemRecord[] {
-  const [wait, channel] = [describeChannelWait(state), followedChannel(state)]
+  const [wait, channel] = [describeMissingUpgradePath(state), followedChannel(state)]
   if (wait === undefined || (newestVersionInChannel(state.log, channel) ?? 0) < state.running) return []
   const options = `--channel ${channel} --from ${state.running}`
   const text = `This peer gets no new releases: ${wait}. Ask the authors for a release with \`${options}\`, or return to the previous channel.`

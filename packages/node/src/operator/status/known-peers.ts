@@ -11,7 +11,7 @@ import {
   isLive,
   isServingVersion,
   isSwitchingOrOnTrial,
-  listExtraMigrationSteps,
+  listAppliedOptionalSteps,
   type Now,
   omitUndefined,
   type PeerState,
@@ -23,13 +23,13 @@ import {
 import type { PeerConnectivity } from '@instar/network'
 import { toCertificateStatus } from './admission-status.js'
 import { countCohortPeers, splitIntoCohorts, type Cohort } from './cohorts.js'
-import type { MemberDetails } from './member-details.js'
+import type { MemberDetailsFetcher } from './member-details.js'
 import type { PeerPageQuery } from '../schema/control-types.js'
 import type { NeighbourStatus, PeerCounts, PeerPage, VersionStatus } from '../schema/status.js'
 import {
   isRollOutParticipant,
+  listAnnouncedVersionsAndUpdates,
   listDisplayedVersions,
-  listVersionsWithUpdates,
   toVersionInUseField
 } from './update-progress.js'
 import { resolveAnnouncedReason, toDisplayPhase } from './format-status.js'
@@ -50,7 +50,7 @@ type PeerCategory = (typeof categories)[number]
 type Spread = VersionStatus['spread']
 
 /** The parts of the status that describe other peers. */
-export interface PeerSurvey {
+export interface KnownPeersSummary {
   readonly peerCounts: PeerCounts
   readonly peers: NeighbourStatus[]
   /**
@@ -65,13 +65,13 @@ export interface PeerSurvey {
  *
  * @param awaited - the peers that this peer must wait for before it can upgrade (§1) or stop serving an old version (§14)
  */
-export function surveyPeers(
+export function summariseKnownPeers(
   state: Readonly<PeerState>,
   now: Now,
   contacts: PeerConnectivity,
   awaited: ReadonlySet<string>,
   cohorts: readonly Cohort[] = splitIntoCohorts(state, now)
-): PeerSurvey {
+): KnownPeersSummary {
   const { roster } = state
   const { connected } = contacts
   const isWaitedFor = createIsAwaited(state, awaited)
@@ -151,7 +151,7 @@ function listAnnouncedVersions(
   announcement: Announcement
 ): readonly ShownVersion[] {
   const { pastFailures } = announcement
-  const versions = listVersionsWithUpdates(log, announcement)
+  const versions = listAnnouncedVersionsAndUpdates(log, announcement)
   if (pastFailures === undefined) return versions
   const failures = pastFailures.filter(
     ({ version }) => version === running || (version > running && findSupersedingVersion(log, version) === undefined)
@@ -227,7 +227,7 @@ function listSortedIds(roster: PeerState['roster'], { monoMs }: Now, isFirstPage
   return ids
 }
 
-type Names = Pick<MemberDetails, 'nameOf'>
+type Names = Pick<MemberDetailsFetcher, 'nameOf'>
 
 /** Adds the members' names to a list of peers. In a private network, announcements contain no names, and only support members can request them. */
 export function withMemberNames<List extends { peers: NeighbourStatus[] }>(list: List, names: Names): List {
@@ -281,7 +281,10 @@ function toNeighbourStatus(
     running: announcement.running.version,
     ...toVersionInUseField(state.log, announcement.running.version, announcement.instar),
     floor: announcement.floor,
-    ...omitUndefined({ extraSteps: listExtraMigrationSteps(state.log, announcement), coverage: announcement.coverage }),
+    ...omitUndefined({
+      extraSteps: listAppliedOptionalSteps(state.log, announcement),
+      coverage: announcement.coverage
+    }),
     ...omitUndefined({
       served: announcement.served,
       untested: announcement.untested,

@@ -7,16 +7,16 @@ import {
   type Announcement,
   type PeerState
 } from '@instar/core'
-import type { PeerSupportDetails, SyncCredentials, SyncService } from '@instar/network'
+import type { PeerSupportDetails, SyncCredentialManager, SyncService } from '@instar/network'
 import type { Logger } from 'pino'
 import * as z from 'zod'
 import { type PeerDatabase } from '@instar/network/store'
 import { monoMs, sampleClocks } from '../../clock.js'
 
-export interface MemberDetailsInit {
+export interface MemberDetailsFetcherInit {
   readonly engine: { readonly state: Readonly<PeerState> }
   readonly sync: Pick<SyncService, 'requestDetails'>
-  readonly credentials: Pick<SyncCredentials, 'isPrivate' | 'mayReadDetails'>
+  readonly credentials: Pick<SyncCredentialManager, 'isPrivate' | 'mayReadDetails'>
   readonly store: Pick<PeerDatabase, 'readValue' | 'writeValue'>
   readonly onName: () => void
   readonly log: Logger
@@ -37,8 +37,8 @@ const responseTtlMs = 2000
  * Requests the details that only support members and authors may read from other members: their failure output and, in a private network,
  * their names. Names are stored, so that an offline member is still shown by name.
  */
-export class MemberDetails {
-  readonly #init: MemberDetailsInit
+export class MemberDetailsFetcher {
+  readonly #init: MemberDetailsFetcherInit
   #names = new Map<string, { readonly name: string; readonly epoch: number }>()
   readonly #responses = new WeakMap<Announcement, { readonly details: PeerSupportDetails; readonly atMs: number }>()
   /** The failed attempts to fetch a member's name, from which the backoff is computed. Each new announcement of the member resets the count. */
@@ -48,7 +48,7 @@ export class MemberDetails {
   #timer: NodeJS.Timeout | undefined
   #round: Promise<void> = Promise.resolve()
 
-  constructor(init: MemberDetailsInit) {
+  constructor(init: MemberDetailsFetcherInit) {
     this.#init = init
   }
 

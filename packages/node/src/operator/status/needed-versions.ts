@@ -12,7 +12,7 @@ import type { NeededOldVersion } from '../schema/status.js'
 const shownMax = 10
 
 /** Describes an older version that this peer still serves, and the peers and callers that need it (§14). */
-export function describeNeededVersion(
+export function describeNeededOldVersion(
   state: Readonly<PeerState>,
   now: Now,
   record: CallStatistics,

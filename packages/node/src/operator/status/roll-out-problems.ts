@@ -11,9 +11,9 @@ import {
   isLocalBlockerCode,
   isOffUpgradePath,
   listAnnouncedProblems,
+  listInconclusivePeersCausingPause,
   listLocalProblems,
   listOverdueVersions,
-  listPausingInconclusivePeers,
   listPeersWithAlarmingFailures,
   listVersionBundles,
   type Now,
@@ -139,7 +139,7 @@ function listRemoteFailureProblems(state: Readonly<PeerState>, version: number, 
   if (isOffUpgradePath(state, version) || findInstarUpdate(state.log, version) !== undefined) return []
   const failed = listPeersWithAlarmingFailures(state, version, now)
   const inconclusive =
-    findHaltOrFork(state, version) === undefined ? listPausingInconclusivePeers(state, version, now) : []
+    findHaltOrFork(state, version) === undefined ? listInconclusivePeersCausingPause(state, version, now) : []
   return [failed, inconclusive].flatMap(peers =>
     takeFirst(peers, 1).map(first => {
       const there = state.roster.get(first)?.announcement.versions.find(each => each.version === version)

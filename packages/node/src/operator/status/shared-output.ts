@@ -1,7 +1,7 @@
-import { findRunningVersionCoverage, isLive, omitUndefined, reportsFailure, type PeerState } from '@instar/core'
+import { findRunningVersionTestCoverage, isLive, omitUndefined, reportsFailure, type PeerState } from '@instar/core'
 import type { PeerSupportDetails, SharedFailureOutput } from '@instar/network'
 import type { WhyReport } from '../schema/why.js'
-import type { MemberDetails } from './member-details.js'
+import type { MemberDetailsFetcher } from './member-details.js'
 
 /** The maximum number of reasons in one response to a support member. */
 const reasonsMax = 16
@@ -10,7 +10,7 @@ const reasonsMax = 16
  * Builds the details that this peer shares with a support member (a member that may read other peers' errors). These are the full texts of
  * the reasons that this peer announces, the last output lines of its failed program, and the errors of its class.
  */
-export function buildSharedOutput(
+export function buildSharedFailureOutput(
   state: Readonly<PeerState>,
   output: WhyReport['output'],
   exceptions: WhyReport['exceptions']
@@ -23,7 +23,7 @@ export function buildSharedOutput(
   })
   return {
     reasons: reasons.slice(0, reasonsMax),
-    ...omitUndefined({ differences: differences?.text, coverage: findRunningVersionCoverage(state) }),
+    ...omitUndefined({ differences: differences?.text, coverage: findRunningVersionTestCoverage(state) }),
     exceptions,
     ...(output !== undefined && output.version >= running && { output })
   }
@@ -33,10 +33,10 @@ export function buildSharedOutput(
  * Adds another peer's shared output to its `instar why` report, if that peer announces a problem or test results. If the output is
  * unavailable, the report says why.
  */
-export async function withSharedOutput(
+export async function withSharedFailureOutput(
   why: WhyReport,
   { roster }: Readonly<PeerState>,
-  members: Pick<MemberDetails, 'mayRead' | 'requestDetails'>
+  members: Pick<MemberDetailsFetcher, 'mayRead' | 'requestDetails'>
 ): Promise<WhyReport> {
   const entry = roster.get(why.peer)
   if (entry === undefined) return why

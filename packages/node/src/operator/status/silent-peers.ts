@@ -2,14 +2,14 @@ import {
   formatShortPeerIds,
   hasJoined,
   isAdmitted,
+  needsSyncWithTicketPeer,
   type Now,
   type PeerState,
   type PeerWait,
   type RetirementStatus,
   type RosterEntry,
   shortenPeerId,
-  silenceDurationMs,
-  waitsForTicketPeer
+  silenceDurationMs
 } from '@instar/core'
 import type { PeerConnectivity } from '@instar/network'
 import { formatDialFailures } from '@instar/rpc'
@@ -38,7 +38,7 @@ export function listSilentPeerProblems(
 ): ProblemRecord[] {
   const { failures } = contacts
   if (!hasJoined(state))
-    return failures === undefined || !(contacts.aloneSinceMs !== undefined || waitsForTicketPeer(state))
+    return failures === undefined || !(contacts.aloneSinceMs !== undefined || needsSyncWithTicketPeer(state))
       ? []
       : toProblemRecords({
           alone: `This peer cannot connect to ${formatDialFailures(failures)}. It keeps trying. ${checkAdvice}`
@@ -103,7 +103,7 @@ function findBlockedUpgradeProblem(
   const isBlocked = announced?.versions.some(each => each.version === version && each.isBlocked)
   const here = isRehearsed && !isBlocked ? `, \`instar peer approve ${version} --now\` at this peer alone` : ''
   const untilMs = Math.max(...held.map(each => each.untilMs))
-  const text = `Version ${version} waits here for ${describeSilentPeers(peers, silent)} The wait ends at ${formatMinuteRoundedUp(untilMs)} at the latest. ${formatExcludeCommand('gone', peers)} ends it now at every peer${here}.`
+  const text = `Version ${version} waits here for ${describeSilentPeers(peers, silent)} The wait ends at ${formatMinuteRoundedUp(untilMs)} at the latest. ${formatExcludePeersCommand('gone', peers)} ends it now at every peer${here}.`
   return [{ code: 'waitsForSilent', version, peers, text }]
 }
 
@@ -125,7 +125,7 @@ function findBlockedRetirementProblem(
     untilMs === Infinity
       ? 'That lasts until every member has upgraded'
       : `That ends at ${formatMinuteRoundedUp(untilMs)} at the latest`
-  const text = `${versions} still served here for ${describeSilentPeers(peers, silent)} ${end}. ${formatExcludeCommand('gone', peers)} ends it now.`
+  const text = `${versions} still served here for ${describeSilentPeers(peers, silent)} ${end}. ${formatExcludePeersCommand('gone', peers)} ends it now.`
   return [{ code: 'servesSilent', peers, text }]
 }
 
@@ -139,7 +139,7 @@ function findManySilentProblem(
   const peers = [...silent.keys()].filter(peer => !named.has(peer))
   if (peers.length === 0) return []
   const theyDo = peers.length === 1 ? 'it does' : 'they do'
-  const text = `This peer cannot reach ${describeSilentPeers(peers, silent)} If ${theyDo} not come back, ${formatExcludeCommand('gone', peers)} stops the other peers from waiting.`
+  const text = `This peer cannot reach ${describeSilentPeers(peers, silent)} If ${theyDo} not come back, ${formatExcludePeersCommand('gone', peers)} stops the other peers from waiting.`
   return [{ code: 'silent', peers, text }]
 }
 
@@ -154,7 +154,7 @@ function describeSilentPeers(peers: readonly string[], silent: SilentSinceByPeer
 const commandPeersMax = 20
 
 /** Formats an `instar member gone` or `instar member revoke` command line for the given peers, to suggest to the operator. */
-export function formatExcludeCommand(command: 'gone' | 'revoke', peers: readonly string[]): string {
+export function formatExcludePeersCommand(command: 'gone' | 'revoke', peers: readonly string[]): string {
   const names = peers.slice(0, commandPeersMax).map(peer => shortenPeerId(peer))
   return `\`instar member ${command} ${names.join(' ')} --keys <dir>\``
 }
@@ -164,7 +164,7 @@ export function formatExcludeCommand(command: 'gone' | 'revoke', peers: readonly
  */
 export function formatRevokeCommand(version: number, peers?: readonly string[]): string {
   return peers !== undefined && peers.length <= commandPeersMax
-    ? formatExcludeCommand('revoke', peers)
+    ? formatExcludePeersCommand('revoke', peers)
     : `\`instar member revoke --failed ${version} --keys <dir>\``
 }
 

@@ -1,5 +1,5 @@
 import { fullTextOf, omitUndefined } from '@instar/core'
-import type { EndpointListeners, Rpc } from '@instar/gateway'
+import type { EndpointListeners, PeerRpcService } from '@instar/gateway'
 import type { ClassDriver, HostProcessStats } from '@instar/host'
 import type { DataFolderMonitor } from '../../storage/data-folder-monitor.js'
 import type { StateSizeMeter } from '../../storage/state-size.js'
@@ -9,18 +9,18 @@ import { type FolderVolumes, type ProgramDriver, type ProgramWatchdog, snapshotS
 import { listEnvOverrideWarnings } from '../settings/operator-values.js'
 import {
   type AdmissionService,
+  type ClockSkewDetector,
   describeClockDifference,
   type DuplicatePeerGuard,
-  type NeighbourClocks,
   type Overlay,
-  type SyncCredentials,
+  type SyncCredentialManager,
   type TrustService,
   type UnreadableDataTracker
 } from '@instar/network'
 import type { AuditLog } from '@instar/network/store'
 import { listSetAsideData } from '@instar/simulator-runtime/host'
 import type { Logger } from 'pino'
-import { buildAdmissionStatus, findMissingPageProblem, listAdmissionProblems } from './admission-status.js'
+import { buildAdmissionStatus, findMissingAdmissionPageProblem, listAdmissionProblems } from './admission-status.js'
 import { monoMs, sampleClocks, wallMs } from '../../clock.js'
 import { findInstallationProblem } from '../../installation.js'
 import type { ControlEvent } from '../schema/events.js'
@@ -28,18 +28,18 @@ import type { PeerStatus } from '../schema/status.js'
 import type { Engine } from '../../engine/engine.js'
 import type { PeerConfiguration } from '../settings/options.js'
 import type { EffectRunner } from '../../engine/perform.js'
-import type { StateRehearsals } from '../../engine/state-rehearsals.js'
+import type { StateRehearsalCoordinator } from '../../engine/state-rehearsals.js'
 import { findPendingConfigProblem } from '../settings/config-control.js'
 import type { ServiceConfigFile } from '../settings/config-file.js'
-import { listFailingTimerProblems, listUnservedTimerProblems } from './timer-status.js'
+import { listFailingTimerProblems, listUnrunnableTimerProblems } from './timer-status.js'
 import { ControlEventFeed } from './event-feed.js'
-import { listExpiries, listExpiryProblems, listUnsignedDocumentProblems } from './expiries.js'
+import { listExpiries, listExpiryProblems, listStaleTrustDocumentProblems } from './expiries.js'
 import { HostStatsCache } from './host-stats-cache.js'
 import { withMemberNames } from './known-peers.js'
-import type { MemberDetails } from './member-details.js'
+import type { MemberDetailsFetcher } from './member-details.js'
 import { describeStalledCalls, listDeadLetterProblems, listOutboxProblems } from './outbox-status.js'
 import { buildPeerStatus, listVersionStatuses, type StatusSources } from './status.js'
-import { buildTrustStatus, type RenewalSource } from './trust-status.js'
+import { buildTrustStatus, type TrustRenewalStatusSource } from './trust-status.js'
 import { listSandboxWarnings, listSharedDatabaseWarnings, listUpgradeWarnings } from './upgrade-warnings.js'
 import { findInstarTooOldProblem } from './update-progress.js'
 import { toProblemRecords } from '../schema/problem.js'
@@ -49,15 +49,15 @@ export interface StatusReporterInit {
   readonly engine: Engine
   readonly trust: TrustService
   readonly admission: AdmissionService
-  readonly credentials: SyncCredentials
-  readonly details: MemberDetails
+  readonly credentials: SyncCredentialManager
+  readonly details: MemberDetailsFetcher
   /** The status of trust document renewal. Undefined if this peer has no renewal keys. */
-  readonly renewal: RenewalSource | undefined
+  readonly renewal: TrustRenewalStatusSource | undefined
   readonly audit: Pick<AuditLog, 'head' | 'problem'>
   readonly overlay: Overlay
   readonly run: Pick<DuplicatePeerGuard, 'describeProblem'>
   readonly unreadable: UnreadableDataTracker
-  readonly clocks: NeighbourClocks
+  readonly clocks: ClockSkewDetector
   readonly host: Pick<ClassDriver, 'broken' | 'callCount' | 'serving'>
   readonly hostStats: () => Promise<HostProcessStats>
   readonly driver: Pick<Driver, 'lastServed' | 'serving'>
@@ -67,9 +67,9 @@ export interface StatusReporterInit {
   readonly endpoints: Pick<EndpointListeners, 'status' | 'problems'>
   readonly memberCalls: { readonly problem: string | undefined }
   readonly notifier?: { readonly problem: string | undefined } | undefined
-  readonly rpc: Rpc
+  readonly rpc: PeerRpcService
   readonly performer: EffectRunner
-  readonly stateRehearsals: StateRehearsals
+  readonly stateRehearsals: StateRehearsalCoordinator
   readonly stateSize: StateSizeMeter
   readonly dataWatch: Pick<DataFolderMonitor, 'isDiskFull'>
   readonly stateDirectory: string
@@ -167,12 +167,12 @@ export class StatusReporter {
           outbox: listOutboxProblems(hostStats?.outbox),
           stalledCalls: stalled.problems,
           ...listDeadLetterProblems(hostStats?.deadLetters),
-          unsigned: isOwnOnly ? [] : listUnsignedDocumentProblems(trust.state(), engine.state),
-          timers: listUnservedTimerProblems(engine),
+          unsigned: isOwnOnly ? [] : listStaleTrustDocumentProblems(trust.state(), engine.state),
+          timers: listUnrunnableTimerProblems(engine),
           failingTimers: listFailingTimerProblems(hostStats?.failingTimers),
           oldConfig: findPendingConfigProblem(engine.state),
           admission: listAdmissionProblems(admission, engine.state, sampleClocks()),
-          missingPage: findMissingPageProblem(trust.state()),
+          missingPage: findMissingAdmissionPageProblem(trust.state()),
           installation
         }),
         installation === undefined ? findInstarTooOldProblem(engine.state) : undefined,

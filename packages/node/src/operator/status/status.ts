@@ -5,12 +5,14 @@ import {
   chainIdPrefixOf,
   classAtVersion,
   createSkipReason,
-  describeChannelWait,
   describeCodeKeptForMember,
   describeCrashLoop,
+  describeMissingUpgradePath,
   detectCrashLoop,
   effectivePolicy,
   findApprovalBlocker,
+  findClassLineage,
+  findCommittedUntestedVersion,
   findDivergedVersion,
   findFailureAfterCommit,
   findFirstUnsupportedVersion,
@@ -19,26 +21,26 @@ import {
   findInstarUpdate,
   findLastDataCount,
   findLastReplay,
-  findLineage,
   findOperatorStop,
   findUnapprovedFirstVersion,
   findUnrunnableVersion,
-  findUntestedVersion,
   followedChannel,
   fullTextOf,
   hasJoined,
   hasSyncedWithMember,
+  isJoinBlockedByUnknownVersion,
   isNotYetInstalled,
   isSwitchingPhase,
   isVersionOfOtherChannel,
   listAppliedMigrationSteps,
-  listExtraMigrationSteps,
+  listAppliedOptionalSteps,
   listPeerWaits,
   listReachableMembers,
   listServedOldVersions,
   listVersionBundles,
   lowestRunnableVersion,
   mayBeMigratingData,
+  needsSyncWithTicketPeer,
   type Now,
   omitUndefined,
   type PeerState,
@@ -50,9 +52,7 @@ import {
   stripFullStop,
   type TrialReport,
   versionEntryOf,
-  type VersionProgress,
-  waitsForTicketPeer,
-  waitsForUnknownVersion
+  type VersionProgress
 } from '@instar/core'
 import type { SwitchStageDetail } from '@instar/driver'
 import type { CallStatistics } from '@instar/gateway'
@@ -63,10 +63,10 @@ import type { HostStatus, PeerStatus, VersionStatus } from '../schema/status.js'
 import { splitIntoCohorts } from './cohorts.js'
 import { listGroupLimits, listGroupProblems } from './group-status.js'
 import { listBundleDownloadProblems, listRollOutProblems, listStuckPeerProblems } from './roll-out-problems.js'
-import { extractVersionFlags, surveyPeers, type PeerSurvey } from './known-peers.js'
+import { extractVersionFlags, summariseKnownPeers, type KnownPeersSummary } from './known-peers.js'
 import { listSilentPeerProblems } from './silent-peers.js'
-import type { StateRehearsals } from '../../engine/state-rehearsals.js'
-import { describeNeededVersion } from './needed-versions.js'
+import type { StateRehearsalCoordinator } from '../../engine/state-rehearsals.js'
+import { describeNeededOldVersion } from './needed-versions.js'
 import { describeSuperseded, toDisplayPhase } from './format-status.js'
 import { listHaltAndForkProblems } from './halts-and-forks.js'
 import { listDisplayedVersions, toVersionInUseField } from './update-progress.js'
@@ -93,7 +93,7 @@ export interface StatusSources extends Readonly<Pick<PeerStatus, OwnFields | Ser
   readonly pausesMs: ReadonlyMap<number, number>
   /** Simulation objects whose own state is still being built (§8). */
   readonly building: readonly TwinBuildProgress[]
-  readonly rehearsal: StateRehearsals['underWay']
+  readonly rehearsal: StateRehearsalCoordinator['underWay']
 }
 
 /** Creates the status that `instar status` shows. */
@@ -105,10 +105,10 @@ export function buildPeerStatus(state: Readonly<PeerState>, from: StatusSources,
   const loop = detectCrashLoop(state, now.monoMs)
   const bad = findFailureAfterCommit(state)
   const held = { waits: listPeerWaits(state, now), needs: listServedOldVersions(state, now) }
-  const needed = held.needs.map(need => describeNeededVersion(state, now, from.callers, need))
+  const needed = held.needs.map(need => describeNeededOldVersion(state, now, from.callers, need))
   const awaited = new Set([...held.waits, ...needed.flatMap(({ peers }) => peers)].map(({ peer }) => peer))
   const cohorts = splitIntoCohorts(state, now)
-  const { spread, ...others } = surveyPeers(state, now, from.contacts, awaited, cohorts)
+  const { spread, ...others } = summariseKnownPeers(state, now, from.contacts, awaited, cohorts)
   const problemRecords = [
     ...listProblems(state, from, now),
     ...(from.isOwnOnly ? [] : listStuckPeerProblems(state, now, held.waits, cohorts)),
@@ -127,7 +127,7 @@ export function buildPeerStatus(state: Readonly<PeerState>, from: StatusSources,
     ...omitUndefined({ limits: listGroupLimits(state, now) }),
     labels: { ...config.labels },
     ...buildChannelField(state),
-    ...omitUndefined({ channelWait: describeChannelWait(state) }),
+    ...omitUndefined({ channelWait: describeMissingUpgradePath(state) }),
     instar: config.instar,
     node: process.versions.node,
     ...omitUndefined({ previousInstar: state.update.launch.trial?.previous }),
@@ -144,7 +144,7 @@ export function buildPeerStatus(state: Readonly<PeerState>, from: StatusSources,
     ...omitUndefined({ served: served && ([...served] as [number, number]), diverged }),
     ...toStepsFields(state),
     ...omitUndefined({
-      untested: findUntestedVersion(state),
+      untested: findCommittedUntestedVersion(state),
       failsCalls: bad && { ...bad, cause: fullTextOf(bad.cause) }
     }),
     ...omitUndefined({
@@ -202,7 +202,7 @@ export function listVersionStatuses(
   state: Readonly<PeerState>,
   from: VersionSources,
   now: Now,
-  spread?: PeerSurvey['spread']
+  spread?: KnownPeersSummary['spread']
 ): VersionStatus[] {
   return listDisplayedVersions(state)
     .filter(({ phase }) => phase !== 'retired')
@@ -289,7 +289,7 @@ function toStepsFields(state: Readonly<PeerState>): Pick<PeerStatus, 'steps' | '
   const steps = [...listAppliedMigrationSteps(state)]
   return steps.length === 0
     ? {}
-    : omitUndefined({ steps, extraSteps: state.announced && listExtraMigrationSteps(state.log, state.announced) })
+    : omitUndefined({ steps, extraSteps: state.announced && listAppliedOptionalSteps(state.log, state.announced) })
 }
 
 function toRehearsalStatus({
@@ -373,13 +373,13 @@ function explainNotJoined(state: Readonly<PeerState>, now: Now): string {
   if (state.log.length === 0) return 'It has no trust documents yet: it waits for a neighbour to send them.'
   if (!runsStandalone(state) && !state.synced)
     return 'It has not joined yet: it waits for the first complete exchange with a neighbour.'
-  if (!runsStandalone(state) && waitsForTicketPeer(state))
+  if (!runsStandalone(state) && needsSyncWithTicketPeer(state))
     return 'It has not joined yet: it waits for a peer that its invitation or ticket names. If those peers are unreachable, stop this peer and run `instar join` with a new ticket.'
   if (!runsStandalone(state) && listReachableMembers(state, now).length === 0)
     return 'It has not joined yet: no admitted peer has announced which version it runs. Check that the peers of the network have valid certificates (`instar status` at one of them).'
   if (!runsStandalone(state) && !hasSyncedWithMember(state, now))
     return 'It has not joined yet: it waits for the first complete exchange with an admitted peer.'
-  if (waitsForUnknownVersion(state, now))
+  if (isJoinBlockedByUnknownVersion(state, now))
     return 'It has not joined yet: other peers run a version that it does not know, so it waits for newer trust documents.'
   if (findFirstUnsupportedVersion(state.log, 0, state.config.instar, selectChannelToJoin(state)) !== undefined)
     return 'It has not joined yet: its Instar is too old for the network, so install a newer one.'
@@ -394,7 +394,7 @@ function explainNotJoined(state: Readonly<PeerState>, now: Now): string {
     return `It has not joined yet: there is no version to begin with, as ${stripFullStop(block.reason)}.`
   const known = [...new Set(state.log.flatMap(({ descriptor }) => descriptor.classes.map(each => each.newClass)))]
   const asked = state.config.className
-  const since = findLineage(state.log, asked ?? known[0] ?? '')?.since ?? 0
+  const since = findClassLineage(state.log, asked ?? known[0] ?? '')?.since ?? 0
   if (since > 0 && isVersionOfOtherChannel(state, since))
     return `It has not joined yet: the channel ${selectChannelToJoin(state)} has no release of its class.`
   const stop = findOperatorStop(state, since)

@@ -19,7 +19,7 @@ export function toTimerSummary({ revision, nextMs, everyMs, name, method, attemp
 }
 
 /** Returns a warning for each version whose timers cannot run because the peer does not serve that version. */
-export function listUnservedTimerProblems(engine: Pick<Engine, 'state' | 'routes'>): string[] {
+export function listUnrunnableTimerProblems(engine: Pick<Engine, 'state' | 'routes'>): string[] {
   const { status, switching, timerRevisions } = engine.state.host
   if (status === 'down' || switching !== undefined) return []
   return timerRevisions

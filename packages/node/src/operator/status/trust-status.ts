@@ -6,13 +6,13 @@ import { wallMs } from '../../clock.js'
 import { listHaltsAndForks } from './halts-and-forks.js'
 
 /** The status of trust document renewal, at a peer that holds the online keys. */
-export interface RenewalSource {
+export interface TrustRenewalStatusSource {
   readonly signer: Pick<OnlineSigner, 'index' | 'signers'>
   readonly status: () => TrustRenewalStatus
 }
 
 /** Creates the part of the status that describes the trust documents. */
-export function buildTrustStatus(trust: TrustService, renewal: RenewalSource | undefined): TrustStatus {
+export function buildTrustStatus(trust: TrustService, renewal: TrustRenewalStatusSource | undefined): TrustStatus {
   const heads = summariseTrustHeads(trust.state())
   const until = trust.freshUntilMs()
   return {
@@ -27,7 +27,7 @@ export function buildTrustStatus(trust: TrustService, renewal: RenewalSource | u
   }
 }
 
-function toRenewalStatus({ signer, status }: RenewalSource): NonNullable<TrustStatus['renewal']> {
+function toRenewalStatus({ signer, status }: TrustRenewalStatusSource): NonNullable<TrustStatus['renewal']> {
   const { nextMs } = status()
   return {
     signer: signer.index,

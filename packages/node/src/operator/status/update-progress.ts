@@ -64,7 +64,7 @@ export function listDisplayedVersions(state: Readonly<PeerState>): VersionProgre
  * Returns the versions that another peer announces. The entry for an update of Instar shows the progress of its installation, for as long
  * as the installation is unfinished.
  */
-export function listVersionsWithUpdates(
+export function listAnnouncedVersionsAndUpdates(
   log: VersionLog,
   announced: AnnouncementContent
 ): AnnouncementContent['versions'] {

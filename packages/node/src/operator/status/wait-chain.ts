@@ -1,6 +1,6 @@
 import { isAdmitted, type Now, omitUndefined, type PeerState } from '@instar/core'
 import type { GateExplanation } from '../schema/why.js'
-import { isWaitOutdated } from './format-status.js'
+import { isAnnouncedWaitOutdated } from './format-status.js'
 
 /** The maximum length of a reported chain of waiting peers. */
 const chainLengthMax = 5
@@ -27,15 +27,17 @@ export function buildWaitChain(
     const entry = state.roster.get(peer)
     const there = entry?.announcement.versions.find(each => each.version === version)
     if (entry === undefined || there?.reason === undefined || !isAdmitted(state, entry, now)) break
-    if (isWaitOutdated(state, there)) break
+    if (isAnnouncedWaitOutdated(state, there)) break
     const { phase, reason, wait } = there
-    chain.push({ peer, phase, reason, ...omitUndefined({ kind: wait?.kind }), ...toUntilField(wait) })
+    chain.push({ peer, phase, reason, ...omitUndefined({ kind: wait?.kind }), ...toWaitEndTimeField(wait) })
     peer = wait?.for?.[0]
   }
   return chain.length === 0 ? {} : { chain }
 }
 
 /** Formats the end time of a wait for the status. Returns an empty object if the time is missing or out of range. */
-export function toUntilField({ untilMs }: { readonly untilMs?: number | undefined } = {}): { readonly until?: string } {
+export function toWaitEndTimeField({ untilMs }: { readonly untilMs?: number | undefined } = {}): {
+  readonly until?: string
+} {
   return untilMs === undefined || untilMs > dateMsMax ? {} : { until: new Date(untilMs).toISOString() }
 }

@@ -3,9 +3,9 @@ import {
   buildTrialReport,
   channelOf,
   classAtVersion,
-  describeChannelWait,
   describeClassUpgrade,
   describeDivergence,
+  describeMissingUpgradePath,
   describePhase,
   describeUpgradeDeadline,
   explainWhyNotAdmitted,
@@ -37,7 +37,7 @@ import {
   type PeerAdmission,
   type PeerState,
   planVersionSkips,
-  previousVersionOnPath,
+  previousVersionOnUpgradePath,
   reasonCodeOf,
   rollbackTargetOf,
   silenceDurationMs,
@@ -56,8 +56,8 @@ import type { FacadeSummary, FaultSummary, GateExplanation, VersionExplanation, 
 import { formatLeaveGroupCommand } from './group-status.js'
 import { formatMinuteRoundedUp, formatRevokeCommand } from './silent-peers.js'
 import { resolveDisplayPhase, toTrialStatus } from './status.js'
-import { listDisplayedVersions, listVersionsWithUpdates } from './update-progress.js'
-import { buildWaitChain, toUntilField } from './wait-chain.js'
+import { listAnnouncedVersionsAndUpdates, listDisplayedVersions } from './update-progress.js'
+import { buildWaitChain, toWaitEndTimeField } from './wait-chain.js'
 import { resolveAnnouncedReason, toDisplayPhase } from './format-status.js'
 
 /**
@@ -102,7 +102,7 @@ function listOwnFacades({ host, log, lineage, running }: Readonly<PeerState>): F
  * Describes which data the peer would lose if it rolled the version back, and which failures cause a rollback. Undefined if the version is
  * committed.
  */
-export function describeRollbackTerms(
+export function describeRollbackCausesAndLosses(
   state: Readonly<PeerState>,
   progress: VersionProgress
 ): Pick<VersionExplanation, 'back' | 'backLosesWrites' | 'judged'> | undefined {
@@ -113,7 +113,7 @@ export function describeRollbackTerms(
   const failure = progress.trial?.failure
   const fallback = failure?.code === 'interrupted' ? failure.words : explainRollbackFallback(state, progress)
   const here = fallback === undefined ? upgrade : { ...upgrade, back: 'copy' as const }
-  const before = usesChannels(state) ? previousVersionOnPath(state.log, state.lineage, version) : version - 1
+  const before = usesChannels(state) ? previousVersionOnUpgradePath(state.log, state.lineage, version) : version - 1
   const old = skipsEarlierVersion(state, version) ? rollbackTargetOf(state, version) : before
   const description = describeClassUpgrade(here, { old: `version ${old}`, new: `version ${version}` })
   return {
@@ -162,7 +162,7 @@ function summariseOwnPeer(state: Readonly<PeerState>, versions: readonly Version
   const onTrial = state.versions.get(state.running)?.phase === 'trial'
   if (onTrial) return `It runs version ${runs}, which is still on trial.`
   if (pending.length === 0) {
-    const wait = describeChannelWait(state)
+    const wait = describeMissingUpgradePath(state)
     if (wait !== undefined) return `It runs version ${runs}: ${wait}.`
     const stop = findOperatorStop(state, state.running + 1)
     const held = stop === undefined ? '' : ` The next version will wait: ${stop.reason}.`
@@ -180,7 +180,7 @@ function explainOwnVersion(
   const { version } = progress
   const { phase, reason } = resolveDisplayPhase(state, progress)
   const { title } = versionEntryOf(state.log, version).descriptor
-  const back = describeRollbackTerms(state, progress)
+  const back = describeRollbackCausesAndLosses(state, progress)
   const trial = buildTrialReport(state, version, now.monoMs)
   const deadline = describeUpgradeDeadline(state, progress, now)
   return {
@@ -258,7 +258,7 @@ function explainGate(
     open: false,
     reason: fullTextOf(state.why),
     kind: state.cause.kind,
-    ...toUntilField(state.cause),
+    ...toWaitEndTimeField(state.cause),
     waitsForCount: state.waitsFor.length,
     waitsFor: takeFirst(state.waitsFor, limit),
     ...(Number.isFinite(lookAgainAtMs) && { lookAgainAt: new Date(lookAgainAtMs).toISOString() })
@@ -307,7 +307,7 @@ function explainRemotePeer(state: Readonly<PeerState>, now: Now, peer: string): 
       ? ''
       : ` It is not admitted (${exclusion}): this peer ignores its announcements in decisions.`
   const lastHeardMs = silenceDurationMs(entry, now.monoMs)
-  const versions = listVersionsWithUpdates(state.log, announcement).map((each): VersionExplanation => {
+  const versions = listAnnouncedVersionsAndUpdates(state.log, announcement).map((each): VersionExplanation => {
     const [{ version }, reason, phase] = [each, resolveAnnouncedReason(state, each), toDisplayPhase(each)]
     const title = state.log[version - 1]?.descriptor.title ?? 'not known here'
     const phaseText = isFailurePhase(phase)

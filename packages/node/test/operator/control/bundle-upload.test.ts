@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { bundleChunkBytes, computeBundleId, encodeBundleManifest, sha256Hex, type BundleManifest } from '@instar/core'
 import { BundleStore } from '@instar/network/store'
 import { describe, expect, it, onTestFinished } from 'vitest'
-import { BundleUpload } from '../../../src/operator/control/bundle-upload.js'
+import { BundleUploadHandler } from '../../../src/operator/control/bundle-upload.js'
 
 const large = new Uint8Array(bundleChunkBytes + 10).map((_, i) => i % 251)
 const small = new Uint8Array([1, 2, 3])
@@ -34,7 +34,7 @@ async function* inParts(bytes: Uint8Array, partBytes: number): AsyncGenerator<Ui
 describe('uploading a bundle', () => {
   it('writes whole chunks even if files arrive in pieces of other sizes, and completes the bundle', async () => {
     const store = await emptyStore()
-    const upload = new BundleUpload(store)
+    const upload = new BundleUploadHandler(store)
     expect(await upload.bundle(id)).toEqual({ id, complete: false, missing: [] })
     expect((await upload.putManifest(id, encodeBundleManifest(manifest))).missing).toEqual(['large.bin', 'small.bin'])
     expect((await upload.putFile(id, 'large.bin', inParts(large, 100_001))).missing).toEqual(['small.bin'])
@@ -49,7 +49,7 @@ describe('uploading a bundle', () => {
 
   it('asks for the damaged file of a stored bundle, so that an upload repairs it', async () => {
     const store = await emptyStore()
-    const upload = new BundleUpload(store)
+    const upload = new BundleUploadHandler(store)
     await upload.putManifest(id, encodeBundleManifest(manifest))
     await upload.putFiles(id, inParts(Buffer.concat([large, small]), 100_001))
     await writeFile(await store.modulePath({ bundle: id, entry: 'small.bin' }), 'bad')
@@ -60,7 +60,7 @@ describe('uploading a bundle', () => {
 
   it('begins anew if the cleaner has removed an interrupted upload', async () => {
     const store = await emptyStore()
-    const upload = new BundleUpload(store)
+    const upload = new BundleUploadHandler(store)
     await upload.putManifest(id, encodeBundleManifest(manifest))
     await upload.putFile(id, 'small.bin', inParts(small, 3))
     await store.remove(id)
@@ -74,7 +74,7 @@ describe('uploading a bundle', () => {
     ['shorter', new Uint8Array(0), 'shorter']
   ])('refuses a file that is %s', async (_name, bytes, flaw) => {
     const store = await emptyStore()
-    const upload = new BundleUpload(store)
+    const upload = new BundleUploadHandler(store)
     await upload.putManifest(id, encodeBundleManifest(manifest))
     const refused = upload.putFile(id, 'small.bin', inParts(bytes, 100))
     await expect(refused).rejects.toMatchObject({
@@ -87,17 +87,20 @@ describe('uploading a bundle', () => {
   it.each([
     [
       'another manifest',
-      async (upload: BundleUpload) => upload.putManifest('0'.repeat(64), encodeBundleManifest(manifest))
+      async (upload: BundleUploadHandler) => upload.putManifest('0'.repeat(64), encodeBundleManifest(manifest))
     ],
-    ['a file before its manifest', async (upload: BundleUpload) => upload.putFile(id, 'small.bin', inParts(small, 3))],
+    [
+      'a file before its manifest',
+      async (upload: BundleUploadHandler) => upload.putFile(id, 'small.bin', inParts(small, 3))
+    ],
     [
       'a file that the manifest does not name',
-      async (upload: BundleUpload) => {
+      async (upload: BundleUploadHandler) => {
         await upload.putManifest(id, encodeBundleManifest(manifest))
         return upload.putFile(id, '../small.bin', inParts(small, 3))
       }
     ]
   ])('refuses %s', async (_name, attempt) => {
-    await expect(attempt(new BundleUpload(await emptyStore()))).rejects.toMatchObject({ code: 'BundleInvalid' })
+    await expect(attempt(new BundleUploadHandler(await emptyStore()))).rejects.toMatchObject({ code: 'BundleInvalid' })
   })
 })

@@ -2,10 +2,10 @@ import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { type CoreEvent, createPeerState, defaultPolicy, defaultTiming, type PeerState } from '@instar/core'
-import { ScratchFolder } from '@instar/disk'
+import { ScratchFolderManager } from '@instar/disk'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import type { CleanupKeepList, CleanupResult } from '../../../src/storage/cleaner.js'
-import { GarbageCollection } from '../../../src/operator/control/collect-garbage.js'
+import { GarbageCollector } from '../../../src/operator/control/collect-garbage.js'
 
 let root: string
 let state: PeerState
@@ -39,7 +39,7 @@ const oldState = { generation: 3, version: 1, chainId: '', sinceMs: 0, bytes: 7 
 
 function collection() {
   const cleaned = new Promise<CleanupResult>(resolve => (end = resolve))
-  return new GarbageCollection({
+  return new GarbageCollector({
     state: () => state,
     input: fact => facts.push(fact),
     cleaner: {
@@ -53,7 +53,7 @@ function collection() {
     driver: { keepStates: async () => [oldState] },
     paths: { root, aside: join(root, 'aside'), state: join(root, 'state'), databases: join(root, 'databases') },
     volumes: { listSetAside: () => [] },
-    scratch: new ScratchFolder(join(root, 'scratch')),
+    scratch: new ScratchFolderManager(join(root, 'scratch')),
     wallMs: () => 0,
     monoMs: () => 0
   })

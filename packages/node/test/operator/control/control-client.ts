@@ -1,6 +1,6 @@
 import { request, type IncomingMessage, type RequestOptions } from 'node:http'
 import { json } from 'node:stream/consumers'
-import type { ControlAccess } from '../../../src/operator/control/control-access.js'
+import type { ControlApiAccess } from '../../../src/operator/control/control-access.js'
 
 export interface ControlResponse {
   readonly status: number
@@ -9,7 +9,7 @@ export interface ControlResponse {
 
 /** Sends one request over the unix socket, and returns the JSON response. String and byte bodies are sent unchanged, and other bodies as JSON. */
 export async function requestJson(
-  { socketPath, authorization }: ControlAccess,
+  { socketPath, authorization }: ControlApiAccess,
   method: string,
   path: string,
   body?: unknown

@@ -10,7 +10,7 @@ import { pino } from 'pino'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { requestJson, sendRequest } from './control-client.js'
 import { createFakePeerControl, sampleBundleId, sampleStatus } from './fake-peer-control.js'
-import { instarReleaseHeader, readControlAccess } from '../../../src/operator/control/control-access.js'
+import { instarReleaseHeader, readControlApiAccess } from '../../../src/operator/control/control-access.js'
 import { ControlServer } from '../../../src/operator/control/control-server.js'
 import { findControlSocket } from '../../../src/operator/control/control-socket.js'
 import { controlRoutes } from '../../../src/operator/control/routes/table.js'
@@ -36,7 +36,7 @@ afterEach(async () => {
 const serverIn = (dataDirectory: string) =>
   new ControlServer({ control: fake, dataDirectory, instar: '0.1.0', log: pino({ enabled: false }), now: () => 0 })
 const send = async (method: string, path: string, body?: unknown) =>
-  requestJson(await readControlAccess(directory), method, path, body)
+  requestJson(await readControlApiAccess(directory), method, path, body)
 
 /** A valid request for each route: its path, its body, and the `PeerControl` call that it must cause. */
 const good: Record<string, [path: string, body: unknown, asked: string]> = {
@@ -129,7 +129,7 @@ describe('every route', () => {
 
 describe('a caller', () => {
   const headersOf = async (headers: Record<string, string>) => ({
-    authorization: (await readControlAccess(directory)).authorization,
+    authorization: (await readControlApiAccess(directory)).authorization,
     ...headers
   })
   const statusOf = async (method: string, path: string, headers: Record<string, string>) => {
@@ -191,7 +191,7 @@ describe('a caller', () => {
 })
 
 it('the response to `stop` stays open until the peer has ended, even after the server stops', async () => {
-  const { socketPath, authorization } = await readControlAccess(directory)
+  const { socketPath, authorization } = await readControlApiAccess(directory)
   const response = await sendRequest({ socketPath, method: 'POST', path: '/v1/stop', headers: { authorization } })
   const answer = text(response)
   await server.stop()
@@ -273,7 +273,7 @@ describe('failures of the peer', () => {
 describe('events', () => {
   /** Reads events until there are `count` of them. */
   async function readEvents(count: number, then: (event: ControlEvent) => void): Promise<ControlEvent[]> {
-    const { socketPath, authorization } = await readControlAccess(directory)
+    const { socketPath, authorization } = await readControlApiAccess(directory)
     const response = await sendRequest({ socketPath, path: '/v1/events', headers: { authorization } })
     const events: ControlEvent[] = []
     for await (const line of createInterface({ input: response })) {
@@ -312,7 +312,7 @@ describe('events', () => {
   it('contain only the newest status for a reader that was too slow', async () => {
     const status = { ...sampleStatus, problems: ['x'.repeat(1_000_000)] }
     fake.status = () => status
-    const { socketPath, authorization } = await readControlAccess(directory)
+    const { socketPath, authorization } = await readControlApiAccess(directory)
     const response = await sendRequest({ socketPath, path: '/v1/events', headers: { authorization } })
     for (let newest = 3; newest <= 100; newest++)
       fake.emit({ type: 'status', at: '2026-01-01T00:00:00.000Z', status: { ...status, newest } })
@@ -348,7 +348,7 @@ describe('the socket', () => {
     await mkdir(deep)
     const far = serverIn(deep)
     await far.start()
-    const access = await readControlAccess(deep)
+    const access = await readControlApiAccess(deep)
     expect(access.socketPath).toBe(far.path)
     expect(access.socketPath).not.toContain(deep)
     expect((await requestJson(access, 'GET', '/v1/ticket')).status).toBe(200)
@@ -377,5 +377,5 @@ it('does not read the secret through a link, with which a command of root would 
   await writeFile(other, 'a passphrase that only root may read')
   await rm(path)
   await symlink(other, path)
-  await expect(readControlAccess(directory)).rejects.toThrow('is a link')
+  await expect(readControlApiAccess(directory)).rejects.toThrow('is a link')
 })

@@ -1,11 +1,11 @@
 import { mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { createPeerState, defaultPolicy, defaultTiming, findLineage, type Phase } from '@instar/core'
+import { createPeerState, defaultPolicy, defaultTiming, findClassLineage, type Phase } from '@instar/core'
 import { expect, onTestFinished, test } from 'vitest'
 import { certifiedAdmission, createAnnouncement, strangerAdmission } from '../../../../core/test/claims.js'
 import { createVersionLog } from '../../../../core/test/descriptors.js'
-import { HistoryRecorder } from '../../../src/operator/roll-out/history.js'
+import { RollOutHistoryRecorder } from '../../../src/operator/roll-out/history.js'
 
 const releasedMs = Date.parse(createVersionLog(2)[1]!.descriptor.createdAt)
 
@@ -25,7 +25,7 @@ async function observer(newest = 2) {
     namedPeers: new Set<string>()
   })
   const log = createVersionLog(newest)
-  Object.assign(state, { log, running: 1, lineage: findLineage(log, 'Counter1', 1) })
+  Object.assign(state, { log, running: 1, lineage: findClassLineage(log, 'Counter1', 1) })
   const now = { wallMs: releasedMs, monoMs: 0 }
   const init = {
     path: join(folder, 'history.json'),
@@ -34,7 +34,7 @@ async function observer(newest = 2) {
     signersOf: () => [],
     log: { warn() {} }
   }
-  const history = new HistoryRecorder(init)
+  const history = new RollOutHistoryRecorder(init)
   await history.start()
   history.changed()
   onTestFinished(() => history.stop().then(() => rm(folder, { recursive: true })))
@@ -90,7 +90,7 @@ test('keeps the newest 20 releases', async () => {
 test('survives a restart, and starts empty after its file was damaged', async () => {
   const { hear, history, init } = await observer()
   const afterRestart = async () => {
-    const next = new HistoryRecorder(init)
+    const next = new RollOutHistoryRecorder(init)
     await next.start()
     return next.describeHistory(2, ['other']).steps['other']
   }

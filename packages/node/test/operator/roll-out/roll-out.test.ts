@@ -3,7 +3,7 @@ import {
   createVersionProgress,
   defaultPolicy,
   defaultTiming,
-  findLineage,
+  findClassLineage,
   versionPhases,
   type Announcement,
   type Phase,
@@ -16,7 +16,7 @@ import { createVersionLog } from '../../../../core/test/descriptors.js'
 import { buildNetworkOverview, buildRollOutReport } from '../../../src/operator/roll-out/roll-out.js'
 import { splitIntoCohorts } from '../../../src/operator/status/cohorts.js'
 import { listStuckPeerProblems } from '../../../src/operator/status/roll-out-problems.js'
-import { buildPeerPage, surveyPeers } from '../../../src/operator/status/known-peers.js'
+import { buildPeerPage, summariseKnownPeers } from '../../../src/operator/status/known-peers.js'
 import { sampleStatus } from '../control/fake-peer-control.js'
 
 const log = structuredClone(createVersionLog(2))
@@ -44,7 +44,7 @@ function know(members: ReadonlyArray<readonly [Phase, Variant?]>) {
     policy: defaultPolicy,
     namedPeers: new Set<string>()
   })
-  Object.assign(state, { log, running: 1, lineage: findLineage(log, 'Counter1', 1) })
+  Object.assign(state, { log, running: 1, lineage: findClassLineage(log, 'Counter1', 1) })
   state.versions.set(2, createVersionProgress(2, 'waiting', now.wallMs))
   state.announcedWithOutput = createAnnouncement({ state } as never, '', 2, 'waiting')
   for (const [i, [phase, { listed, announced, entry } = {}]] of members.entries()) {
@@ -111,7 +111,7 @@ const variants: Variant[] = [
 
 test('cohorts give the same views as members that are judged one by one', () => {
   const view = (knowledge: ReturnType<typeof know>) => {
-    const { peers, ...counts } = surveyPeers(knowledge.state, now, contacts, new Set())
+    const { peers, ...counts } = summariseKnownPeers(knowledge.state, now, contacts, new Set())
     return [
       buildRollOutReport(knowledge, 2),
       buildNetworkOverview(knowledge),

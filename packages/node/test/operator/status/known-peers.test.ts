@@ -9,7 +9,7 @@ import {
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { createAnnouncementContent } from '../../../../network/test/peers.js'
-import { buildPeerPage, surveyPeers } from '../../../src/operator/status/known-peers.js'
+import { buildPeerPage, summariseKnownPeers } from '../../../src/operator/status/known-peers.js'
 import { PeerDisplayNames } from '../../../src/operator/status/display-names.js'
 import { certifiedAdmission } from '../../../../core/test/claims.js'
 
@@ -84,7 +84,7 @@ test('counts thousands of peers, and names some of each kind', () => {
   hear(state, 'behind', 100, { announces: { served: [1, 1] } })
   hear(state, 'failing', 100, inPhase('failed'))
 
-  const { peerCounts, peers, spread } = surveyPeers(state, now, contactsOf(...neighbours), noneAwaited)
+  const { peerCounts, peers, spread } = summariseKnownPeers(state, now, contactsOf(...neighbours), noneAwaited)
   expect(peerCounts).toEqual({ known: 4600, admitted: 4500, silent: 100, failing: 100, connected: 100 })
   expect(spread).toEqual(new Map([[2, { known: 1200, running: 1000, failing: 100 }]]))
   const kinds = Object.entries(Object.groupBy(peers, ({ peer }) => peer.split(' ')[0] ?? ''))
@@ -109,7 +109,7 @@ test('long announcements and many failing peers neither fill the status nor hide
     announces: { versions: versions.map(each => ({ ...each, phase: 'trial' })) }
   })
   const neighbours = hear(state, 'neighbour', 1)
-  const { peers } = surveyPeers(state, now, contactsOf(...neighbours), noneAwaited)
+  const { peers } = summariseKnownPeers(state, now, contactsOf(...neighbours), noneAwaited)
   expect(JSON.stringify(peers).length).toBeLessThan(64 * 1024)
   expect(peers.map(({ peer }) => peer)).toContain(neighbours[0])
   expect(buildPeerPage(state, noContacts, now, { limit: 1 }).peers[0]?.versions[15]).toMatchObject({ reason })
@@ -138,7 +138,7 @@ test('shows a past failure of a version that is still pending here, so that `ins
   hear(state, 'ahead', 1, { announces: { ...inPhase('superseded').announces, pastFailures } })
   const versionsShown = () => buildPeerPage(state, noContacts, now, { limit: 1 }).peers[0]?.versions
   expect(versionsShown()).toEqual(pastFailures)
-  expect(surveyPeers(state, now, noContacts, noneAwaited).peerCounts.failing).toBe(1)
+  expect(summariseKnownPeers(state, now, noContacts, noneAwaited).peerCounts.failing).toBe(1)
   // Version 2 is on trial here, so the failure still blocks its commit, although the repair is known.
   state.running = 2
   state.log = [[], [], [2]].map(supersedes => ({ descriptor: { supersedes } })) as never

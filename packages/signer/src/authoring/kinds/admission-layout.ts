@@ -12,19 +12,19 @@ import {
   type AdmissionPage,
   type AdmissionRemoval
 } from '../../metadata/admission-page.js'
-import { pageLinkToExclusion, type PeerExclusion } from '../../metadata/admission.js'
+import { encodePageLinkAsExclusion, type PeerExclusion } from '../../metadata/admission.js'
 import { encodeCanonicalJson, type JsonObject } from '../../metadata/canonical-json.js'
 import { documentBodyBytesMax } from '../../metadata/document.js'
 import {
-  admissionWithListedPages,
-  admissionWithoutPages,
+  admissionRulesWithoutPages,
+  admissionRulesWithReceivedPages,
   hasPagedRevocations,
   includesRemoval,
-  listRemovals,
+  listAdmissionRemovals,
   missingAdmissionPages
 } from '../../trust/admission-pages.js'
 import type { TrustState } from '../../trust/state.js'
-import { cannotProposeError } from '../proposal-rules.js'
+import { invalidProposalChangeError } from '../proposal-rules.js'
 
 /** The fields of an admission change that revoke certificates, exclude peers, or undo a revocation or exclusion. */
 interface RemovalChange {
@@ -66,21 +66,23 @@ export function paginateAdmissionDocument(
   change: RemovalChange,
   build: BuildBody
 ): AdmissionLayout {
-  const document = admissionWithoutPages(trusted)
+  const document = admissionRulesWithoutPages(trusted)
   const { exclude = [], forget = [], readmit = [], forgetPages = [] } = change
   const onlyRevokes = exclude.every(isRevocation) && forget.length + readmit.length + forgetPages.length === 0
   if (onlyRevokes) {
     // If the change only revokes, first try the body that Instar 0.4.0 would build. A signer who runs that release can then sign the proposal too.
     const body = build([
-      ...applyChange(listRemovals(document), change),
-      ...(document.links ?? []).map(pageLinkToExclusion)
+      ...applyChange(listAdmissionRemovals(document), change),
+      ...(document.links ?? []).map(encodePageLinkAsExclusion)
     ])
     if (encodeCanonicalJson(body).byteLength <= bytesMax) return { body, pages: trusted.paged?.listed ?? [] }
   }
   const missing = missingAdmissionPages(trusted).filter(hash => !forgetPages.includes(hash))
   if (missing.length > 0 && forget.length + readmit.length > 0)
-    throw cannotProposeError('this peer lacks a page of the admission document, so undo the removal at another peer')
-  const all = applyChange(listRemovals(admissionWithListedPages(trusted)), change)
+    throw invalidProposalChangeError(
+      'this peer lacks a page of the admission document, so undo the removal at another peer'
+    )
+  const all = applyChange(listAdmissionRemovals(admissionRulesWithReceivedPages(trusted)), change)
   const whole = { body: build(all), pages: [] }
   if (missing.length === 0 && encodeCanonicalJson(whole.body).byteLength <= bytesMax) return whole
 
@@ -89,9 +91,11 @@ export function paginateAdmissionDocument(
   const outside = all.filter(each => !chosen.has(each))
   const pages = fillPages(outside, trusted.paged?.listed ?? [], missing)
   if (pages.length + missing.length > admissionPagesMax / (exclude.every(isRevocation) ? 1 : 2))
-    throw cannotProposeError(`the admission document has no space for ${all.length} removals, so undo some first`)
+    throw invalidProposalChangeError(
+      `the admission document has no space for ${all.length} removals, so undo some first`
+    )
   const hasRevocations = outside.some(isRevocation) || (missing.length > 0 && hasPagedRevocations(document))
-  return { body: build([...inside, pageLinkToExclusion({ hash: pages[0].hash, hasRevocations })]), pages }
+  return { body: build([...inside, encodePageLinkAsExclusion({ hash: pages[0].hash, hasRevocations })]), pages }
 }
 
 /** Returns the list of removals (revocations and members declared gone) after a change. The new removals come first. */
@@ -113,13 +117,13 @@ function selectUnpagedRemovals(
   wasInside: (removal: AdmissionRemoval) => boolean,
   build: BuildBody
 ): AdmissionRemoval[] {
-  const link = pageLinkToExclusion({ hash: '0'.repeat(64), hasRevocations: true })
+  const link = encodePageLinkAsExclusion({ hash: '0'.repeat(64), hasRevocations: true })
   // Measure the size with the longest possible document number. Otherwise a later document whose number has one more digit could become too
   // large, and a revocation would have to move to an overflow page.
   const measure = (removals: readonly AdmissionRemoval[]) =>
     encodeCanonicalJson({ ...build([...removals, link]), version: Number.MAX_SAFE_INTEGER }).byteLength
   if (measure([]) > bytesMax + pageLinkBytesMax)
-    throw cannotProposeError(
+    throw invalidProposalChangeError(
       'the admission document has no space for so many tokens, group members and support members, so remove some first'
     )
   const revocations = all.filter(isRevocation)

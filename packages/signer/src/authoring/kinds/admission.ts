@@ -11,13 +11,13 @@ import {
 import * as z from 'zod'
 import { isRevocation, toExclusionJson, type AdmissionPage } from '../../metadata/admission-page.js'
 import {
-  excludedTargetPath,
+  excludedPeersTargetPath,
   exclusionSchema,
   exclusionToPageLink,
   groupConfigurationSchema,
   groupTargetPath,
-  readAdmission,
-  revokedTargetPath,
+  readAdmissionMetadata,
+  revokedSerialsTargetPath,
   serialNumberSchema,
   tokensTargetPath,
   type AdmissionMetadata,
@@ -28,11 +28,11 @@ import { encodeCanonicalJson, hashCanonicalJson, type JsonObject } from '../../m
 import { sha256HexSchema } from '../../metadata/target-entry.js'
 import { formatParenthesizedList } from '../../text.js'
 import {
-  admissionWithListedPages,
-  admissionWithoutPages,
+  admissionRulesWithoutPages,
+  admissionRulesWithReceivedPages,
   hasPagedRevocations,
   includesRemoval,
-  listRemovals,
+  listAdmissionRemovals,
   mergeAdmissionPages,
   missingAdmissionPages
 } from '../../trust/admission-pages.js'
@@ -40,8 +40,8 @@ import { effectiveAdmissionRules, latestAdmissionRules } from '../../trust/trust
 import type { TrustState } from '../../trust/state.js'
 import { buildDelegatedRoleBody, withSupportMembers } from '../document-bodies.js'
 import {
-  cannotProposeError,
   describeMissingBaseDocument,
+  invalidProposalChangeError,
   type NextDocumentHeader,
   type ProposalRules
 } from '../proposal-rules.js'
@@ -117,7 +117,7 @@ function buildNextAdmission(
 ): AdmissionLayout {
   const { groups, support } = latestAdmissionRules(trusted)
   const link = change.exclude?.find(exclusionToPageLink)
-  if (link !== undefined) throw cannotProposeError(`${link.peer} is not the id of a peer`)
+  if (link !== undefined) throw invalidProposalChangeError(`${link.peer} is not the id of a peer`)
   const configurations = new Map(groups)
   for (const group of change.groups ?? []) {
     assertFollowsCurrentGroup(trusted, group)
@@ -141,8 +141,8 @@ function buildNextAdmission(
       .sort((a, b) => (a.peer < b.peer ? -1 : 1))
       .map(toExclusionJson)
     const lists = [
-      ...(serials.length === 0 ? [] : [[revokedTargetPath, { format: 1, serials }] as const]),
-      ...(peers.length === 0 ? [] : [[excludedTargetPath, { format: 1, peers }] as const])
+      ...(serials.length === 0 ? [] : [[revokedSerialsTargetPath, { format: 1, serials }] as const]),
+      ...(peers.length === 0 ? [] : [[excludedPeersTargetPath, { format: 1, peers }] as const])
     ]
     return withSupportMembers(buildDelegatedRoleBody('admission', version, [...lists, ...values], expires), readers)
   })
@@ -164,15 +164,15 @@ export function rebuildAdmissionPages(
   change: AdmissionChange,
   body: JsonObject
 ): ProposedAdmission {
-  const [document, held] = [readAdmission(body), trusted.paged?.listed ?? []]
-  if (document.links === undefined || isDeepStrictEqual(document.links, admissionWithoutPages(trusted).links))
+  const [document, held] = [readAdmissionMetadata(body), trusted.paged?.listed ?? []]
+  if (document.links === undefined || isDeepStrictEqual(document.links, admissionRulesWithoutPages(trusted).links))
     return { document, rules: mergeAdmissionPages(document, held).rules, newPages: [] }
   const next = buildNextAdmission(trusted, change, {
     version: body['version'] as number,
     expires: body['expires'] as string
   })
   const newPages = next.pages.filter(page => !held.some(each => each.hash === page.hash))
-  return { document, rules: mergeAdmissionPages(readAdmission(next.body), next.pages).rules, newPages }
+  return { document, rules: mergeAdmissionPages(readAdmissionMetadata(next.body), next.pages).rules, newPages }
 }
 
 /** Describes the entries that do not fit into a proposed admission document, and are stored in its pages. */
@@ -209,7 +209,7 @@ export function findAdmissionOverflow(
 }
 
 function countDisplacedRevocations(trusted: TrustState, { document, rules }: ProposedAdmission): number {
-  return listRemovals(admissionWithoutPages(trusted)).filter(
+  return listAdmissionRemovals(admissionRulesWithoutPages(trusted)).filter(
     each => isRevocation(each) && includesRemoval(rules, each) && !includesRemoval(document, each)
   ).length
 }
@@ -223,7 +223,9 @@ function applyTokenChanges(trusted: TrustState, change: AdmissionChange): readon
   for (const token of change.tokens ?? []) byName.set(token.name, token)
   const tokens = [...byName.values()].sort((a, b) => (a.name < b.name ? -1 : 1))
   if (change.tokens !== undefined && encodeCanonicalJson(tokens).byteLength > tokensBytesMax)
-    throw cannotProposeError(`the admission document has no space for ${tokens.length} tokens, so revoke some first`)
+    throw invalidProposalChangeError(
+      `the admission document has no space for ${tokens.length} tokens, so revoke some first`
+    )
   return tokens
 }
 
@@ -234,7 +236,7 @@ function applyTokenChanges(trusted: TrustState, change: AdmissionChange): readon
 function assertFollowsCurrentGroup(trusted: TrustState, group: GroupConfiguration): void {
   const next = buildNextGroupConfiguration(trusted, group)
   if (group.configuration !== next.configuration || group.previous !== next.previous) {
-    throw cannotProposeError(
+    throw invalidProposalChangeError(
       `its configuration ${group.configuration} of group ${group.group} does not follow configuration ${next.configuration - 1}`
     )
   }
@@ -257,7 +259,7 @@ function assertGroupsPerPeerLimit(groups: readonly GroupConfiguration[]): void {
  */
 function describeAdmission(trusted: TrustState, change: AdmissionChange, body: JsonObject): readonly string[] {
   const proposed = rebuildAdmissionPages(trusted, change, body)
-  const [before, after] = [admissionWithListedPages(trusted), proposed.rules]
+  const [before, after] = [admissionRulesWithReceivedPages(trusted), proposed.rules]
   const isLapsed = trusted.admission === undefined
   const revoked = [...after.revoked].filter(each => !before.revoked.has(each))
   const forgotten = [...before.revoked].filter(each => !after.revoked.has(each))
@@ -297,7 +299,7 @@ function describePages(
   proposed: ProposedAdmission
 ): string[] {
   const { document, rules, newPages } = proposed
-  const paged = listRemovals(rules).filter(each => !includesRemoval(document, each))
+  const paged = listAdmissionRemovals(rules).filter(each => !includesRemoval(document, each))
   const [revocations, displaced] = [paged.filter(isRevocation).length, countDisplacedRevocations(trusted, proposed)]
   return [
     newPages.length > 0 &&

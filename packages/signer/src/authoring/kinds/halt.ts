@@ -3,14 +3,14 @@ import { InstarError } from '@instar/core'
 import * as z from 'zod'
 import { encodeCanonicalJson, type JsonObject } from '../../metadata/canonical-json.js'
 import { documentBytesMax } from '../../metadata/document.js'
-import { haltOrderSchema, haltTargetPath, readHaltDocument, type HaltOrder } from '../../metadata/halt.js'
+import { haltOrderSchema, haltTargetPath, readHaltMetadata, type HaltOrder } from '../../metadata/halt.js'
 import { effectiveHaltOrders } from '../../trust/halt-selection.js'
 import { formatVersionTitleSuffix } from '../../trust/trust-queries.js'
 import type { TrustState } from '../../trust/state.js'
 import { buildDelegatedRoleBody } from '../document-bodies.js'
 import {
-  cannotProposeError,
   describeMissingBaseDocument,
+  invalidProposalChangeError,
   type NextDocumentHeader,
   type ProposalRules
 } from '../proposal-rules.js'
@@ -53,12 +53,12 @@ export function createHaltOrder(
       `Version ${version} is not known here; the newest is ${trusted.named.run.length}.`
     )
   }
-  if (order === 'resume' && unload === true) throw cannotProposeError('a resumed version cannot be unloaded')
+  if (order === 'resume' && unload === true) throw invalidProposalChangeError('a resumed version cannot be unloaded')
   const at = new Date(nowMs).toISOString()
   const fields = { format: 1, version, chainId: named.chainId, order, unload: unload ?? false, reason, at }
   const parsed = haltOrderSchema.safeParse(fields)
   if (parsed.success) return parsed.data
-  throw cannotProposeError('its reason is longer than 300 characters')
+  throw invalidProposalChangeError('its reason is longer than 300 characters')
 }
 
 /** Builds the next halt document. It repeats all orders that still apply. A new order replaces the older one for the same version. */
@@ -69,14 +69,14 @@ function buildNextHaltBody(
 ): JsonObject {
   const current = new Map([...effectiveHaltOrders(trusted), ...orders.map(each => [each.version, each] as const)])
   if (new Set(orders.map(each => each.version)).size !== orders.length)
-    throw cannotProposeError('it has two orders for one version')
+    throw invalidProposalChangeError('it has two orders for one version')
   const changed = new Set(orders.map(each => each.version))
   for (const order of orders) {
     const named = trusted.named.run[order.version - 1]
     // Check the order's chain id (the hash of the version's history) only if a trusted document lists the version. Right after a rotation
     // of the authors' keys, no trusted document does.
     if (named !== undefined && named.chainId !== order.chainId)
-      throw cannotProposeError(`its order is for version ${order.version} of another history`)
+      throw invalidProposalChangeError(`its order is for version ${order.version} of another history`)
   }
   for (;;) {
     const sorted = [...current.values()].sort((a, b) => a.version - b.version)
@@ -84,7 +84,7 @@ function buildNextHaltBody(
     const body = buildDelegatedRoleBody('halt', version, values, expires)
     if (encodeCanonicalJson(body).byteLength + envelopeBytes <= documentBytesMax.halt) return body
     const oldest = selectOrderToEvict(current, changed)
-    if (oldest === undefined) throw cannotProposeError('the document is too long: shorten the reasons')
+    if (oldest === undefined) throw invalidProposalChangeError('the document is too long: shorten the reasons')
     current.delete(oldest)
   }
 }
@@ -100,7 +100,7 @@ function selectOrderToEvict(current: ReadonlyMap<number, HaltOrder>, changed: Re
 
 /** Describes the halt and resume orders that a proposed halt document adds, keeps and drops. */
 function describeHalt(trusted: TrustState, _change: HaltChange, body: JsonObject): readonly string[] {
-  const [before, { orders: after }] = [effectiveHaltOrders(trusted), readHaltDocument(body)]
+  const [before, { orders: after }] = [effectiveHaltOrders(trusted), readHaltMetadata(body)]
   const same = [...after.values()].filter(each => isDeepStrictEqual(each, before.get(each.version)))
   const changed = [...after.values()].filter(each => !same.includes(each))
   const gone = [...before.values()].filter(each => !after.has(each.version))

@@ -7,7 +7,7 @@ import type { RoleKeys } from '../../metadata/role-keys.js'
 import { sha256HexSchema } from '../../metadata/target-entry.js'
 import { computeFaultTolerance, smallestFaultTolerantQuorum } from '../../metadata/fault-tolerance.js'
 import { shortenHex } from '../../text.js'
-import { cannotProposeError } from '../proposal-rules.js'
+import { invalidProposalChangeError } from '../proposal-rules.js'
 
 /** A change of the keys that are allowed to sign for a role, and of how many of them must sign. */
 export interface RoleKeyChange {
@@ -34,11 +34,12 @@ export function applyRoleKeyChange(
 ): RawRoleKeys {
   const unknown = remove.find(keyId => !before.keyIds.includes(keyId))
   if (unknown !== undefined)
-    throw cannotProposeError(`${role} has no key ${unknown.slice(0, 16)} that could be removed`)
+    throw invalidProposalChangeError(`${role} has no key ${unknown.slice(0, 16)} that could be removed`)
   const known = add.find(({ keyId }) => before.keyIds.includes(keyId))
-  if (known !== undefined) throw cannotProposeError(`key ${known.keyId.slice(0, 16)} is a key of ${role} already`)
+  if (known !== undefined)
+    throw invalidProposalChangeError(`key ${known.keyId.slice(0, 16)} is a key of ${role} already`)
   const keyIds = [...before.keyIds.filter(each => !remove.includes(each)), ...add.map(each => each.keyId)]
-  if (new Set(keyIds).size !== keyIds.length) throw cannotProposeError(`a key is added to ${role} twice`)
+  if (new Set(keyIds).size !== keyIds.length) throw invalidProposalChangeError(`a key is added to ${role} twice`)
   const keys = { ...before.keys, ...Object.fromEntries(add.map(key => [key.keyId, toKeyJson(key)])) }
   const changed = { keys, keyIds, threshold: threshold ?? before.threshold }
   assertThreshold(role, changed)
@@ -51,7 +52,7 @@ function assertThreshold(role: string, { keyIds, threshold }: RoleKeys): void {
   // For the snapshot and timestamp roles, the signature threshold must be 1, because a single peer signs these documents automatically.
   const highest = role === 'snapshot' || role === 'timestamp' ? Math.min(1, keyIds.length) : keyIds.length
   if (Number.isSafeInteger(threshold) && threshold >= lowest && threshold <= highest) return
-  throw cannotProposeError(
+  throw invalidProposalChangeError(
     keyIds.length === 0
       ? `${role} would have no key left`
       : `a threshold of ${threshold} does not fit the ${keyIds.length} keys that ${role} would have; choose ${lowest} to ${highest} with --threshold ${role}=<n>`
@@ -70,7 +71,7 @@ export function extractRawRoleKeys(keys: Json | undefined, role: Json | undefine
 }
 
 /** Returns the key table for a document with these roles. It omits keys that no role uses. */
-export function buildUsedKeyTable(roles: readonly RawRoleKeys[]): JsonObject {
+export function buildKeyTableForRoles(roles: readonly RawRoleKeys[]): JsonObject {
   const used = new Set(roles.flatMap(each => each.keyIds))
   return Object.fromEntries(roles.flatMap(each => Object.entries(each.keys)).filter(([keyId]) => used.has(keyId)))
 }

@@ -9,13 +9,13 @@ import { formatVersionTitleSuffix } from '../../trust/trust-queries.js'
 import type { TrustState } from '../../trust/state.js'
 import {
   baseDocumentMissingError,
-  cannotProposeError,
+  invalidProposalChangeError,
   type NextDocumentHeader,
   type ProposalRules
 } from '../proposal-rules.js'
 import {
   applyRoleKeyChange,
-  buildUsedKeyTable,
+  buildKeyTableForRoles,
   describeRoleChange,
   extractRawRoleKeys,
   hasSameKeysAndThreshold,
@@ -69,7 +69,7 @@ function buildNextRootBody(
     ...base.signed,
     version,
     expires,
-    keys: buildUsedKeyTable([...roles.values()]),
+    keys: buildKeyTableForRoles([...roles.values()]),
     roles: Object.fromEntries(listed),
     ...withDecisions(base.signed, change.decisions)
   }
@@ -89,7 +89,7 @@ function rootRoleOf(signed: JsonObject, role: TopLevelRole): RawRoleKeys {
 function withDecisions(signed: JsonObject, added: readonly ForkDecisionEntry[]): JsonObject {
   if (added.length === 0) return {}
   if (new Set(added.map(each => each.version)).size !== added.length)
-    throw cannotProposeError('it decides a version twice')
+    throw invalidProposalChangeError('it decides a version twice')
   const ours = jsonField(signed, 'instar')
   const listed = jsonField(ours, 'decisions')
   const before = isJsonArray(listed) ? (listed as unknown as readonly ForkDecisionEntry[]) : []

@@ -6,24 +6,24 @@ import { verifySignatureThreshold } from '../../metadata/role-keys.js'
 import {
   delegatedPathPattern,
   isUpgradeTargetPath,
-  readTargets,
+  readTargetsMetadata,
   upgradeTargetPath,
   type TargetsMetadata
 } from '../../metadata/targets.js'
-import { listLapsedUpgrades } from '../../trust/list-upgrades.js'
+import { listUpgradesInInvalidatedTargets } from '../../trust/list-upgrades.js'
 import { formatVersionTitleSuffix } from '../../trust/trust-queries.js'
 import type { TrustState } from '../../trust/state.js'
 import { toUpgradeTargetsJson } from '../document-bodies.js'
 import {
   baseDocumentMissingError,
-  cannotProposeError,
   findBaseDocument,
+  invalidProposalChangeError,
   type NextDocumentHeader,
   type ProposalRules
 } from '../proposal-rules.js'
 import {
   applyRoleKeyChange,
-  buildUsedKeyTable,
+  buildKeyTableForRoles,
   describeRoleChange,
   describeUnchangedRole,
   extractRawRoleKeys,
@@ -62,11 +62,11 @@ function buildNextTargetsBody(
   if (base === undefined) throw baseDocumentMissingError('targets')
   const isLapsed = trusted.targets === undefined
   if (!isLapsed && change.upTo !== undefined) {
-    throw cannotProposeError('versions are left out only after a rotation of the authors’ keys')
+    throw invalidProposalChangeError('versions are left out only after a rotation of the authors’ keys')
   }
   const targets = isLapsed
     ? collectTargetsToSignAgain(trusted, base.signed, change)
-    : mergeKnownTargets(trusted, base.signed)
+    : mergeKnownVersionsIntoTargets(trusted, base.signed)
   return { ...base.signed, version, expires, targets, ...buildChangedDelegations(base.signed, change) }
 }
 
@@ -81,7 +81,7 @@ function collectTargetsToSignAgain(
   signed: JsonObject,
   { upTo = Infinity }: TargetsChange
 ): JsonObject {
-  const { run, forks } = listLapsedUpgrades(trusted)
+  const { run, forks } = listUpgradesInInvalidatedTargets(trusted)
   const fork = forks.find(each => each.version <= upTo)
   if (fork !== undefined) {
     throw new InstarError(
@@ -110,7 +110,7 @@ function buildChangedDelegations(signed: JsonObject, { roles: changes }: Targets
     terminating: true,
     paths: [delegatedPathPattern(name)]
   }))
-  return { delegations: { keys: buildUsedKeyTable(roles.map(([, each]) => each)), roles: listed } }
+  return { delegations: { keys: buildKeyTableForRoles(roles.map(([, each]) => each)), roles: listed } }
 }
 
 function delegationOf(signed: JsonObject, role: DelegatedRole): RawRoleKeys | undefined {
@@ -124,7 +124,7 @@ function delegationOf(signed: JsonObject, role: DelegatedRole): RawRoleKeys | un
  * Returns a targets document's entries plus any other versions that this peer knows. Omits versions that the root key holders rejected when
  * they resolved a fork (two conflicting descriptors for one version).
  */
-export function mergeKnownTargets({ named, targets }: TrustState, signed: JsonObject): JsonObject {
+export function mergeKnownVersionsIntoTargets({ named, targets }: TrustState, signed: JsonObject): JsonObject {
   const before = jsonField(signed, 'targets')
   const known = named.run.map(each => [each.version, each] as const)
   const { run, decisions } = named
@@ -145,7 +145,7 @@ function describeTargets(trusted: TrustState, _change: TargetsChange, body: Json
   const before = (trusted.targets ?? trusted.lapsed.targets[0])?.model.upgrades
   const signed = findBaseDocument(trusted, 'targets')?.signed ?? {}
   const lines = [
-    ...describeVersionListChanges(trusted, before ?? new Map(), readTargets(body).upgrades),
+    ...describeVersionListChanges(trusted, before ?? new Map(), readTargetsMetadata(body).upgrades),
     ...delegatedRoles.flatMap(role => {
       const [held, next] = [delegationOf(signed, role) ?? noKeys, delegationOf(body, role) ?? noKeys]
       if (!hasSameKeysAndThreshold(held, next)) return describeRoleChange(role, held, next)
@@ -180,7 +180,10 @@ const effectWhileInvalid: Readonly<Record<DelegatedRole, string>> = {
 /** Warns if the new targets document removes keys that signed a halt or admission document, and so invalidates that document (§5). */
 function describeInvalidatedDocument(trusted: TrustState, role: DelegatedRole, body: JsonObject): readonly string[] {
   const held = trusted[role]
-  if (held === undefined || verifySignatureThreshold(held, role, readTargets(body).delegations).verdict === 'accept')
+  if (
+    held === undefined ||
+    verifySignatureThreshold(held, role, readTargetsMetadata(body).delegations).verdict === 'accept'
+  )
     return []
   return [
     `invalidates: ${role} document ${held.version}. Until the new keys sign the next one (instar network renew --role ${role}), ${effectWhileInvalid[role]}, and no upgrade starts`

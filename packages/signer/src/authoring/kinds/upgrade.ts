@@ -26,7 +26,7 @@ import {
   sourceVersionsOf,
   totalBundleBytes,
   validateDescriptorHistory,
-  withRequiredRuntime,
+  withMinimumInstarVersion,
   type BundleManifest,
   type ClassUpgrade,
   type Descriptor,
@@ -38,18 +38,18 @@ import {
 } from '@instar/core'
 import * as z from 'zod'
 import type { JsonObject } from '../../metadata/canonical-json.js'
-import { readTargets, type TargetsMetadata } from '../../metadata/targets.js'
+import { readTargetsMetadata, type TargetsMetadata } from '../../metadata/targets.js'
 import { listTrustedUpgrades } from '../../trust/trust-queries.js'
 import type { TrustState } from '../../trust/state.js'
 import { toUpgradeTargetsJson } from '../document-bodies.js'
 import {
   baseDocumentMissingError,
-  cannotProposeError,
+  invalidProposalChangeError,
   type NextDocumentHeader,
   type ProposalRules
 } from '../proposal-rules.js'
 import { describeStrategy } from '../describe-strategy.js'
-import { describeVersionListChanges, mergeKnownTargets } from './targets.js'
+import { describeVersionListChanges, mergeKnownVersionsIntoTargets } from './targets.js'
 
 /** The descriptor of the network's next version, and the manifests of its code bundles. */
 export interface UpgradeChange {
@@ -67,7 +67,7 @@ export const upgradeProposalRules: ProposalRules<UpgradeChange> = {
 }
 
 /** Returns the next version number and the latest version's chain id (the hash of its history). A new descriptor must contain both. */
-export function nextVersionFields({
+export function buildNextDescriptorHeader({
   network,
   named
 }: TrustState): Pick<Descriptor, 'network' | 'version' | 'previous'> {
@@ -101,13 +101,13 @@ function buildNextTargetsBody(
     ...base.signed,
     version,
     expires,
-    targets: { ...mergeKnownTargets(trusted, base.signed), ...toUpgradeTargetsJson([added]) }
+    targets: { ...mergeKnownVersionsIntoTargets(trusted, base.signed), ...toUpgradeTargetsJson([added]) }
   }
 }
 
 function assertDescriptorFits(descriptor: Descriptor, trusted: TrustState): void {
   const { version } = descriptor
-  const next = nextVersionFields(trusted)
+  const next = buildNextDescriptorHeader(trusted)
   if (descriptor.network !== trusted.network)
     throw new InstarError('WrongNetwork', 'The descriptor belongs to another network.')
   const [fork] = trusted.named.forks
@@ -125,15 +125,16 @@ function assertDescriptorFits(descriptor: Descriptor, trusted: TrustState): void
     )
   }
   if (version > next.version)
-    throw cannotProposeError(`its descriptor skips to version ${version}, the next one is ${next.version}`)
+    throw invalidProposalChangeError(`its descriptor skips to version ${version}, the next one is ${next.version}`)
   if (descriptor.previous !== next.previous)
-    throw cannotProposeError(`its descriptor follows version ${version - 1} of another history`)
+    throw invalidProposalChangeError(`its descriptor follows version ${version - 1} of another history`)
   unwrapVerdict(parseDescriptor(encodeDescriptor(descriptor)))
-  const { runtime } = withRequiredRuntime(descriptor)
-  if (runtime !== descriptor.runtime) throw cannotProposeError(`its descriptor must name the runtime ${runtime}`)
+  const { runtime } = withMinimumInstarVersion(descriptor)
+  if (runtime !== descriptor.runtime)
+    throw invalidProposalChangeError(`its descriptor must name the runtime ${runtime}`)
   const log = buildTrustedVersionLog(trusted)
   const problem = validateDescriptorHistory(log, descriptor)
-  if (problem !== undefined) throw cannotProposeError(problem)
+  if (problem !== undefined) throw invalidProposalChangeError(problem)
   for (const sourceVersion of sourceVersionsOf(descriptor)) assertClassesFit(descriptor, sourceVersion, log)
 }
 
@@ -143,11 +144,11 @@ function assertClassesFit({ version, classes }: Descriptor, sourceVersion: numbe
   const at = sourceVersion === version - 1 ? 'the network' : `version ${sourceVersion}`
   for (const { oldClass } of here) {
     if (oldClass !== undefined && !left.delete(oldClass))
-      throw cannotProposeError(`it upgrades ${oldClass}, which ${at} does not have`)
+      throw invalidProposalChangeError(`it upgrades ${oldClass}, which ${at} does not have`)
   }
   const taken = here.find(each => left.has(each.newClass))
   if (taken !== undefined)
-    throw cannotProposeError(`it adds the class ${taken.newClass}, but ${at} has a class of that name already`)
+    throw invalidProposalChangeError(`it adds the class ${taken.newClass}, but ${at} has a class of that name already`)
 }
 
 function buildTrustedVersionLog(trusted: TrustState): VersionLog {
@@ -178,13 +179,13 @@ function assertManifestsFit(descriptor: Descriptor, manifests: readonly BundleMa
   for (const { newClass, bundle, entry } of code) {
     const manifest = byId.get(bundle)
     if (manifest === undefined)
-      throw cannotProposeError(`the manifest of the bundle of ${newClass} (${bundle.slice(0, 8)}) is missing`)
+      throw invalidProposalChangeError(`the manifest of the bundle of ${newClass} (${bundle.slice(0, 8)}) is missing`)
     if (!manifest.files.some(file => file.path === entry))
-      throw cannotProposeError(`the bundle of ${newClass} has no file ${entry}`)
+      throw invalidProposalChangeError(`the bundle of ${newClass} has no file ${entry}`)
   }
   const named = new Set(code.map(each => each.bundle))
   if (byId.size !== named.size || byId.size !== manifests.length)
-    throw cannotProposeError('there are manifests that its descriptor does not name')
+    throw invalidProposalChangeError('there are manifests that its descriptor does not name')
 }
 
 const changeSchema = z.strictObject({
@@ -204,7 +205,7 @@ function parseUpgrade(value: unknown): UpgradeChange {
 
 function unwrapVerdict<T>(verdict: Verdict<T>): T {
   if (verdict.verdict === 'accept') return verdict.value
-  throw cannotProposeError(`its descriptor or a manifest is malformed, ${verdict.detail}`)
+  throw invalidProposalChangeError(`its descriptor or a manifest is malformed, ${verdict.detail}`)
 }
 
 function describeUpgrade(trusted: TrustState, change: UpgradeChange, body: JsonObject): readonly string[] {
@@ -224,7 +225,7 @@ function describeUpgrade(trusted: TrustState, change: UpgradeChange, body: JsonO
     ...describeVersionListChanges(
       trusted,
       others(trusted.targets?.model.upgrades ?? new Map()),
-      others(readTargets(body).upgrades)
+      others(readTargetsMetadata(body).upgrades)
     )
   ]
 }

@@ -13,7 +13,7 @@ import type { EntriesTransform } from '../entries.js'
 import type { ReverseDefinition } from '../reverse.js'
 import type { SimulationDefinition } from '../simulation.js'
 import { ConverterCompiler } from './converters.js'
-import { compareRootTypes, UnexplainedDifferences, type ContractTypeComparison } from './differences.js'
+import { compareTopLevelTypes, UnexplainedDifferencesError, type ContractTypeComparison } from './differences.js'
 import { listLinksRecursively, ShapeLinker, type OldAndNew, type ShapeLink } from './link.js'
 import {
   collectArgumentValidators,
@@ -38,7 +38,7 @@ import {
 
 export {
   formatContractDifferences,
-  UnexplainedDifferences,
+  UnexplainedDifferencesError,
   type ContractDifference,
   type ContractTypeComparison
 } from './differences.js'
@@ -88,8 +88,8 @@ export function deriveUpgrade(
   const linked = pairContractMethods(shapes, linker, options)
   const known = listLinksRecursively(...linked.methods.flatMap(each => [each.args, each.result]))
   const roots = linkStoredTypes(options.stored ?? {}, linker, known)
-  const differences = [...linked.differences, ...compareRootTypes(roots, linker.changes).differences]
-  if (differences.length > 0) throw new UnexplainedDifferences(differences)
+  const differences = [...linked.differences, ...compareTopLevelTypes(roots, linker.changes).differences]
+  if (differences.length > 0) throw new UnexplainedDifferencesError(differences)
 
   const derived = deriveSimulations(contracts, linker, linked, options)
   if (options.stored === undefined) return { ...derived, derivation: { ...derived.derivation, hasOwnTransform: true } }

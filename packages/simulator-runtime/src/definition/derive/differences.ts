@@ -3,7 +3,7 @@
 import type { Convert } from '../change.js'
 import type { ConversionDirection } from './converters.js'
 import {
-  findObjectShapes,
+  findFieldByFieldShapes,
   findTypeInUnion,
   listLinksRecursively,
   ShapeLinker,
@@ -41,7 +41,7 @@ export interface ContractTypeComparison {
  * A top-level type to compare: the arguments or the result of a method, or a stored type. If the new type accepts more values, it needs a
  * `change(…)`. Arguments are the exception, because a peer that runs the old version can refuse the additional values.
  */
-export interface RootTypeLink {
+export interface TopLevelTypePair {
   readonly link: ShapeLink
   readonly name: string
   readonly role: 'arguments' | 'result' | 'stored'
@@ -61,8 +61,8 @@ interface Owner {
 }
 
 /** Compares the old and the new form of these top-level types. Lists what the new types add, and the differences that no `change(…)` covers. */
-export function compareRootTypes(
-  roots: readonly RootTypeLink[],
+export function compareTopLevelTypes(
+  roots: readonly TopLevelTypePair[],
   changes: readonly TypeChange[]
 ): ContractTypeComparison {
   const sameShapeChanges = changes.filter(each =>
@@ -86,7 +86,7 @@ export function compareRootTypes(
 }
 
 /** Thrown if the contracts have differences that no `change(…)` covers. Its message has several lines, which the build prints unchanged. */
-export class UnexplainedDifferences extends TypeError {
+export class UnexplainedDifferencesError extends TypeError {
   /** The build recognises the class by this field, because each bundle contains its own copy of the class. */
   readonly instar = 'differences'
 
@@ -121,7 +121,10 @@ function describeAddition({ kind, field }: ShapeDifference): string {
  *
  * @param sameShapeChanges the changes whose two types have the same shape, such as a change from dollars to cents
  */
-function collectFindings({ link: root, name, role }: RootTypeLink, sameShapeChanges: readonly TypeChange[]): Finding[] {
+function collectFindings(
+  { link: root, name, role }: TopLevelTypePair,
+  sameShapeChanges: readonly TypeChange[]
+): Finding[] {
   const findings: Finding[] = []
   const visited = { open: new Set<ShapeLink>(), covered: new Set<ShapeLink>() }
   const toPath = (steps: string): string => {
@@ -176,7 +179,7 @@ function findPartlyAppliedChanges(link: ShapeLink, sameShapeChanges: readonly Ty
  */
 function probeConverters(link: ShapeLink): (field: Partial<OldAndNew<string>> | undefined) => boolean {
   const { change } = link
-  if (change?.up === undefined || findObjectShapes(link) === undefined) return () => false
+  if (change?.up === undefined || findFieldByFieldShapes(link) === undefined) return () => false
   const convert: Convert = { up: (_from, to) => ({ to }), down: (_from, to) => ({ to }) }
   const probe = (direction: ConversionDirection, side: 'old' | 'new'): ((key: string) => boolean) => {
     try {
@@ -217,7 +220,7 @@ function writeStub(findings: readonly Finding[]): string {
  */
 function findRenamed(link: ShapeLink, [old = '', ...otherOlds]: string[], required: string[]): string | undefined {
   const [next = '', ...others] = required.length > 0 ? required : link.notes.flatMap(each => each.field?.new ?? [])
-  const objects = findObjectShapes(link)
+  const objects = findFieldByFieldShapes(link)
   const [before, after] = [objects?.old.fields[old], objects?.new.fields[next]]
   if (before === undefined || after === undefined || old === next) return undefined
   return otherOlds.length + others.length === 0 && formatShape(before) === formatShape(after) ? next : undefined

@@ -7,14 +7,14 @@
 import type { Change } from '../change.js'
 import { inspectValidator } from './shapes/inspect.js'
 import {
-  customConditionRule,
+  customConditionRuleText,
   expandUnion,
   formatShape,
   isNullishShape,
   isOptionalShape,
   listUnionOptions,
   mergeConstraints,
-  normalisationRule,
+  normalisationRuleText,
   unwrapShape,
   type ShapeConstraints,
   type ShapeOfKind,
@@ -107,7 +107,7 @@ export class ShapeLinker {
 
   #compare(link: ShapeLink): void {
     const { old, new: next, change, notes } = link
-    const objects = findObjectShapes(link)
+    const objects = findFieldByFieldShapes(link)
     if (objects !== undefined) this.#compareObjects(link, objects)
     else if (change !== undefined) return
     else if (old.kind === 'union' || next.kind === 'union') this.#compareUnions(link)
@@ -120,7 +120,7 @@ export class ShapeLinker {
     const unpaired = new Map(Object.entries(next.fields).filter(([key]) => !Object.hasOwn(added, key)))
     for (const [key, shape] of Object.entries(old.fields)) {
       if (Object.hasOwn(removed, key)) continue
-      const newKey = resolveRenamedName(renamed, key)
+      const newKey = resolveNameInNewVersion(renamed, key)
       const partner = newKey === undefined ? undefined : unpaired.get(newKey)
       const step = `.${key}`
       if (newKey === undefined || partner === undefined) {
@@ -203,7 +203,7 @@ export class ShapeLinker {
  * Returns the old and the new object shape of a linked pair of types, if their values are converted field by field. Otherwise returns
  * undefined. For example, a `change(…)` of a record type converts the value as a whole.
  */
-export function findObjectShapes(
+export function findFieldByFieldShapes(
   link: OldAndNew<ValidatorShape> & { readonly change: unknown }
 ): OldAndNew<ShapeOfKind<'object'>> | undefined {
   const [old, next] = link.change === undefined ? [link.old, link.new] : [unwrapShape(link.old), unwrapShape(link.new)]
@@ -216,7 +216,7 @@ export function findObjectShapes(
  * Returns the name that an old field or method has in the new version. Returns `undefined` if it is not renamed itself, and another field
  * or method takes over its name.
  */
-export function resolveRenamedName(renamed: Readonly<Record<string, string>>, name: string): string | undefined {
+export function resolveNameInNewVersion(renamed: Readonly<Record<string, string>>, name: string): string | undefined {
   if (Object.hasOwn(renamed, name)) return renamed[name]
   return Object.values(renamed).includes(name) ? undefined : name
 }
@@ -309,7 +309,7 @@ function compareConstraints(old: ShapeConstraints, next: ShapeConstraints): Shap
   }
   const onlyIn = ({ rules = [] }: ShapeConstraints, other: ShapeConstraints) =>
     rules.filter(each => !other.rules?.includes(each))
-  const isInCode = (rule: string): boolean => rule === customConditionRule || rule === normalisationRule
+  const isInCode = (rule: string): boolean => rule === customConditionRuleText || rule === normalisationRuleText
   for (const rule of onlyIn(next, old))
     notes.push({ kind: 'narrower', what: `has a new rule (${rule})`, isInCode: isInCode(rule) })
   for (const rule of onlyIn(old, next))

@@ -9,15 +9,15 @@ import type { SimulationContext } from '../context.js'
 import type { SimulationDefinition } from '../simulation.js'
 import { identityConverter, type ConverterPair } from './converters.js'
 import {
-  compareRootTypes,
+  compareTopLevelTypes,
   type ContractDifference,
   type ContractTypeComparison,
-  type RootTypeLink
+  type TopLevelTypePair
 } from './differences.js'
-import { type OldAndNew, resolveRenamedName, type ShapeLink, type ShapeLinker } from './link.js'
+import { type OldAndNew, resolveNameInNewVersion, type ShapeLink, type ShapeLinker } from './link.js'
 import { inspectContract, type ContractShape } from './shapes/inspect.js'
 import type { ValidatorShape } from './shapes/shape.js'
-import { andThen, findLostItemPath, formatFirstIssue, withoutTransforms, type MaybePromise } from './values.js'
+import { andThen, findPathOfLostArrayItem, formatFirstIssue, withoutTransforms, type MaybePromise } from './values.js'
 
 type Role = 'past' | 'future'
 type Validator = StandardSchemaV1['~standard']
@@ -53,7 +53,7 @@ export function pairContractMethods(
   const differences: ContractDifference[] = []
   const unpaired = new Map(Object.entries(contracts.new))
   for (const [name, old] of Object.entries(contracts.old)) {
-    const newName = resolveRenamedName(renamed, name) ?? ''
+    const newName = resolveNameInNewVersion(renamed, name) ?? ''
     const next = unpaired.get(newName)
     unpaired.delete(newName)
     const byHand = { past: Object.hasOwn(past, name), future: Object.hasOwn(future, newName) }
@@ -69,11 +69,11 @@ export function pairContractMethods(
       methods.push({ old: name, new: newName, args, result, byHand })
     }
   }
-  const roots = methods.flatMap(({ old: name, args, result }): RootTypeLink[] => [
+  const roots = methods.flatMap(({ old: name, args, result }): TopLevelTypePair[] => [
     { name, link: args, role: 'arguments' },
     { name, link: result, role: 'result' }
   ])
-  const types = compareRootTypes(roots, linker.changes)
+  const types = compareTopLevelTypes(roots, linker.changes)
   return {
     methods,
     additions: [...[...unpaired.keys()].map(name => `the method ${name}`), ...types.additions],
@@ -166,7 +166,7 @@ function createArgumentConverter(role: Role, pair: MethodPair, inputs: OldAndNew
   // Compare the arguments with their round trip. For a caller of the new version, values that the round trip has added also count as a
   // difference. For a caller of the old version, added values are fine, because the conversion adds the same values to old stored entries.
   const findDifference = (args: Arguments, returned: Arguments): string | undefined =>
-    findLostItemPath(args, returned) ?? (role === 'future' ? findLostItemPath(returned, args) : undefined)
+    findPathOfLostArrayItem(args, returned) ?? (role === 'future' ? findPathOfLostArrayItem(returned, args) : undefined)
 
   function assertRoundTrip(args: Arguments, converted: Arguments): MaybePromise<void> {
     const returned = pair.args[outward](converted) as Arguments

@@ -7,9 +7,9 @@ import type { ReverseEntries } from '../reverse.js'
 import type { ReadOnlyStateView } from '../state-view.js'
 import type { MappedEntry, MappingWrites } from '../twin.js'
 import { ConverterCompiler, identityConverter, type ConverterPair } from './converters.js'
-import type { RootTypeLink } from './differences.js'
+import type { TopLevelTypePair } from './differences.js'
 import {
-  findObjectShapes,
+  findFieldByFieldShapes,
   findTypeInUnion,
   isBasedOnType,
   listLinksRecursively,
@@ -18,7 +18,7 @@ import {
 } from './link.js'
 import { inspectValidator } from './shapes/inspect.js'
 import { listShapesRecursively, mapNestedShapes, sharesFieldValidators, type ValidatorShape } from './shapes/shape.js'
-import { findLostValuePath, isObjectWithFields, validateAgainstShape, type PlainObject } from './values.js'
+import { findPathOfLostValue, isObjectWithFields, validateAgainstShape, type PlainObject } from './values.js'
 
 /** The converters for the entries that match one name in the `stored` option. */
 interface StoredType extends ConverterPair {
@@ -41,7 +41,11 @@ export type StoredTypeLookup = (entry: Pick<MappedEntry, 'sublevel' | 'key'>) =>
  * @param known the type pairs already found in the contracts, from which the new type is inferred
  * @throws TypeError if the new type cannot be inferred, so that the author must name it
  */
-export function linkStoredTypes(stored: StoredTypes, linker: ShapeLinker, known: readonly ShapeLink[]): RootTypeLink[] {
+export function linkStoredTypes(
+  stored: StoredTypes,
+  linker: ShapeLinker,
+  known: readonly ShapeLink[]
+): TopLevelTypePair[] {
   return Object.entries(stored).map(([name, types]) => {
     const [old, next] = ([types].flat() as StandardSchemaV1[]).map(inspectValidator) as [
       ValidatorShape,
@@ -104,7 +108,7 @@ function inferNewShape(
  * this type too.
  */
 function resemblesChangedType(shape: ValidatorShape, link: ShapeLink): boolean {
-  const objects = findObjectShapes(link)
+  const objects = findFieldByFieldShapes(link)
   if (objects === undefined || shape.kind !== 'object') return false
   const isGone = (key: string): boolean => key in objects.old.fields && !(key in objects.new.fields)
   return (
@@ -115,7 +119,7 @@ function resemblesChangedType(shape: ValidatorShape, link: ShapeLink): boolean {
 }
 
 /** Compiles the converters of the stored types, and returns a function that looks up the type of an entry. */
-export function createStoredTypeLookup(roots: readonly RootTypeLink[], linker: ShapeLinker): StoredTypeLookup {
+export function createStoredTypeLookup(roots: readonly TopLevelTypePair[], linker: ShapeLinker): StoredTypeLookup {
   const converters = new ConverterCompiler(linker, 'stored')
   const types = roots
     .toSorted((a, b) => b.name.length - a.name.length)
@@ -141,7 +145,7 @@ function findUndeclaredLoss(outer: readonly ShapeLink[], original: unknown, rest
   const links = [...outer]
   for (const { parts } of links)
     links.push(...parts.flatMap(({ role, link }) => (role === 'option' && !links.includes(link) ? link : [])))
-  const lost = findLostValuePath(original, restored)
+  const lost = findPathOfLostValue(original, restored)
   if (lost === undefined || links.some(each => each.change?.loses !== undefined)) return undefined
   if (lost === '') return lost
   // Ignore removed and added fields. An added field is ignored because the old class may already store it, although only the new type
@@ -241,7 +245,7 @@ export function deriveReverseTransform(findStored: StoredTypeLookup): ReverseEnt
       if (converted !== undefined) await putEntry(oldState, entry, converted)
       const isRecoverable = tryOrUndefined(() => {
         const [original, restored] = [entry.value, type.up(JSON.parse(converted ?? ''))]
-        return (findLostValuePath(original, restored) ?? findLostValuePath(restored, original)) === undefined
+        return (findPathOfLostValue(original, restored) ?? findPathOfLostValue(restored, original)) === undefined
       })
       if (isRecoverable !== true) await putEntry(aside, entry)
     }
@@ -249,7 +253,7 @@ export function deriveReverseTransform(findStored: StoredTypeLookup): ReverseEnt
 }
 
 /** Describes the data that the reverse transform can lose, for display in the release plan. */
-export function describeReverseLosses(roots: readonly RootTypeLink[]): string {
+export function describeReverseLosses(roots: readonly TopLevelTypePair[]): string {
   const [lost, dropped] = [new Set<string>(), new Set<string>()]
   for (const { name, link: root } of roots)
     for (const { change, notes } of listLinksRecursively(root)) {

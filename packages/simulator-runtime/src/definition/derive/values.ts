@@ -28,25 +28,25 @@ export function isObjectWithFields(value: unknown): value is PlainObject {
 }
 
 /** Returns the path of the first part of `given` that `other` lacks or has changed, such as `.author.name`. `other` may have more fields. */
-export function findLostValuePath(given: unknown, other: unknown): string | undefined {
+export function findPathOfLostValue(given: unknown, other: unknown): string | undefined {
   if (given === undefined || given === other || Object.is(given, other)) return undefined
   if (given instanceof Date) return other instanceof Date && +given === +other ? undefined : ''
   if (given instanceof Uint8Array && other instanceof Uint8Array)
     return given.length === other.length && given.every((byte, i) => byte === other[i]) ? undefined : ''
   if (Array.isArray(given) && Array.isArray(other))
-    return given.length === other.length ? findLostItemPath(given, other) : ''
+    return given.length === other.length ? findPathOfLostArrayItem(given, other) : ''
   if (!isObjectWithFields(given) || !isObjectWithFields(other)) return ''
   for (const key in given) {
-    const lost = findLostValuePath(given[key], other[key])
+    const lost = findPathOfLostValue(given[key], other[key])
     if (lost !== undefined) return `.${key}${lost}`
   }
   return undefined
 }
 
-/** Like {@link findLostValuePath}, but for two arrays. The array `other` may be longer than `given`. */
-export function findLostItemPath(given: readonly unknown[], other: readonly unknown[]): string | undefined {
+/** Like {@link findPathOfLostValue}, but for two arrays. The array `other` may be longer than `given`. */
+export function findPathOfLostArrayItem(given: readonly unknown[], other: readonly unknown[]): string | undefined {
   for (let i = 0; i < given.length; i++) {
-    const lost = findLostValuePath(given[i], other[i])
+    const lost = findPathOfLostValue(given[i], other[i])
     if (lost !== undefined) return `[${i}]${lost}`
   }
   return undefined

@@ -1,6 +1,6 @@
 import {
   createBoundConstraint,
-  customConditionRule,
+  customConditionRuleText,
   literalShape,
   mergeConstraints,
   optionalShape,
@@ -124,7 +124,7 @@ function describeRefinement({ kind, rule, exclusive }: Refinement): ShapeConstra
     case 'exactLength':
       return { ...createBoundConstraint('min', rule), ...createBoundConstraint('max', rule) }
     case 'predicate':
-      return { rules: [customConditionRule] }
+      return { rules: [customConditionRuleText] }
     default:
       return rule === undefined ? {} : { rules: [`${kind} ${rule}`] }
   }

@@ -64,10 +64,10 @@ export interface ShapeReader<Node> {
 }
 
 /** The rule text for a condition written as a function, such as zod's `refine`. Two such functions cannot be compared. */
-export const customConditionRule = 'a condition in code'
+export const customConditionRuleText = 'a condition in code'
 
 /** The rule text for an idempotent transformation, such as `trim`. */
-export const normalisationRule = 'a normalization such as trim'
+export const normalisationRuleText = 'a normalization such as trim'
 
 /** Returns the shape that accepts exactly one value. */
 export function literalShape(value: unknown): ValidatorShape {

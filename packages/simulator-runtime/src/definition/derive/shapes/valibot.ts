@@ -1,11 +1,11 @@
 import {
   createBoundConstraint,
-  customConditionRule,
+  customConditionRuleText,
   intersectionShape,
   literalShape,
   mapValues,
   mergeConstraints,
-  normalisationRule,
+  normalisationRuleText,
   optionalShape,
   unionShape,
   type ShapeConstraints,
@@ -121,7 +121,7 @@ function describeStructure(node: ValibotNode, inspect: (nested: ValibotNode) => 
 
 function describeAction({ kind, type, requirement }: ValibotNode): ShapeConstraints {
   if (kind === 'metadata' || annotations.has(type)) return {}
-  if (kind !== 'validation') return normalizations.has(type) ? { rules: [normalisationRule] } : { transforms: true }
+  if (kind !== 'validation') return normalizations.has(type) ? { rules: [normalisationRuleText] } : { transforms: true }
   switch (type) {
     case 'non_empty':
       return createBoundConstraint('min', 1)
@@ -136,7 +136,7 @@ function describeAction({ kind, type, requirement }: ValibotNode): ShapeConstrai
     case 'length':
       return { ...createBoundConstraint('min', requirement), ...createBoundConstraint('max', requirement) }
     case 'check':
-      return { rules: [customConditionRule] }
+      return { rules: [customConditionRuleText] }
     default: {
       const isBuiltIn = typeof requirement === 'function' || (requirement instanceof RegExp && type !== 'regex')
       return { rules: [isBuiltIn || requirement === undefined ? type : `${type} ${String(requirement)}`] }

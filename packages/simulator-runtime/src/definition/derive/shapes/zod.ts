@@ -1,11 +1,11 @@
 import {
   createBoundConstraint,
-  customConditionRule,
+  customConditionRuleText,
   intersectionShape,
   literalShape,
   mapValues,
   mergeConstraints,
-  normalisationRule,
+  normalisationRuleText,
   optionalShape,
   unionShape,
   type ShapeConstraints,
@@ -151,9 +151,9 @@ function describeCheck({
     case 'length_equals':
       return { ...createBoundConstraint('min', length), ...createBoundConstraint('max', length) }
     case 'custom':
-      return { rules: [customConditionRule] }
+      return { rules: [customConditionRuleText] }
     case 'overwrite':
-      return { rules: [normalisationRule] }
+      return { rules: [normalisationRuleText] }
     default: {
       // Ignore the pattern of a built-in format such as `email`, because that pattern changes between releases of zod.
       const detail = ['regex', 'starts_with', 'ends_with', 'includes'].includes(format ?? '') ? pattern : value
