@@ -6,14 +6,14 @@ import { buildHostPlan, computeHostGoal, listPlanBundles } from '../hosting/goal
 import { currentAndPendingUpgrades, listRequiredBundles, needsUnrunnableVersion } from '../hosting/programs.js'
 import { isInRestartLoop } from '../hosting/supervise.js'
 import { isFailurePhase, isStoppedPhase, isSwitchingPhase } from '../phase.js'
-import type { PeerState } from '../state/state.js'
+import type { BundleDownloadState, PeerState } from '../state/state.js'
 import { initialRetryState, type StepContext } from '../state/step-context.js'
 import { ensureBundle } from './introduce/bundles.js'
 import { isStuckRollingBack } from './trial/trial.js'
 
 /** Records that a stored bundle is damaged or missing. */
 export function recordLostBundle({ state }: StepContext, bundle: string): void {
-  state.bundles.set(bundle, { status: 'wanted', ...initialRetryState, cause: undefined })
+  state.bundles.set(bundle, { status: 'wanted', ...initialRetryState, cause: undefined, wasLost: true })
 }
 
 /** Fetches the lost bundles of the running and the pending versions. Sets `state.lostCode` while the pending versions must wait. */
@@ -22,7 +22,7 @@ export function recoverLostCode(turn: StepContext): void {
   for (const progress of state.lostCode === undefined ? [] : state.versions.values())
     if (progress.reason === state.lostCode?.reason) progress.reason = undefined
   state.lostCode = undefined
-  const missing = [...state.bundles].flatMap(([bundle, { status }]) => (status === 'ready' ? [] : bundle))
+  const missing = [...state.bundles].flatMap(([bundle, download]) => (isLost(download) ? bundle : []))
   if (missing.length === 0) return
   const upgrades = [...currentAndPendingUpgrades(state)].filter(each => each.version > state.running)
   const served = listServedBundles(state)
@@ -44,6 +44,11 @@ export function recoverLostCode(turn: StepContext): void {
     )
       Object.assign(progress, { reason, wait: undefined })
   }
+}
+
+/** A first attempt to fetch a bundle does not count, because every start of a peer and every join makes one. */
+function isLost({ status, attempt, wasLost }: BundleDownloadState): boolean {
+  return status !== 'ready' && (wasLost === true || attempt > 0)
 }
 
 /** Lists the bundles that the running version or its pending rollback needs. Lists none during an upgrade. */

@@ -414,6 +414,8 @@ export interface BundleDownloadState {
   attempt: number
   retryMonoMs: number
   cause: Reason | undefined
+  /** Set if the peer had stored the bundle, and has then found it damaged or missing. */
+  readonly wasLost?: true
 }
 
 /** Returns the state that a peer has before its first input. */
