@@ -46,10 +46,10 @@ test('the example of the packed peer joins a network, upgrades, answers and stop
   await terminal.run(`echo '{ "type": "module" }' > package.json && npm install ./instar-node-*.tgz`)
   const author = await AuthorWorkspace.with({})
   const [first] = await author.start(`--class ${intSetModule(1)}`, 1)
-  const { ticket } = JSON.parse(await author.succeed('ticket --keys keys --json')) as { ticket: string }
+  const { ticket } = JSON.parse(await author.succeed('invite --keys keys --json')) as { ticket: string }
   const example = /^```ts\n([^`]*)/m.exec(await readFile(join(repositoryRoot, 'packages/node/README.md'), 'utf8'))![1]!
   const options = `'${ticket}', listen: ['/ip4/127.0.0.1/tcp/0']`
-  await writeFile(join(folder, 'main.ts'), example.replace("'instar1…'", options))
+  await writeFile(join(folder, 'main.ts'), example.replace("process.env['TICKET'] ?? ''", options))
 
   const ended = terminal.run(`${process.execPath} main.ts`)
   await Promise.race([ended, first.until('sees the peer serve', ({ peers }) => peers[0]?.served !== undefined)])

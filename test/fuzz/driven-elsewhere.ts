@@ -1,7 +1,5 @@
 const opens = 'opens a file or folder of this peer; the fuzzer tests the decoder of its content'
 const ownLog = "LevelDB's own log and manifest, in this peer's state: the tests of `disk` truncate and change them"
-const noBytes = 'evaluates known values; reads no bytes'
-const verified = 'compares documents that are already verified'
 
 /** Functions that are named like decoders but are not fuzzed, each with the reason for the exemption. */
 export const fuzzExemptions: Readonly<Record<string, string>> = {
@@ -10,11 +8,12 @@ export const fuzzExemptions: Readonly<Record<string, string>> = {
   'signer:openAdmissionLedger': opens,
   'signer:readLedgerFile': opens,
   'signer:readPassphraseFile': 'the first line of a file that its owner wrote',
-  'signer:decryptPrivateKey': 'decrypts; whatever the bytes are, the cipher authenticates them',
   'rpc:installPacketDecoder': 'adds the decoder of packets, which is tested, to a connection',
   'signer:parseExpiryTime': 'part of parseEnvelope',
-  'signer:reverifyDocuments': verified,
   'network:readAuditFile': 'readLine over a file',
+  'network:verifyAuditHashChain': 'parseAuditLine over all files of the audit log',
+  'sandbox:readBootId': 'returns a text of the kernel unchanged',
+  'node:readVersionStatus': 'looks at an announcement that is already parsed; reads no bytes',
   'node:readStoredOperatorStops': opens,
   'node:openLog': 'writes only',
   'network:readFileRange': 'returns bytes of a file without interpreting them',
@@ -33,7 +32,6 @@ export const fuzzExemptions: Readonly<Record<string, string>> = {
   'node:readControlApiAccess': 'the secret that this peer wrote, in a file that only its user can read',
   'node:readStoredConfig': "the operator's own config.json",
   'gateway:parseListenAddress': 'what the operator typed; options.test.ts has the mistakes',
-  'program:requireStateFolder': opens,
   'program:openProgramNetwork': 'creates namespaces; reads no bytes',
   'program:openNetworkForCommand': 'openProgramNetwork, for one command',
   'sandbox:openWithoutSymlinks': 'opens a path; reads no bytes',
@@ -44,19 +42,10 @@ export const fuzzExemptions: Readonly<Record<string, string>> = {
   'simulator-runtime:readMetaRecord': "the host's own record, in its own database",
   'simulator-runtime:readValidatedMetaRecord': "the host's own record, in its own database",
   'simulator-runtime:readStateMeta': opens,
-  'simulator-runtime:startRollbackCompatibilityCheck':
-    'entries that the class has just written; patch.test.ts has unreadable ones',
-  'core:evaluateHealthAfterCommit': noBytes,
-  'core:restartMonitoringAfterCommit': noBytes,
-  'core:evaluateResponseStats': noBytes,
-  'core:evaluateErrorRates': noBytes,
-  'core:evaluateHealth': noBytes,
-  'core:evaluateFailingRoutes': noBytes,
-  'core:evaluateLoadedSimulations': noBytes,
-  'core:evaluateTrial': noBytes,
+  'simulator-runtime:verifyEntriesAreReadable': 'passes stored entries to the class; patch.test.ts has unreadable ones',
   'disk:parseWriteBatch': ownLog,
   'disk:readLevelLogRecords': ownLog,
-  'disk:readLevelManifest': 'CURRENT, then parseManifest',
+  'disk:readLevelManifest': 'CURRENT, then parseLevelManifest',
   'disk:openVerifiedDatabase': opens,
   'disk:readUnflushedWrites': ownLog,
   'simulator-runtime:openSession': 'parseSessionName and decodeValue, after a call'

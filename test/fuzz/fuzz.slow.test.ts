@@ -43,7 +43,7 @@ describe('the registry', () => {
     'client'
   ]
   const reader =
-    /export (?:(?:async )?function\*?|class) ((?:parse|read|decode|open|judge)[A-Z]\w*|\w*(?:Decoder|Inspector))[(< ]/g
+    /export (?:(?:async )?function\*?|class) ((?:parse|read|decode|open|verify)[A-Z]\w*|\w*(?:Decoder|Inspector))[(< ]/g
   const exported = packages.flatMap(name =>
     sourcesOf(fileURLToPath(new URL(`../../packages/${name}/src`, import.meta.url))).flatMap(file =>
       [...readFileSync(file, 'utf8').matchAll(reader)].map(([, reads = '']) => `${name}:${reads}`)

@@ -22,7 +22,7 @@ async function after(...steps: StormStep[]) {
       const history = {
         signersOf: () => [],
         failureAt: () => undefined,
-        movedMs: () => 0
+        lastStepAtMs: () => 0
       } as unknown as PeerStateSnapshot['history']
       const peer = world.peers[0]!
       return buildRollOutReport({ state: stateOf(peer), now: peer.now, status: status(0), history }, version)

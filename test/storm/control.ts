@@ -32,14 +32,14 @@ export function createController(world: World, at: number, isOwnOnly = false): P
         return stateOf(peer)
       },
       input: (fact: CoreEvent) => peer.input(fact),
-      kept: async () => world.pass(10_000)
+      waitUntilPersisted: async () => world.pass(10_000)
     },
     reporter: {
       ownVersions: () => world.status(peer).versions,
       status: () => ({ ...world.status(peer), expiries: [] })
     },
-    history: { signersOf: () => [], failureAt: () => undefined, movedMs: () => 0 },
-    credentials: { mindsOnlyItself: () => isOwnOnly },
+    history: { signersOf: () => [], failureAt: () => undefined, lastStepAtMs: () => 0 },
+    credentials: { hidesOthersProblems: () => isOwnOnly },
     admission: { ownAdmission: () => certifiedAdmission },
     exchange: { progress: () => new Map() },
     faultRecord: { list: () => [] },

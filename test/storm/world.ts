@@ -223,7 +223,7 @@ export class World {
       building: [],
       fetches: new Map(),
       pausesMs: new Map(),
-      callers: { callersOf: () => [] }
+      callers: { listRecentCallers: () => [] }
     }
     return buildPeerStatus(state, sources as unknown as StatusSources, peer.now)
   }

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { crc32c } from '@instar/core'
 import { parseLevelManifest } from '../../../packages/disk/dist/level/manifest.js'
-import { validateLevelTable } from '../../../packages/disk/dist/level/table.js'
+import { verifyLevelTable } from '../../../packages/disk/dist/level/table.js'
 import { flushLogToTables, openStateDatabase } from '../../../packages/simulator-runtime/dist/state/database.js'
 import type { Decoder } from '../decoder.js'
 
@@ -15,9 +15,9 @@ export async function levelDecoders(): Promise<readonly Decoder[]> {
   return [
     {
       name: 'table of LevelDB',
-      covers: ['disk:validateLevelTable'],
+      covers: ['disk:verifyLevelTable'],
       seeds: seedsOf(/ldb$/),
-      decode: bytes => validateLevelTable(Buffer.from(bytes)) ?? 'accept',
+      decode: bytes => verifyLevelTable(Buffer.from(bytes)) ?? 'accept',
       seal: withIndexChecksums
     },
     {

@@ -133,10 +133,10 @@ export async function nodeDecoders(net: FuzzedNetwork): Promise<readonly Decoder
         decodePiece(Buffer.concat([bytes, Buffer.from('\n')]))
       ]
     },
-    { name: 'sync message', covers: ['network:decodeRelayMessage'], seeds: messages, decode: decodeSyncMessage },
+    { name: 'sync message', covers: ['network:decodeSyncMessage'], seeds: messages, decode: decodeSyncMessage },
     {
       name: 'sync message with its length',
-      covers: ['network:decodeRelayMessage'],
+      covers: ['network:decodeSyncMessage'],
       seeds: messages.map(each => extractHeader(each)),
       seal: header => {
         const length = Buffer.alloc(4)
@@ -163,13 +163,23 @@ export async function nodeDecoders(net: FuzzedNetwork): Promise<readonly Decoder
     },
     {
       name: 'announcement envelope',
-      covers: ['network:openAnnouncement', 'network:parseAnnouncementEnvelope', 'network:readStoredAnnouncement'],
+      covers: [
+        'network:openAnnouncement',
+        'network:parseAnnouncementEnvelope',
+        'network:verifyAnnouncementEnvelope',
+        'network:readStoredAnnouncement'
+      ],
       seeds: [envelope, shortenEnvelope(envelope, envelope)].flatMap(each => [each, compress(each, Infinity)]),
       decode: bytes => opened(completeEnvelope(decompress(bytes, 32_768), () => envelope) ?? bytes)
     },
     {
       name: 'announcement envelope by its peer',
-      covers: ['network:openAnnouncement', 'network:parseAnnouncementEnvelope', 'network:readStoredAnnouncement'],
+      covers: [
+        'network:openAnnouncement',
+        'network:parseAnnouncementEnvelope',
+        'network:verifyAnnouncementEnvelope',
+        'network:readStoredAnnouncement'
+      ],
       seeds: [statement],
       seal: sealed,
       decode: opened

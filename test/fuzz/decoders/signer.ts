@@ -143,7 +143,10 @@ const trustReaders = [
   'readKeyJson',
   'verifyRootDocument',
   'verifyRoleDocument',
-  'verifyDescriptor'
+  'verifyDescriptor',
+  'verifyTrustDocument',
+  'verifySignatureThreshold',
+  'verifyEd25519'
 ].map(name => `signer:${name}`)
 
 /** Decoders for certificates (sent by peers and operators) and for invitations (with which peers join). */
@@ -167,6 +170,9 @@ function admissionDecoders({
       name: 'certificate',
       covers: [
         'verifyCurrentCertificate',
+        'verifyCertificate',
+        'verifyAdmissionSignatures',
+        'verifyCachedInvitationSignatures',
         'readCertificate',
         'readAdmissionEnvelope',
         'readInvitation',

@@ -83,7 +83,7 @@ function tablePath(directory: string, number: number): string {
 /** Returns the sequence number of the newest operation in a table. Returns undefined if the table is missing or damaged. */
 export async function findLastSequenceInTable(directory: string, table: number): Promise<number | undefined> {
   const bytes = await loadDatabaseFile(tablePath(directory, table)).catch(ignoreMissingFile)
-  if (bytes === undefined || validateLevelTable(bytes) !== undefined) return undefined
+  if (bytes === undefined || verifyLevelTable(bytes) !== undefined) return undefined
   let last = 0
   for (const block of iterateHandles(bytes, readFooter(bytes).index)) {
     let key = Buffer.alloc(0)
@@ -132,7 +132,7 @@ interface BlockHandle {
 const sliceBytes = 256 * 1024
 
 /** Describes the damage in a LevelDB table file, or returns `undefined` if the file is intact. */
-export function validateLevelTable(bytes: Buffer): string | undefined {
+export function verifyLevelTable(bytes: Buffer): string | undefined {
   const scan = scanTable(bytes)
   for (;;) {
     const { done, value } = scan.next()
@@ -140,7 +140,7 @@ export function validateLevelTable(bytes: Buffer): string | undefined {
   }
 }
 
-/** Checks a table like {@link validateLevelTable}, but in slices that take less than a millisecond each. It yields after each slice. */
+/** Checks a table like {@link verifyLevelTable}, but in slices that take less than a millisecond each. It yields after each slice. */
 function* scanTable(bytes: Buffer): Generator<undefined, string | undefined> {
   try {
     const { metaIndex, index } = readFooter(bytes)

@@ -6,7 +6,7 @@ import fc from 'fast-check'
 import { Level } from 'level'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { createStateDamagedError, flushLogToTable, openDatabase } from './database.js'
-import { TableVerifier, validateLevelTable } from '../../src/level/table.js'
+import { TableVerifier, verifyLevelTable } from '../../src/level/table.js'
 import { propertyRuns } from '../../../../test/property-budget.js'
 
 let folder: string
@@ -151,17 +151,17 @@ describe('a table', () => {
   it('is reported as damaged wherever one bit has changed', async () => {
     for (const path of await tablesIn(written)) {
       const bytes = await readFile(path)
-      expect(validateLevelTable(bytes)).toBeUndefined()
+      expect(verifyLevelTable(bytes)).toBeUndefined()
       const step = Math.max(1, Math.floor(bytes.length / propertyRuns(700)))
       // Test every byte of the footer, because it has no checksum.
       const places = new Set(Array.from({ length: 48 }, (_, i) => bytes.length - 1 - i))
       for (let at = 0; at < bytes.length; at += step) places.add(at)
       for (const at of places) {
         bytes[at]! ^= 1 << (at % 8)
-        expect(validateLevelTable(bytes), `byte ${at} of ${path}`).toBeDefined()
+        expect(verifyLevelTable(bytes), `byte ${at} of ${path}`).toBeDefined()
         bytes[at]! ^= 1 << (at % 8)
       }
-      for (const length of [0, 47, 48, 1000]) expect(validateLevelTable(bytes.subarray(0, length))).toBeDefined()
+      for (const length of [0, 47, 48, 1000]) expect(verifyLevelTable(bytes.subarray(0, length))).toBeDefined()
     }
   })
 })

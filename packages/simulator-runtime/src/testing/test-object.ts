@@ -250,7 +250,7 @@ export class TestObject {
   }
 
   /**
-   * Sets the result of `ctx.members(contract)`. At first, this object is the only member of every class. Call {@link runDueTimers} afterwards
+   * Sets the result of `ctx.members(contract)`. At first, this object is the only member of every class. Call {@link TestObject.runTimers} afterwards
    * to run the method `onMembersChanged`.
    */
   setMembers({ name }: Contract, members: readonly TestMember[]): void {
