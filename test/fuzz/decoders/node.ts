@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto'
 import { generateKeyPairFromSeed } from '@libp2p/crypto/keys'
-import { CallError, crc32c, encodeAnnouncement, InstarError, type Announcement } from '@instar/core'
+import { CallError, crc32c, encodeAnnouncement, InstarError, messageOf, type Announcement } from '@instar/core'
 import { summariseTrustHeads } from '@instar/signer'
 import { buildRoutePathPattern, httpRequestToRouteArgument } from '@instar/simulator-runtime/codec'
 import { parseProblemJson } from '../../../packages/client/dist/fetch/transport.js'
@@ -24,6 +24,7 @@ import {
   decompress
 } from '../../../packages/network/dist/overlay/compression.js'
 import { decodeMessageContainer, encodeMessageContainer } from '../../../packages/network/dist/overlay/container.js'
+import { decodeRelayMessage, encodeRelayMessage } from '../../../packages/network/dist/overlay/relay-messages.js'
 import { buildTrustUpdateMessage, readTrustUpdateMessage } from '../../../packages/network/dist/overlay/head-message.js'
 import { decodeStoredRecord, encodeStoredRecord } from '../../../packages/network/dist/store/stored-record.js'
 import { decodeSyncMessage, encodeSyncMessage } from '../../../packages/network/dist/sync/messages.js'
@@ -112,6 +113,19 @@ export async function nodeDecoders(net: FuzzedNetwork): Promise<readonly Decoder
       covers: ['network:decodeLookupResponse'],
       seeds: [encodeLookupResponse(['/ip4/192.0.2.7/tcp/4001'])],
       decode: decodeLookupResponse
+    },
+    {
+      name: 'relay message',
+      covers: ['network:decodeRelayMessage'],
+      seeds: [
+        encodeRelayMessage([
+          [1, 1],
+          [2, encodeRelayMessage([[1, toSeed('a peer id')]])]
+        ])
+      ],
+      decode: decodeRelayMessage,
+      // libp2p aborts a stream whose handler throws.
+      mayThrow: thrown => thrown instanceof RangeError || messageOf(thrown).includes('unknown type')
     },
     {
       name: 'container',
