@@ -79,7 +79,7 @@ export class EmulatedMemberCrowd {
   async advance(): Promise<PublishedAnnouncement[]> {
     this.clock.advance()
     await nextTurn()
-    if (this.#warning !== undefined) throw new Error(`a played member could not announce: ${this.#warning}`)
+    if (this.#warning !== undefined) throw new Error(`an emulated member could not announce: ${this.#warning}`)
     return this.#published.splice(0)
   }
 

@@ -12,7 +12,7 @@ const membersMin = 8
 
 export const crowdSuite: BenchmarkSuite = {
   name: 'crowd',
-  summary: 'one real peer among thousands of played members; --only selects from idle, release, restart and burst',
+  summary: 'one real peer among thousands of emulated members; --only selects from idle, release, restart and burst',
   peersMax: 30_000,
   hasManyMetrics: true,
   async run(context) {

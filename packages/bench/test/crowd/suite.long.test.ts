@@ -7,7 +7,7 @@ import { expect, test } from 'vitest'
 import type { BenchmarkMeasurement } from '../../src/measurement/measurement.js'
 
 test(
-  'a real peer completes a roll-out among played members, which announce about three times each',
+  'a real peer completes a roll-out among emulated members, which announce about three times each',
   { timeout: 600_000 },
   async ({ signal }) => {
     const words = [
