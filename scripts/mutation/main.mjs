@@ -19,7 +19,7 @@ const targets = {
   // These files build the arguments of sandboxes and the specifications of containers.
   builders: globSync([
     'packages/sandbox/src/**/{*-arguments,sandbox-view,container-spec,faked-root,id-maps,limits}.ts',
-    'packages/program/src/launch/{command-line,own-settings,program-view}.ts',
+    'packages/program/src/launch/{command-line,operator-settings,program-view}.ts',
     'packages/program/src/files/mounted-volumes.ts',
     'packages/images/src/compose-container.ts'
   ])

@@ -21,7 +21,7 @@ async function makeNewer(folder: string): Promise<void> {
     const text = (await readFile(file, 'utf8'))
       .replaceAll('\\\n', '')
       .replace(/(instarVersion=\s*|"version": )"[\d.]+"/, '$1"99.0.0"')
-      .replace(/runtime:\s*(builtRuntime|(\w+)\(\s*\)\s*\.\s*regex)/g, (found, _, string?: string) =>
+      .replace(/runtime:\s*(defaultRuntimeRequirement|(\w+)\(\s*\)\s*\.\s*regex)/g, (found, _, string?: string) =>
         string === undefined ? `novelty:"new",${found}` : `novelty:${string}().optional(),${found}`
       )
     await writeFile(file, text)

@@ -14,8 +14,8 @@ const feature = `{field:"novelty",since:"${instarVersion}"}`
 /** Each edit is a pattern in the bundled code, and its replacement. */
 const edits = {
   descriptorSchema: [/runtime:\s*(\w+)\(\s*\)\s*\.\s*regex/g, 'novelty:$1().optional(),$&'],
-  features: [/\bfeatures=\s*\[(?=\s*\{\s*field:)/g, `$&${feature},`],
-  withRuntime: [/function withRuntime\(\s*(\w+),[^)]*\)\s*\{/g, '$&if($1.notes==="novelty")$1={...$1,novelty:"new"};'],
+  features: [/\bdescriptorFeatures=\s*\[(?=\s*\{\s*field:)/g, `$&${feature},`],
+  withMinimumInstarVersion: [/function withMinimumInstarVersion\(\s*(\w+),[^)]*\)\s*\{/g, '$&if($1.notes==="novelty")$1={...$1,novelty:"new"};'],
   settingsSchema: [/shareOutput:\s*(\w+)\(\s*\)\s*\.\s*optional/g, 'novelty:$1().optional(),$&'],
   addedSettings: [/\baddedSettings=\s*\[/g, `$&${feature},`]
 } as const

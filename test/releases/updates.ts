@@ -64,7 +64,7 @@ if (has('is cut off')) {
 const accessControlBugs = {
   'demands a token': [/if\((?=\s*\w+\.\s*requireToken===\s*true\|\|)/, true],
   'is not public': [/if\((?=\s*\w+\.\s*public===\s*true&&\s*!isOwnPath)/, false],
-  'refuses clients': [/if\((?=\s*!isTokenProven\()/, true],
+  'refuses clients': [/if\((?=\s*!isTokenProofValid\()/, true],
   'refuses public clients': [/if\((?=\s*this\.\s*#init\.\s*isPublic\)\s*return)/, false]
 } as const
 
