@@ -5,8 +5,9 @@ import type { SpecifiedArguments, SpecifiedAssumptions } from './specification.j
 /** Describes how clients call one contract. */
 export interface CallsInit<C extends Contract> {
   /**
-   * Makes the first calls of each history (generated test), such as a login. The random calls of all versions then reuse the values of
-   * these calls, such as a token. They also send the browser's cookies and other headers. The function must make the same calls each time.
+   * Makes the first calls of each generated test, such as a login. The function must make the same calls each time. The random calls that
+   * follow, at any version, reuse values from the first calls, such as a token. The random calls also send the cookies and other headers
+   * that `browser` has collected.
    */
   readonly opening?: (service: StubOf<AtomicOf<C>>, browser: TestBrowser) => Promise<unknown>
   /** Functions that generate arguments. Each method's function also applies to later versions, until a version changes the method's arguments. */

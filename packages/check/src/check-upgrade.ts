@@ -249,8 +249,8 @@ async function failsDeterministically({ examiner, unit, failure }: FailedTest): 
 const scratchFolderPrefix = 'instar-check-'
 
 /**
- * Creates a folder for the states of a check. The caller must remove the folder. If TMPDIR is not set, the folder is in memory where the
- * system supports that. On a disk, a check would take ten times as long, because LevelDB syncs whenever it opens a database.
+ * Creates a folder for the states of a check. The caller must remove the folder. Unless TMPDIR is set, the folder is on an in-memory file
+ * system, if the machine has one. On a disk, a check would take ten times as long, because LevelDB syncs whenever it opens a database.
  */
 async function createScratchFolder(): Promise<string> {
   const inTmpdir = (): Promise<string> => mkdtemp(join(tmpdir(), scratchFolderPrefix))

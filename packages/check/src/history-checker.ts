@@ -19,8 +19,11 @@ import type { CheckFailure } from './report.js'
 import { withoutSecondMember, type CheckedVersions } from './versions.js'
 
 /**
- * One history (a generated sequence of calls and events) to check. A test of kind `rehearsal` checks only the specifications and
- * converters, without running the real upgrade. A test of kind `network` runs several nodes.
+ * Identifies one generated test, which is a random sequence of calls and events.
+ *
+ * - `rehearsal`: checks only the specifications and converters, without running the real upgrade
+ * - `history`: runs the real code on a single node
+ * - `network`: runs the real code on several nodes
  */
 export interface GeneratedTest {
   readonly kind: 'rehearsal' | 'history' | 'network'
@@ -70,8 +73,9 @@ const runTwicePeriod = 8
 /** One in this many generated tests reloads the modules at each restart. Reloads are rare, because old copies stay in memory. */
 const reloadPeriod = 10
 /**
- * Generated tests form cycles of this length. In the second half of each cycle, the tested node is the network's only member. Only then can
- * the check verify a query that calls all members. The length is prime, so that every kind of test occurs in both halves.
+ * The tests alternate between networks with several members and with one member, in cycles of this many tests. A query that calls all
+ * members can be verified only if the tested node is the sole member. The cycle length is prime, so that every kind of test runs in both
+ * settings.
  */
 const singleMemberPeriod = 13
 

@@ -3,9 +3,9 @@ import type { TestVersions } from '@instar/simulator-runtime/internal'
 
 /** Describes a test network of several nodes: the actions of its clients, and the properties that must hold. */
 export interface NetworkInit {
-  /** The names of the nodes that run the checked class. A name is the node's `ctx.id`. */
+  /** The names of the nodes that run the class under test. Each node sees its name as `ctx.id`. */
   readonly nodes: readonly string[]
-  /** Nodes of other classes by name, each with its versions. They upgrade and crash too. */
+  /** Additional nodes that run other classes. Maps each node's name to the versions of its class. The check upgrades and crashes these nodes too. */
   readonly others?: Readonly<Record<string, TestVersions>>
   /** The clients' actions, by name. The check starts them at random times, so they overlap. An action ends when one of its calls fails. */
   readonly actions: Readonly<Record<string, (client: NetworkClient) => Promise<unknown>>>
@@ -21,8 +21,9 @@ export interface NetworkInit {
   /** The largest difference between the nodes' clocks. Only some of the generated tests skew the clocks. Default: 0. */
   readonly clockSkewMs?: number
   /**
-   * The events that the check leaves out, because the service does not claim to survive them. A generated test has at most one `join` or
-   * `remove`. Before a `remove`, the check ends all faults and waits for running work.
+   * The events that the check must not generate, because the service is not meant to survive them. Even if they are allowed, a generated
+   * test adds or removes at most one member (`join` or `remove`). Before it removes a member, the check ends all injected faults and waits
+   * for running work.
    */
   readonly without?: ReadonlyArray<'crash' | 'disconnect' | 'rollBack' | 'join' | 'remove'>
 }
@@ -64,8 +65,8 @@ export interface ClientCall<Args = readonly unknown[], Result = unknown> {
   /** Present if the outcome is `ok`. */
   readonly result?: Result
   /**
-   * The nodes that were down, disconnected or switching versions during the call, or that did not serve the called version. While the
-   * membership changes, the set contains all nodes.
+   * The nodes that were down, disconnected or switching versions during the call, and the nodes that did not serve the called version. If a
+   * member was being added or removed, the set contains all nodes.
    */
   readonly disturbed: ReadonlySet<string>
 }

@@ -34,8 +34,8 @@ export interface SpecifiedCall<C extends Contract, M extends keyof C['methods'],
 }
 
 /**
- * For each command of one version, a pure function that applies the command's effect to the other version's state value, and returns the
- * new value (R9).
+ * Has one pure function for each command of one version. The function receives the other version's state as a plain value, applies the
+ * command's effect, and returns the new value (R9).
  */
 export type SpecifiedShadows<C extends Contract, Own, Other> = {
   readonly [M in CommandNames<C>]: (other: Other, call: SpecifiedCall<C, M, Own>) => Other
@@ -102,8 +102,8 @@ export interface SpecificationInit<From extends Contract, To extends Contract, O
   /** Functions that generate arguments. Without them, arguments are derived from the validators. */
   readonly arguments?: SpecifiedArguments<From, To>
   /**
-   * Excludes calls that are valid but that no real caller makes, such as unrealistic edge cases. Authors cannot exclude them with stricter
-   * validators, because a published version cannot change.
+   * Excludes calls that are valid but that no real caller makes, such as unrealistic edge cases. A stricter validator would have the same
+   * effect, but the validators of a published version cannot be changed.
    */
   readonly assume?: { readonly old?: SpecifiedAssumptions<From>; readonly new?: SpecifiedAssumptions<To> }
   /** Makes the check also run tests with several nodes. If several specifications define a network, the check uses the last one. */

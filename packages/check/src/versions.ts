@@ -33,10 +33,7 @@ export interface DerivedUpgradeOrExtension extends DerivedSimulations {
   readonly isExtension: boolean
 }
 
-/**
- * The versions to check. The revision of a version is the version that last changed its contract (§6), so versions with the same contract
- * have the same revision.
- */
+/** The versions to check. Versions with the same contract share a *revision*: the number of the version that introduced that contract (§6). */
 export interface CheckedVersions {
   readonly versions: VersionDefinitions
   /** For each version, the version that last changed its contract. Index 0 is version 1. */
@@ -94,8 +91,8 @@ export function prepareCheckedVersions(
         each.instar === 'upgrade' &&
         !specifications.has(i + 1) &&
         areSameContracts(each.from, specification.from) &&
-        // A derived upgrade often has the same method names as the upgrade after it. So compare the types too, in order to match the
-        // specification to the right upgrade.
+        // The contracts before and after a derived upgrade often have the same method names. So compare the types too. Otherwise the
+        // specification of the next upgrade could be matched to the derived one.
         (each.derivation === undefined ? areSameContracts : haveSameContractTypes)(each.to.contract, specification.to)
     )
     if (at === -1) {
@@ -114,8 +111,9 @@ export function prepareCheckedVersions(
 }
 
 /**
- * Throws if a version without upgrade code keeps the method names of the previous contract, but changes their types. `instar release` would
- * refuse that version with the same list of differences. If the methods themselves differ, `validateContractSequence` reports that instead.
+ * Throws if the new contract has the same method names as the old one, but different types. This applies to versions without upgrade code,
+ * which `instar release` would refuse with the same list of differences. Differences in the method names are left to
+ * `validateContractSequence`.
  */
 function assertNoChangedTypes(old: Contract, next: Contract): void {
   const { differences } = compareContractTypes(serialiseContractTypes(old), serialiseContractTypes(next))
@@ -172,8 +170,8 @@ export function classOfRevision(lineage: CheckedVersions, revision: number): Che
 }
 
 /**
- * Returns whether `revision` (a version that changed the contract) has a complete state of its own while the peer runs version `current`.
- * That is true only for the running version, and for a version that a twin upgrade runs side by side with it.
+ * Returns whether the peer stores a complete state for the contract version `revision` while it runs version `current`. The running version
+ * always has a complete state. Another version has one only in a twin upgrade, which runs both classes side by side.
  */
 export function hasCompleteState(lineage: CheckedVersions, revision: number, current: number): boolean {
   if (revision === current) return true

@@ -6,8 +6,7 @@
  * - `sequence`: a response does not match the earlier calls (R7)
  * - `disallow`: a call was refused, although it must be served (R8)
  * - `identity`: an event such as the upgrade changed a response (R10)
- * - `shadow`: a shadow method (`$m`, which mirrors another version's command) changed its state in one way, but returned calls with a
- *   different effect
+ * - `shadow`: a shadow method, such as `$post`, returned calls that do not have the same effect as the method itself
  * - `simulation`: a simulation object failed, so the peer stopped serving its version
  * - `transform`: a transform gives different results when it is repeated or interrupted
  * - `converter`: `up` or `down` of a derived upgrade throws, gives an invalid value, or does not restore an old value

@@ -5,8 +5,8 @@ import type { MaintenanceWindow } from './descriptor/maintenance-window.js'
 export interface PeerConfig {
   readonly peer: string
   /**
-   * The name of the class that this peer runs. If the class was renamed, this is its name in the version at which the peer joins. The value
-   * is read only when the peer starts for the first time. It is not needed if the network has a single class.
+   * The name of the class that this peer runs. It is needed only if the network has several classes, and is read only at the peer's very
+   * first start. If a release has renamed the class, use the name from the version at which the peer joins.
    */
   readonly className: string | undefined
   readonly groups: readonly string[]
@@ -14,7 +14,7 @@ export interface PeerConfig {
   readonly name?: string
   /** The labels that the operator has given to this peer. The schedule of any peer can read them. */
   readonly labels: Labels
-  /** The channel that the peer's ticket prescribes. It overrides the channel in the policy. */
+  /** The release channel, such as `beta`, that is set in the ticket with which the peer joined. It overrides the channel in the operator's policy. */
   readonly fixedChannel?: string | undefined
   /** The release of Instar that this peer runs and announces. */
   readonly instar: string
@@ -46,41 +46,47 @@ export type Timing = Readonly<Record<keyof typeof defaultTiming, number>>
 /** The default timeouts, delays and limits. */
 export const defaultTiming = Object.freeze({
   /**
-   * Schedules stop waiting for a peer that has been silent (stopped or unreachable) for this long. With a lower value, a peer that is
-   * merely restarting can lose its position in the roll-out order.
+   * Schedules stop waiting for a peer that has been stopped or unreachable for this long. If the value is too low, a peer that is merely
+   * restarting can lose its position in the roll-out order.
    */
   unreachableAfterMs: 2 * 60_000,
   /**
-   * After a connection is lost, peers search for the member (the roll call). If the search has not found the member after this time, the
-   * member is reported as silent (§13). Slow connections need a higher value.
+   * When the connection to a member is lost, the other peers search for that member in a roll call. If they have not found it after this
+   * time, they report it as silent, which means unreachable (§13). Slow connections need a higher value.
    */
   lostAfterMs: 30_000,
   /**
-   * A silent (stopped or unreachable) peer is removed from the roster, the list of known peers, after this time. That applies only to
-   * non-members, revoked members and members that were declared gone.
+   * A peer that has been stopped or unreachable for this long is removed from the list of known peers (the roster). Only non-members,
+   * revoked members and members that were declared gone are ever removed.
    */
   departedAfterMs: 30 * 86_400_000,
   /**
-   * A peer upgrades only once the other peers serve the new version. It does not wait for peers that have been silent (stopped or
-   * unreachable) for longer than this (§1).
+   * Before a peer upgrades, it waits until the other peers serve the new version. It stops waiting for a peer that has been stopped or
+   * unreachable for longer than this (§1).
    */
   introduceGraceMs: 10 * 60_000,
   /**
-   * The maximum interval between evaluations of the lifecycle rules, which decide the peer's next upgrade step. Polling is needed because
-   * some changes, such as another peer going silent, produce no event.
+   * The longest time between two evaluations of the rules that decide the peer's next upgrade step. The peer must poll, because some
+   * changes produce no event, such as another peer staying unreachable for too long.
    */
   lookEveryMs: 30_000,
   cleanEveryMs: 10 * 60_000,
   /** The delay before the first retry. It doubles with each further failure, up to `retryMaxMs`. */
   retryMinMs: 1_000,
   retryMaxMs: 5 * 60_000,
-  /** A version fails after this many attempts in which its process was killed from outside, for example by the out-of-memory killer of Linux. */
+  /**
+   * If a version's process is killed from outside, for example by the Linux out-of-memory killer, the peer tries again. After this many
+   * such attempts, the version fails.
+   */
   upgradeAttemptsMax: 5,
   /** When a switch to a new host process begins, running calls get this much time to finish. */
   drainMs: 10_000,
   loadMs: 30_000,
   transformMs: 30 * 60_000,
-  /** All time limits are multiplied by this factor, both the built-in ones and those of a release. Raise it on a slow machine; see time-limits.ts. */
+  /**
+   * All time limits are multiplied by this factor: Instar's built-in limits, and the limits that a release sets. Raise it on a slow
+   * machine; see time-limits.ts.
+   */
   limitFactor: 1,
   heapMiB: 512,
   /**
@@ -90,7 +96,10 @@ export const defaultTiming = Object.freeze({
   stallMs: 10_000,
   /** A program that does not respond for this long is restarted. The peer runs its `ready` check twelve times in this period. */
   programSilenceMs: 60_000,
-  /** An update of Instar fails if the new release hangs for this long, or if it reaches no other member within this time. */
+  /**
+   * An update of Instar fails if the new release hangs for this long. It also fails if the new release cannot reach any other member within
+   * this time.
+   */
   updateSilenceMs: 120_000,
   /** A host process that uses more memory than this, buffers included, is killed and restarted. */
   memoryMiB: 1536
@@ -105,8 +114,8 @@ export function computeBackoffMs(timing: Pick<Timing, 'retryMinMs' | 'retryMaxMs
 }
 
 /**
- * Whether the peer gives up on a version after a failed attempt to load the code or to convert the state. The peer retries only if the
- * cause may lie in its own machine, for example if the process was killed.
+ * Whether a failed attempt to load a version's code or to convert the state is final, so that the peer does not retry. The peer retries
+ * only failures that its own machine may have caused, such as a killed process.
  */
 export function isFinalFailure(
   { upgradeAttemptsMax }: Timing,
@@ -117,14 +126,15 @@ export function isFinalFailure(
 }
 
 /**
- * The operator's limits on what a peer may do, set in the configuration file or at run time. The policy overrides schedules and their
- * deadlines, but cannot override a halt, the health check or the availability limit (§1). It does not stop an upgrade that has already
- * begun, and never prevents a rollback.
+ * The operator's limits on what a peer may do. They are set in the configuration file or at run time.
+ *
+ * The policy takes priority over schedules and their deadlines. It cannot bypass a halt, the health gate, or a group's limit on unavailable
+ * members (§1). It does not stop an upgrade that has already begun, and never prevents a rollback.
  */
 export interface LocalPolicy {
   /**
-   * If true, the peer starts no upgrades. The value `unload` has the same effect, and also keeps the peer from running any code of a newer
-   * version, regardless of `keepOut`.
+   * If true, the peer starts no upgrades. If `unload`, the peer additionally runs no code of any newer version, not even a simulation
+   * object. `unload` overrides `keepOut: false`.
    */
   readonly hold: boolean | 'unload'
   /** Whether the peer loads and installs only versions that the operator has approved one by one; see `needsOperatorConsent`. */
@@ -138,13 +148,13 @@ export interface LocalPolicy {
   /** The highest version that the peer is allowed to upgrade to. Default: no limit. */
   readonly highestVersion?: number
   /**
-   * Decides how the peer treats versions that the settings `hold` or `highestVersion` block. If true, the peer loads no code of these
-   * versions. If false, the peer still rehearses these versions and serves them with simulation objects.
+   * Whether a version that is blocked by `hold` or `highestVersion` is also kept from running any code. If false, the peer still tests such
+   * a version in a rehearsal, and serves it with simulation objects.
    */
   readonly keepOut: boolean
   /** The maintenance windows in which upgrades can begin. If omitted, upgrades can begin at any time. */
   readonly windows?: readonly MaintenanceWindow[]
-  /** How long to keep the states of earlier versions, and their total size limit. */
+  /** The retention limits for the saved states of earlier versions: how long each is kept, and their maximum total size. */
   readonly oldStates: { readonly keepMs: number; readonly bytesMax: number }
 }
 

@@ -38,8 +38,9 @@ export const errorCodes = [
   /** The trust documents have changed since the proposal was made. @fix Run `instar proposal sign --rebase`. All authors must then sign again. */
   'ProposalOutdated',
   /**
-   * The version or document number is taken, or the numbers are used up.
-   * @fix Build the next version, or publish or discard the earlier proposal. If the numbers are used up, a key was stolen.
+   * A version or trust document with this number already exists, or the highest allowed number is reached.
+   * @fix Build the next version, or publish or discard the earlier proposal. If the highest number is reached, a key was probably stolen,
+   *   so rotate it.
    */
   'ProposalConflict',
   /** Signatures are missing or invalid, or the peer lacks the newest documents. @fix Collect more signatures, or wait for the peer. */
@@ -53,7 +54,7 @@ export const errorCodes = [
   /** This peer does not have the bundle, or cannot read it. @fix Wait, or connect the peer to one that has the bundle. */
   'BundleUnavailable',
   /**
-   * The module throws when it is imported, or does not define what its descriptor says.
+   * The module throws when it is imported, or its exports do not match its descriptor.
    * @fix Correct the module. It must load without files, network and environment variables.
    */
   'BundleLoadFailed',
@@ -82,16 +83,22 @@ export const errorCodes = [
   'Stopped',
   /** A key's passphrase is missing or wrong. @fix Type the passphrase, or use `--passphrase-file` or `INSTAR_PASSPHRASE`. */
   'KeyLocked',
-  /** The program that holds a key returned no valid signature. @fix Run that program by hand. The message has its last output. */
+  /**
+   * The external signing command returned no valid signature. @fix Run that command by hand. The error message includes the command's last
+   * output.
+   */
   'SignerFailed',
-  /** A mirror's documents are invalid or outdated, or an export would change a published file. @fix Repair the mirror, or use another. */
+  /**
+   * The trust documents at a mirror are invalid or outdated, or an export to a mirror would overwrite a published file. @fix Repair the
+   * mirror, or use another.
+   */
   'MirrorRefused',
   /** The file for `instar network import` is incomplete or damaged. @fix Copy or export the file again. */
   'OfflineFileInvalid',
   /** This release of Node.js is too old for the library. @fix Use the release that the message names, or a newer one. */
   'NodeTooOld',
   /**
-   * A command, a running peer or a file belongs to another release of Instar. Nothing is damaged.
+   * A command, a running peer or a file comes from another release of Instar than the one in use. Nothing is damaged.
    * @fix Update the older Instar, and restart the peer.
    */
   'OtherRelease',
@@ -105,19 +112,20 @@ export const errorCodes = [
    */
   'ProcessNotStarted',
   /**
-   * This user cannot use a file, or a request to the control API lacks its secret.
-   * @fix Run the command as the peer's user, on a writable data directory. Programs send the header in `control.auth`.
+   * This user may not access a file, or a request to the control API lacks the API's secret.
+   * @fix Run the command as the peer's user, on a writable data directory. API clients must send the HTTP header that the file
+   *   `control.auth` contains.
    */
   'AccessDenied',
   /**
    * The service needs a configuration value that is missing or invalid at this peer.
-   * @fix Set the value with `instar service config --set`, or give the grant with `instar service grant add`.
+   * @fix Set the value with `instar service config --set`, or give a container's permission with `instar service grant add`.
    */
   'ConfigNeeded',
   /**
-   * A program's own database could not be saved or restored.
+   * A database that only this peer's program uses could not be saved or restored.
    *
-   * @fix Remove the cause that the message names. The peer repeats an upgrade or a rollback by itself.
+   * @fix Remove the cause that the message names. The peer retries the upgrade or the rollback by itself.
    */
   'DatabaseFailed'
 ] as const
@@ -147,7 +155,8 @@ export class InstarError extends Error {
 /** Returns the message of any thrown value, on one line and with limited length. */
 export function messageOf(thrown: unknown, charactersMax = 500): string {
   const text = safeErrorText(thrown)
-  // Match whole runs of white space. A pattern for a line break between spaces would take quadratic time, and a remote caller can choose the text.
+  // Match each whole run of white space, and then test it for a line break. A single regular expression for "spaces, line break, spaces"
+  // would take quadratic time, which a remote caller could exploit (ReDoS).
   const line = text.replace(/\s+/g, run => (run.includes('\n') ? ' ' : run))
   return line.length > charactersMax ? `${line.slice(0, charactersMax)}…` : line
 }

@@ -43,12 +43,15 @@ export function shortenPeerId(peer: string): string {
   return isTokenOrHttpCaller(peer) ? toVisibleCallerName(peer) : `…${peer.slice(-8)}`
 }
 
-/** Matches a suggested `instar` command in backticks, or a short peer id that is not directly attached to a name. */
+/**
+ * Matches either an `instar` command in backticks, or a shortened peer id. An id does not match if it directly follows a letter, a digit,
+ * `_` or `-`.
+ */
 const commandOrShortId = /`instar [^`]*`|(?<![\w-])…[A-Za-z0-9]{8}\b/g
 
 /**
- * Returns a function that replaces the short peer ids in a text with the peers' names. A suggested command keeps its ids, because a name
- * can pass to another peer before the command runs.
+ * Returns a function that replaces the short peer ids in a text with the peers' names. Ids inside a suggested `instar` command are not
+ * replaced, because a name may belong to another peer by the time the user runs the command.
  *
  * @param names the name of each peer, by its id
  */

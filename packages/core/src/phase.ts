@@ -30,7 +30,7 @@ export const versionPhases = [
  */
 export type Phase = (typeof versionPhases)[number]
 
-/** All states that users see, in the order of a successful upgrade. */
+/** The states of a version that users see. The first four are in the order of a successful upgrade. */
 export const versionStates = ['waiting', 'upgrading', 'trial', 'committed', 'failed', 'stopped'] as const
 
 /** The simplified state of a version, which users see instead of the detailed phase. */
@@ -75,7 +75,7 @@ export function describePhase(phase: Phase): string {
 export interface PastFailure {
   readonly phase: Phase
   readonly isExcused?: true
-  /** The id of the newest signed order to resume the version that the peer had applied before the failure. */
+  /** The id of the last signed resume that the peer had applied to this version before the failure. */
   readonly afterResume?: string
 }
 

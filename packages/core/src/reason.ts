@@ -73,14 +73,14 @@ export type ReasonCode =
   | 'approval'
   | 'evaluating'
 
-/** Why something has failed or waits. */
+/** The reason for a failure or for a wait. */
 export interface Reason {
   readonly code: ReasonCode
   /** The public text, which contains only messages and values that Instar has produced. Other peers and callers receive this text. */
   readonly words: string
   /**
-   * The private, longer text, which quotes the service's output or names a caller. It is sent only to support members (members that may
-   * read other peers' errors), and only if `shareOutput` is set.
+   * The private, longer text, which quotes the service's output or names a caller. The peer shares this text only if `shareOutput` is set,
+   * and only with support members. A support member is a member that may read other peers' errors.
    */
   readonly withOutput?: string
   /**

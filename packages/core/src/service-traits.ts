@@ -1,16 +1,16 @@
 import { listDatabaseVolumes, listRequiredConfigNames } from './descriptor/volumes.js'
 import { defaultReadyTimeoutMs, type Program } from './descriptor/program.js'
 
-/** The ways in which the rules treat classes, programs and replicated programs differently. */
+/** The properties that differ between classes, programs and replicated programs, and that affect how a peer upgrades the service. */
 export interface ServiceTraits {
   /**
-   * The code may convert its state in place when it opens that state. So a peer skips a version only if the version is bad, and never just
-   * to catch up. The peer also does not assume that the old code can still read the state.
+   * The code may convert its state in place when it opens that state. This has two consequences. A peer that has fallen behind installs
+   * every version, and skips only bad ones. And the peer does not assume that the old code can still read the state.
    */
   readonly convertsState: boolean
   /**
-   * Each upgrade takes a snapshot of the state, and is rehearsed on a copy. So the new code cannot damage the old state. A peer never
-   * combines several such upgrades into one switch, because their pauses would add up.
+   * The peer takes a snapshot of the state before each upgrade, and rehearses the upgrade on a copy. So the new code cannot damage the old
+   * state. A peer never combines several such upgrades into one switch, because their pauses would add up.
    */
   readonly takesSnapshot: boolean
   /** The peers of the class form one cluster. They take turns to upgrade, and no peer may roll back to older data. */
@@ -20,16 +20,16 @@ export interface ServiceTraits {
   /** The service has a `ready` check, which must pass before the peer counts as up in its group. */
   readonly hasReadyCheck: boolean
   /**
-   * The `ready` check is the default probe of a trial. A replicated program has no default probe, because a problem elsewhere in its
+   * Whether a trial uses the `ready` check as its default health probe. False for a replicated program, because a problem elsewhere in its
    * cluster can make that check fail.
    */
   readonly isProbedByDefault: boolean
   /**
-   * A release can ship new program files, and reuse the previous module that defines the program. The signed descriptor then determines
-   * what runs, and the module does not.
+   * The signed descriptor determines which program files run, rather than the module that defines the program. So a release can ship new
+   * program files and reuse the previous module.
    */
   readonly hasOwnRelease: boolean
-  /** The running code has a check that delays its upgrade while it has work in progress. */
+  /** The running program has a `settled` check, which delays an upgrade while the program has work in progress. */
   readonly hasSettledCheck: boolean
   /** The service uses databases, so a database outage can make a trial fail even if the code is correct. */
   readonly hasDatabases: boolean
@@ -59,8 +59,8 @@ export interface ServiceTraitsSource {
 }
 
 /**
- * Returns the traits of the code that an upgrade installs. If `upgrade` is undefined, returns the traits of a class, in which all flags are
- * false.
+ * Returns the traits of the code that an upgrade installs. If `upgrade` is undefined, the service is treated as a class and not as a
+ * program, so all flags are false.
  */
 export function serviceTraitsOf(upgrade: ServiceTraitsSource | undefined): ServiceTraits {
   const program = upgrade?.program

@@ -1,5 +1,5 @@
-// On their own machine, an operator can raise every time limit that can make a release fail. Each of the peer's own limits has a field in
-// `Timing`. All other limits come from the release or are built in. The operator raises those with the multiplier `timing.limitFactor`.
+// On their own machine, an operator can raise every time limit that can make a release fail. A limit that the peer configures has its own
+// field in `Timing`. A limit that comes from the release, or is built in, is multiplied by `timing.limitFactor`.
 
 import type { Timing } from './config.js'
 
@@ -11,5 +11,8 @@ export function formatRaiseTimeoutHint(setting: keyof Timing, option?: string): 
   return `(to allow more, raise ${option === undefined ? '' : `${option}, or `}timing.${setting} at the peer)`
 }
 
-/** How long a peer may be unreachable during an update of Instar. If the new release hangs, the peer is down for some minutes. */
+/**
+ * How long a peer may be unreachable during an update of Instar. The limit is long, because a new release that hangs keeps the peer down
+ * for some minutes.
+ */
 export const instarUpdateDowntimeMsMax = 15 * 60_000

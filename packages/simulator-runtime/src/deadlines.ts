@@ -66,9 +66,8 @@ export class DeadlineScheduler {
   }
 
   /**
-   * Like {@link withTimeout}, but if the host was busy, the code may run for some extra iterations of the event loop. Use it where a
-   * timeout makes the host stop serving a version. Otherwise any caller could trigger that timeout by keeping the host busy with a slow
-   * call.
+   * Like {@link withTimeout}, but allows some extra iterations of the event loop if the host was busy. Use it where a timeout makes the
+   * host stop serving a version. With a strict timeout, any caller could disable that version by keeping the host busy with a slow call.
    */
   withLoadTolerantTimeout<T>(promise: Promise<T>, allowedMs: number, createTimeoutError: () => Error): Promise<T> {
     const before = performance.eventLoopUtilization()

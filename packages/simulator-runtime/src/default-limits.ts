@@ -1,18 +1,24 @@
 import type { HostPlan } from '@instar/core'
 
 export const defaultHostLimits = {
-  /** How long to wait for another process to release the state database. The host of a killed peer exits well within this time. */
+  /**
+   * How long to wait for another process to release its lock on the state database. If a peer was killed, its old host process exits well
+   * within this time.
+   */
   lockedMsMax: 10_000,
-  /** The maximum number of idle sessions. Above this limit, the caller with the most sessions loses its least recently used session. */
+  /**
+   * The maximum number of idle sessions. Above this limit, the host picks the caller with the most sessions, and evicts that caller's least
+   * recently used session.
+   */
   sessionsMax: 2048,
   /**
-   * The maximum number of outcomes (results or errors, kept for retries) that are stored for idle sessions. Above this limit, the caller
-   * with the most outcomes loses its least recently used session.
+   * The maximum number of results and errors that idle sessions store for retries. Above this limit, the host picks the caller with the
+   * most stored outcomes, and evicts that caller's least recently used session.
    */
   outcomesMax: 16_384,
   /**
-   * The size of a session's sliding window: the maximum difference between the sequence numbers of its newest request and its oldest
-   * unconfirmed request.
+   * The size of a session's sliding window. A request gets `Busy` if its sequence number is this far ahead of the oldest request whose
+   * response the caller has not acknowledged.
    */
   sessionWindow: 256,
   /** The maximum size of a stored result. Retrying a call whose result was larger fails with `AnswerTooOld` (§12). */
@@ -31,18 +37,21 @@ export const defaultHostLimits = {
    */
   lateCallBytesMax: 64 * 1024 * 1024,
   /**
-   * The time limit for a future simulation object when it mirrors or intercepts a call to another version. The limit is capped at half of
-   * the caller's remaining time (P2).
+   * How long a future simulation object may take to mirror or intercept a call to another version. It never gets more than half of the time
+   * that is left until the caller's deadline (P2).
    */
   simulationMsMax: 1000,
   /**
-   * The time limit for a command of a version to which the peer has not upgraded yet. Callers cannot extend the limit, because such a
-   * command blocks the running version's commands (P2).
+   * The time limit for a command that a future simulation object serves. Callers cannot extend the limit, because the running version's
+   * commands must wait while such a command runs (P2).
    */
   futureCommandMsMax: 5000,
   /** The length of one time slice when a state is built in the background. Commands are blocked during each slice (§8). */
   buildSliceMs: 2,
-  /** When at most this many changed entries remain, a state build blocks commands and converts those entries in one final round. */
+  /**
+   * While a new state is built in the background, entries that change must be converted again. Once at most this many are left, the host
+   * blocks commands and converts the rest in one final round.
+   */
   buildLastRoundMax: 64,
   /** The longest timeout that a caller can request. */
   remainingMsMax: 3_600_000,
@@ -52,11 +61,11 @@ export const defaultHostLimits = {
   outboxCallsPerPeerMax: 1000,
   /** The maximum total size of all calls in the outbox. */
   outboxBytesMax: 64 * 1024 * 1024,
-  /** How long the host tries to deliver a call before the call becomes a dead letter. */
+  /** How long the host tries to deliver an outbox call. After this time, the call becomes a dead letter, which is kept for the operator. */
   outboxAgeMsMax: 24 * 3_600_000,
   /**
-   * How long a queued call may block newer calls in the outbox, if this peer has rolled back the call's version and the receiver does not
-   * serve that version.
+   * The time limit for an outbox call that was queued by a version which this peer has since rolled back. The receiver may never serve that
+   * version. So after this time, the outbox gives up such a call if it blocks newer calls.
    */
   outboxUndoneMsMax: 120_000,
   /** The minimum number of delivery attempts for an outbox call, even if they take longer than `outboxAgeMsMax`. */
@@ -72,14 +81,14 @@ export const defaultHostLimits = {
    */
   outboxDisallowedRetryMsMax: 5000,
   /**
-   * The maximum number and total size of dead letters (calls that the outbox has given up). Beyond these limits, such calls are discarded,
-   * and the peer's status shows how many.
+   * The maximum number and total size of dead letters, which are the calls that the outbox no longer tries to deliver. Beyond these limits,
+   * further dead letters are discarded. The peer's status shows how many were discarded.
    */
   deadLettersMax: 10_000,
   deadLetterBytesMax: 256 * 1024 * 1024,
   /**
-   * The maximum number of dead letters (calls that the outbox has given up) that their receivers have declined with `Failed`. At this
-   * limit, a newly declined call replaces the oldest declined call.
+   * The maximum number of outbox calls that are kept as dead letters because their receivers responded with `Failed`. At this limit, each
+   * new such call replaces the oldest one.
    */
   declinedLettersMax: 1000
 }

@@ -170,7 +170,7 @@ export class HostRuntime {
     return serving.watched.run(request.watchId, request, tracked => this.#calls.run(serving, tracked))
   }
 
-  /** Stops tracking the query runs with these `watchId`s, so that `onStale` no longer reports them to subscriptions. */
+  /** Stops tracking the query runs with these `watchId`s, so that `onStale` no longer reports them. */
   forgetRuns(ids: readonly number[]): void {
     this.#serving?.watched.forget(ids)
   }
@@ -198,8 +198,8 @@ export class HostRuntime {
       // Give up if the host began to shut down while this job was queued. The peer may have stopped waiting and started another host
       // process.
       if (this.#draining) return undefined
-      // Require a new process if the plan drops a version whose state is still being built. In this process, the background build would
-      // keep running the dropped version's code (P1).
+      // Require a new process if the plan drops a version whose state is still being built. If this process continued, its background build
+      // would keep running the dropped version's code (P1).
       if (builds.underWay.some(revision => !next.future.some(each => each.revision === revision))) return undefined
       const nextMeta = planInPlaceSwitch(next, simulations.meta, simulations.chain.building, this.#init.now())
       if (nextMeta === undefined) return undefined
@@ -221,8 +221,9 @@ export class HostRuntime {
   }
 
   /**
-   * Deletes the retained states of earlier versions in the background, except those whose ids (generation numbers) are in `stay`. Returns
-   * the remaining states, or `undefined` if the database is not open.
+   * Deletes the retained states of earlier versions in the background. Returns the remaining states, or `undefined` if the database is not
+   * open.
+   * @param stay the generation numbers that identify the states to keep
    */
   async keepStates(stay: readonly number[] | 'all'): Promise<readonly OldStateBackup[] | undefined> {
     const serving = this.#openStateIfAccepting()
@@ -231,7 +232,7 @@ export class HostRuntime {
     await this.#lane.runExclusive(async () => {
       const { meta } = simulations
       const kept = meta.kept?.filter(each => stay === 'all' || stay.includes(each.generation))
-      // Do not change the `meta` record while this host shuts down, because the next process is about to read it.
+      // Do not change the `meta` record while this host shuts down, because the next host process is about to read it.
       if (this.#draining || kept === undefined || kept.length === meta.kept?.length) return
       await simulations.storeMeta({ ...meta, kept }, store)
       leftOvers.clean()
@@ -269,8 +270,8 @@ export class HostRuntime {
   }
 
   /**
-   * Resolves when the host has built the states of all twins in the plan and serves them, or when one twin has failed. Here, a twin is a
-   * simulation object with its own complete state.
+   * Resolves when all new states that twin upgrades need are built, and the host serves their versions. Also resolves when one of these
+   * builds has failed.
    */
   built(): Promise<void> {
     return this.#serving?.builds.settled ?? Promise.resolve()
@@ -278,10 +279,10 @@ export class HostRuntime {
 
   /**
    * Builds an upgrade's new state in advance while calls continue, which shortens the pause during the upgrade (§8). This works only for
-   * entry-by-entry transforms whose code is already loaded. Entries that change after that are converted later, by `close`. Resolves
-   * immediately if there is nothing to prepare.
+   * entry-by-entry transforms whose code is already loaded. If a call changes an entry after the build, `close` converts that entry later.
+   * Resolves immediately if there is nothing to prepare.
    *
-   * @param signal discards the new state when it aborts
+   * @param signal aborting this signal discards the new state
    * @throws InstarError TransformFailed
    */
   async prepare(next: HostPlan, signal: AbortSignal): Promise<void> {

@@ -16,7 +16,7 @@ export interface HostRuntimeInit {
   readonly network: string
   /** The id of this peer. A rehearsal has none. */
   readonly peer?: string | undefined
-  /** The initial list of network members, as a result of `encodeMembers`. Default: this peer alone. */
+  /** The initial list of network members, encoded by `encodeMembers`. By default, this peer is the only member. */
   readonly members?: string | undefined
   /** The operator's configuration values. Default: none. */
   readonly config?: ConfigValues
@@ -45,8 +45,8 @@ export interface HostRuntimeInit {
    */
   readonly onBroken?: (error: InstarError) => void
   /**
-   * Called when a simulation object has failed (§7). If a past simulation object fails in a call, the host keeps using it. In all other
-   * cases the host stops using the simulation object, and reports the failure again at each start.
+   * Called when a simulation object has failed (§7). The host then stops using that simulation object, and each restarted host reports the
+   * failure again. The exception is a past simulation object that fails during a call: the host keeps using it.
    */
   readonly onSimulationFailed?: (failed: SimulationObjectFailure) => void
   /**
@@ -92,8 +92,8 @@ export interface SimulationObjectFailure {
    * How the simulation object has failed. Absent in the usual case, in which its code has failed while handling a call.
    *
    * - `build`: its state could not be built.
-   * - `opaque`: a command of another version has changed the state, and no equivalent call in this simulation object's version could be
-   *   derived.
+   * - `opaque`: a command of another version has changed the state, but Instar could not translate that command into a call of this
+   *   simulation object.
    * - `earlier`: an earlier host process has taken it out of service, and has already reported why.
    */
   readonly kind?: 'build' | 'opaque' | 'earlier'
@@ -123,16 +123,19 @@ export interface OutgoingCall {
   readonly className: string
   /** The version of the code that makes the call. If a simulation object makes the call, this differs from the version that the peer runs. */
   readonly version: number
-  /** The id of the called contract (`contractIdOf`). The peer sends the call to a version with this contract (R2). */
+  /** The id of the called contract. The peer sends the call to a version with this contract (R2). */
   readonly contractId?: string
   readonly method: string
   readonly args: Uint8Array
   /**
-   * The method's kind, according to the caller's contract. Commands need a session sequence number, and queries do not (§12). If `request`
-   * is absent for a command, the code that sends the call must assign that number.
+   * The method's kind, according to the caller's contract. A command needs a sequence number in a session, and a query does not (§12). If
+   * the field `request` does not supply that number, the code that sends the command must assign one.
    */
   readonly kind: MethodKind
-  /** Present if the call already has a session sequence number. The code that sends such a call must make one attempt and never retry. */
+  /**
+   * Present if the call already has a sequence number in a session. The code that sends such a call must make only one attempt, and leave
+   * retries to its caller.
+   */
   readonly request?: {
     readonly session: string
     readonly seq: number
@@ -170,7 +173,7 @@ interface MinimalAbortSignal {
 
 /** An incoming method call that this host must run. */
 export interface HostCallRequest {
-  /** The version in which the called contract last changed (§6). It is derived from `version`. */
+  /** The version that introduced the called contract (§6). It is derived from `version`, and is lower if `version` is a patch. */
   readonly revision: number
   /** The version that the caller requested. Used in error messages. */
   readonly version: number
@@ -188,8 +191,8 @@ export interface HostCallRequest {
   readonly isRepeat?: boolean | undefined
   readonly remainingMs: number
   /**
-   * `hops` (the number of peers that the call has passed through) and `trail` (the methods that led to it) are present only if another
-   * object makes the call. See `OutgoingCall`.
+   * `hops` is the number of peers that the call has passed through, and `trail` lists the methods that led to the call. Both are present
+   * only if another object makes the call. See `OutgoingCall`.
    */
   readonly hops?: number
   readonly trail?: string
@@ -202,7 +205,10 @@ export interface HostCallRequest {
    * same members as its flow.
    */
   readonly members?: MembershipSnapshot
-  /** The id of this run of a watched query. If it is present, the response is an encoded `WatchedQueryResult`. */
+  /**
+   * Present if a subscription watches this query. The id identifies this run of the query, and the response is then an encoded
+   * `WatchedQueryResult`.
+   */
   readonly watchId?: number | undefined
   /** Records which keys a watched (subscribed) query reads. The runtime sets this field itself. */
   readonly reads?: QueryReadSet
@@ -255,8 +261,8 @@ export interface OutboxStats {
   /** The receiver with the most waiting calls. Present only if the outbox is almost full, in total or for that receiver. */
   readonly fullest?: string
   /**
-   * The id of a receiving peer that rejects the first call in its queue with `MethodBanned`. It is set only if the receiver may already
-   * have started that call, so the call itself may have caused the ban.
+   * The id of a receiver that has banned this peer, possibly because of a queued call. Present only if the first call queued for that
+   * receiver has failed with `MethodBanned`, and the receiver may have started that call earlier.
    */
   readonly bannedBy?: string
   /** The oldest calls that keep failing, one for each receiver. */
@@ -265,7 +271,7 @@ export interface OutboxStats {
 
 /**
  * A queued call that makes no progress, for one of three reasons: the receiver has responded with `Disallowed`, the call has failed several
- * times, or it is parked (held back) until the receiver's trial ends.
+ * times, or the call waits for the end of the receiver's trial.
  */
 export interface StalledOutboxCall extends Pick<OutgoingCall, 'peer' | 'method'> {
   readonly id: string
@@ -292,11 +298,14 @@ export interface HttpResponseHead {
 export interface HttpExchange {
   /** The caller's headers, for `ctx.header` and for requests to a program. Headers about the connection and the body are already removed. */
   readonly headers: Readonly<Record<string, string>>
-  /** Whether a web page of another origin has sent this request without a token, and the operator has not allowed that origin. */
+  /**
+   * True if a web page of another origin has sent this request without a token, and the operator has not allowed that origin. Such a
+   * request could be a cross-site request forgery (CSRF).
+   */
   readonly isForeign?: boolean | undefined
-  /** Reports that the class has read a header, so that the response depends on it. */
+  /** Called when the class reads a request header. The response then depends on that header. */
   onRead?(name: string): void
-  /** Reports a successful response of the program, so that its status and headers (such as cookies) can reach the caller. */
+  /** Passes the status and headers (such as cookies) of a program's successful HTTP response on to the caller. */
   answered(verb: string, status: number, headers: HttpFailed['headers']): void
 }
 
@@ -305,7 +314,7 @@ export interface StateBuildProgress {
   /** How many entries have been converted. `bytes` is their size including the keys. */
   readonly entries: number
   readonly bytes: number
-  /** The number of entries that have changed since they were converted. */
+  /** The number of old entries that commands have changed after their conversion, and that must be converted again. */
   readonly dirty: number
   /**
    * How much of the old state has been converted, from 0 to 1. Absent if this cannot be estimated, for example because the old state is not

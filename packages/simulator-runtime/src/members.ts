@@ -9,8 +9,8 @@ export interface MemberWithGroups extends Member {
 /** The members of one class, in any order. */
 export interface ClassMembers {
   /**
-   * All names that the class has had, because an upgrade can rename it. The value `any` is a fallback: it matches every class that no
-   * earlier `ClassMembers` entry names.
+   * All names that the class has had. There can be several, because an upgrade can rename a class. The value `any` is a fallback: it
+   * matches every class that no earlier `ClassMembers` entry names.
    */
   readonly names: readonly string[] | 'any'
   readonly members: readonly MemberWithGroups[]

@@ -87,7 +87,8 @@ export async function createHostStateComponents(
     log,
     calls,
     meta: () => simulations.meta,
-    // The host exports the unused states of a class for the operator. A program's state includes files, so the peer process exports it instead.
+    // Only for a class does the host export unused states for the operator. For a program, the peer process does the export, because a
+    // program's state includes files.
     setsAside: plan.object.program === undefined,
     onSetAside: space =>
       lane.runExclusive(() => simulations.storeMeta(clearUniqueWritesMark(simulations.meta, space), store)),

@@ -51,8 +51,8 @@ export function generateCallPools(
 }
 
 /**
- * Adds calls of the previous version, converted to this version. Without them, a future simulation object might refuse almost all generated
- * calls.
+ * Adds the previous version's sample calls, converted to this version. A future simulation object refuses calls that the old version cannot
+ * express. So without the converted calls, it might refuse almost every generated call.
  */
 function withOldCalls(
   pool: MethodCallPool,
@@ -75,8 +75,8 @@ function withOldCalls(
 }
 
 /**
- * Collects a version's `arguments` or `assume` functions, as given to `defineCalls`. A version inherits a method's function from earlier
- * versions if the method's argument types have not changed.
+ * Collects the `arguments` or `assume` functions from `defineCalls` that apply to a version. A function that was defined for an earlier
+ * version still applies if its method's argument types have not changed.
  */
 function collectInheritedFunctions<T>(
   lineage: CheckedVersions,
@@ -193,7 +193,8 @@ function deriveArgumentsArbitrary({ input }: Method): fc.Arbitrary<ArgumentList>
     const schema = (input['~standard'] as WithJsonSchema).jsonSchema?.input({ target: 'draft-2020-12' })
     return createArbitraryFromSchema(schema ?? {}) as fc.Arbitrary<ArgumentList>
   } catch {
-    // Valibot and zod/mini give no JSON schema, and the other libraries give none for a type such as Date.
+    // Fall back to inspecting the validator. Valibot and zod/mini never provide a JSON schema, and the other libraries provide none for
+    // types such as Date.
     return createArbitraryFromSchema(toJsonSchema(inspectValidator(input))) as fc.Arbitrary<ArgumentList>
   }
 }

@@ -71,12 +71,12 @@ const replacedShare = 0.5
 const attemptsPerValue = 3
 
 /**
- * Chooses the edge cases for one generated test. It uses one family (group of related edge cases) of strings and one of numbers.
- * Consecutive values of `turn` cycle through all such pairs.
+ * Chooses the edge cases for one generated test. Edge cases are grouped into families, and a test uses one family of strings and one of
+ * numbers. As `turn` increases, the choice cycles through all pairs of families.
  */
 export function createEdgeCaseMutator(turn: number, limits: ValidatorLimits, random: Random): EdgeCaseMutator {
-  // A family is a group of related edge cases. The number of string families and the number of number families are coprime, so every
-  // combination eventually occurs.
+  // Use the same counter for both lists of edge case families. The lengths of the lists are coprime, so every pair of a string family and a
+  // number family eventually occurs.
   return createMutator(
     [pickRoundRobin(Object.values(textFamilies), turn), pickRoundRobin(Object.values(numberFamilies), turn)],
     limits,

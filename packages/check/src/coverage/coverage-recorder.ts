@@ -60,20 +60,23 @@ export class CoverageRecorder {
     for (const kind of ['flow', 'neverSucceeded'] as const) this.#recordGap(kind, this.#formatSubject(call), true)
   }
 
-  /** Records whether a part of `defineNetwork`, such as an action or `atRest`, has run to completion. */
+  /** Records whether one of the author's functions in `defineNetwork`, such as an action or `atRest`, has run to completion. */
   recordNetworkPart(part: string, isReached: boolean): void {
     this.#recordGap('neverFinished', part, isReached)
   }
 
   /**
-   * Records that a command had an effect outside the state of the called version. For example, it changed a timer, a queued call, or the
-   * state of the running version.
+   * Records that a command changed something other than the state of the version at which it was called. For example, it changed a timer, a
+   * queued call, or the state of the running version.
    */
   recordSideEffect(call: CheckedCall): void {
     this.#recordGap('neverChanged', this.#formatSubject(call), true)
   }
 
-  /** Records which names in a derived upgrade's `stored` option have matched an entry of the state. That option lists the entries to convert. */
+  /**
+   * A derived upgrade's `stored` option lists the names of the entries to convert. This method records which of those names have matched an
+   * entry of the state.
+   */
   recordStoredMatches({ version, derivation }: DerivedUpgradeOrExtension, names: ReadonlySet<string>): void {
     for (const name of derivation.stored)
       this.#recordGap('neverStored', `"${name}" of version ${version}`, names.has(name))
@@ -115,7 +118,10 @@ export class CoverageRecorder {
     this.#recordListLengths(response.value, `${subject}()`, collectDeclaredPropertyNames(method.output))
   }
 
-  /** Records coverage from the entries that a successful command changed. `before` and `after` are the full state of the called version. */
+  /**
+   * Records coverage from the entries that a successful command changed. `before` and `after` each contain all entries of the version at
+   * which the command was called.
+   */
   recordStateChange(call: CheckedCall, before: StoredEntries, after: StoredEntries): void {
     const keys = [...new Set([...before.keys(), ...after.keys()])].filter(
       key => !areSameBytes(before.get(key), after.get(key))
@@ -140,7 +146,8 @@ export class CoverageRecorder {
   }
 
   #recordListLengths(value: unknown, subject: string, names: ReadonlySet<string>, depth = 0): void {
-    // Limit the depth. The innermost lists of a tree are always empty, and would be reported as coverage gaps.
+    // Limit the depth, because the leaves of a recursive structure always have empty lists of children. Those lists would be reported as
+    // coverage gaps.
     if (depth > 3) return
     if (isList(value)) {
       this.#recordGap('shortList', subject, value.length >= 2)

@@ -10,8 +10,9 @@ export interface CheckGap {
    * - `sameAnswer`: the query always returned the same result
    * - `shortList`: the list never had more than one entry
    * - `onlyGrows`: commands added to this part of the state, and never removed anything
-   * - `flow`: the method is a flow or calls another peer, and has never succeeded in a network
-   * - `neverFinished`: an action of the network always failed, or the network never came to rest
+   * - `flow`: the method has several steps or calls another peer, and never succeeded in a test with several nodes
+   * - `neverFinished`: a client action in a test with several nodes always failed, or `atRest` never ran because some queued call was
+   *   always stuck
    */
   readonly kind:
     | 'neverUpgraded'

@@ -4,13 +4,13 @@
 // and gives the result to that version's class. The classes do not use the converters. So if a converter is wrong, the classes respond
 // differently from the simulation objects.
 //
-// - An old class keeps its own state as long as only old callers write. So the old class's responses also verify the transform and the
-//   reverse transform.
+// - As long as only old callers write, the oracle does not overwrite the old class's state with a converted one. So a wrong transform or
+//   reverse transform also shows as a difference from the old class's responses.
 // - An old class cannot verify data that only the new contract can write. After a command writes such data, the oracle stops predicting
 //   across that upgrade.
-// - A new class may fill in fields for which a future simulation object has only a default. So responses of the new version are converted
-//   with `down` before they are compared. Likewise, responses of the old version are converted with `up` if the author drops old data on
-//   purpose.
+// - A new class may compute a value for a new field, where a future simulation object can only return a default. To ignore such fields,
+//   responses of the new version are converted with `down` before they are compared. Likewise, responses of the old version are converted
+//   with `up` if the author drops old data on purpose.
 
 import { omitUndefined } from '@instar/core'
 import { isStatePreservingVersion } from '@instar/simulator-runtime/internal'
@@ -64,8 +64,8 @@ export class DerivedUpgradeOracle {
   /** The calls whose arguments have already been checked. The cache saves time, because most queries repeat after each step. */
   readonly #checkedCalls = new WeakSet<CheckedCall>()
   /**
-   * The revision (contract version) whose expected state is only approximate. That revision's class produced the expected state by running
-   * the last command, but the real state may lack some of the data that the command wrote.
+   * The contract version whose expected state is only approximate, if any. The check computed that state by running the last command on
+   * that version's class. The real code may have stored less of the command's data than the class did.
    */
   #approximatedRevision: number | undefined
   #running: ReferenceObject | undefined
@@ -79,8 +79,8 @@ export class DerivedUpgradeOracle {
   /**
    * Checks the converters on the real state, and fills in the expected states. Call this after each change.
    *
-   * @param command the command that has just run. The class of the command's version keeps its own state instead of receiving the converted
-   *   one, so that the next queries verify the command's effect
+   * @param command the command that has just run. The class that ran this command keeps its resulting state as the expected state. The next
+   *   queries then verify that the real code had the same effect
    * @throws ViolationError
    */
   async refresh(command?: CheckedCall): Promise<void> {
@@ -93,8 +93,8 @@ export class DerivedUpgradeOracle {
       if (step.version > life.current) reference.stopPredicting(step.version, 1)
       else if (declaresDataLoss(step) || this.#withNewData.has(step)) reference.stopPredicting(step.version - 1, -1)
     }
-    // If the new class has dropped data, a handwritten method of the past simulation object may do less than the old class did. In that
-    // case, the old class's own state is not a valid prediction.
+    // If the upgrade drops data, a handwritten method of the past simulation object may store less than the old class would. The old
+    // class's state then differs from the real one, so do not use it as the expected state.
     const isApproximated = own && called && !reference.canPredict(called) && !this.#isLossyHandwrittenCall(command)
     this.#approximatedRevision = isApproximated ? called : undefined
     if (isApproximated) reference.setExpectedState(called, own)
@@ -105,17 +105,21 @@ export class DerivedUpgradeOracle {
     await this.#propagateState(entries, 'down')
   }
 
-  /** Replaces an approximate expected state with the converted real state. Call this after the queries that follow a command. */
+  /**
+   * Call this after the queries that follow a command. If the command left an expected state that is only approximate, this method
+   * recomputes that state from the real one.
+   */
   async discardApproximation(): Promise<void> {
     if (this.#approximatedRevision !== undefined) await this.refresh()
   }
 
   /**
-   * Checks the converters on the arguments of a call, and records whether the call has written data that older contracts cannot express.
+   * Checks that the converters can convert the arguments of a call. Also records whether the call has written data that older contracts
+   * cannot express.
    * @throws ViolationError
    */
   async checkArguments(call: CheckedCall, response: CallResponse): Promise<void> {
-    // Skip a call that the class itself has rejected, because no real caller depends on the conversion of such arguments.
+    // Skip a call that the class itself has rejected. No real caller relies on such arguments, so they need not be convertible.
     if (
       this.#steps.length === 0 ||
       (isErrorResponse(response) && !['Disallowed', 'OutOfContract'].includes(response.code))
@@ -148,14 +152,14 @@ export class DerivedUpgradeOracle {
     let { method } = call
     for (const step of direction === 'down' || steps.some(declaresDataLoss) ? steps : []) {
       const pair = findMethodPair(step, direction, method)
-      // A new, handwritten method has no converter, so its responses cannot be converted for the comparison. Accept the mismatch, except
-      // for a query whose expected state was converted from the real state: such a query must match exactly (R10).
+      // This method is new and handwritten, so there is no converter that could make the two responses comparable. Accept the mismatch for
+      // a command, or if the expected state is only approximate. In all other cases, the response must match exactly (R10).
       if (pair === undefined) return this.#isCommand(call) || this.#approximatedRevision !== undefined
       converters.push(pair.result[direction])
       method = direction === 'up' ? pair.new : pair.old
     }
-    // Also compare the responses without the fields that later extensions (upgrades that only add to the contract) have added. Some
-    // validators let such undeclared fields through.
+    // A response may contain fields that a later extension of the contract added, because some validators let undeclared fields through. So
+    // also compare the responses with those fields removed.
     const later = this.#listSteps(call.version, lineage.versions.length)
     const extensions = later.filter((_, i) => later.slice(0, i + 1).every(step => step.isExtension))
     const strips = extensions.flatMap(step => findMethodPair(step, 'up', call.method)?.result.down ?? [])
@@ -163,8 +167,9 @@ export class DerivedUpgradeOracle {
   }
 
   /**
-   * Creates the checker that detects whether an old version's commands erase new fields in the current state. This requires that `version`
-   * is older than the running version, and is served through derived simulation objects. Otherwise returns `undefined`.
+   * Creates the checker that detects whether an old version's commands erase new fields in the current state. Returns `undefined` if
+   * `version` is not older than the running version. Also returns `undefined` if an upgrade between the two is neither derived nor an
+   * extension.
    */
   createWriteBackDataLossChecker(
     version: number,
@@ -195,8 +200,8 @@ export class DerivedUpgradeOracle {
   }
 
   /**
-   * Converts the real state from version to version, and uses each result as that version's expected state. It stops at an upgrade with a
-   * handwritten transform.
+   * Converts the real state for each other version in one direction, and uses the result as that version's expected state. Stops at the
+   * first upgrade that has a handwritten transform.
    */
   async #propagateState(real: StoredEntries, direction: ConverterDirection): Promise<void> {
     const { lineage, life } = this.#init
@@ -212,8 +217,8 @@ export class DerivedUpgradeOracle {
       try {
         entries = await (this.converters.get(step) as StateConverter).convert(entries, direction)
       } catch (error) {
-        // Ignore this failure, because no real peer would convert these entries. The converter belongs to an older upgrade, and a later
-        // class has stored the entries.
+        // Ignore this failure, because no real peer would make this conversion: it gives entries that a later class has stored to the
+        // `down` converter of an older upgrade.
         if (
           error instanceof ViolationError &&
           direction === 'down' &&
@@ -230,16 +235,16 @@ export class DerivedUpgradeOracle {
   #fillExpectedState(version: number, entries: StoredEntries): void {
     const reference = this.#init.reference()
     const revision = revisionOfVersion(this.#init.lineage, version)
-    // A specification's view is a function that reads a stored state as a plain value. After a migration, the view may be unable to read
-    // the real state.
+    // Do not use the real state as the expected state if a migration has changed how it is stored. The specification's `views` were written
+    // for the earlier format, and may be unable to read the state.
     const isUnreadable = reference.viewOf(revision) !== undefined && this.#findUnpatched(version) !== revision
     if (reference.canPredict(revision) || isUnreadable) return
     reference.setExpectedState(revision, this.#createObject(this.#findUnpatched(version), entries))
   }
 
   /**
-   * If `version` is a patch, returns the nearest earlier version that is not a patch. Otherwise returns `version`. A patch must give the
-   * same responses as that unpatched class.
+   * Returns the newest version up to and including `version` that is not a patch. The class of that version gives the expected responses,
+   * because a patch must not change any response.
    */
   #findUnpatched(version: number): number {
     const { lineage } = this.#init
@@ -274,7 +279,10 @@ export class DerivedUpgradeOracle {
       if (step.version <= Math.min(oldest, this.#init.life.current)) this.#withNewData.add(step)
   }
 
-  /** Whether a call to an old version passes through both a handwritten method of a past simulation object and an upgrade that drops data. */
+  /**
+   * Whether a call to an old version may lose data by design. That is the case if the author wrote the past simulation object's method by
+   * hand, and one of the upgrades up to the running version drops data.
+   */
   #isLossyHandwrittenCall({ version, method }: CheckedCall): boolean {
     const { current } = this.#init.life
     const steps = version < current ? this.#listSteps(version, current) : []
@@ -291,7 +299,7 @@ export class DerivedUpgradeOracle {
     return contractOfVersion(this.#init.lineage, version).methods[method]?.kind === 'command'
   }
 
-  /** Lists the upgrades on the way from one version to another. The list ends before the first one that is not derived. */
+  /** Lists the upgrades from one version to another, in that order. Stops before the first upgrade that is neither derived nor an extension. */
   #listSteps(from: number, to: number): readonly DerivedUpgradeOrExtension[] {
     const { classes, derived } = this.#init.lineage
     const revisions = [...classes.keys()].filter(each => each > Math.min(from, to) && each <= Math.max(from, to))

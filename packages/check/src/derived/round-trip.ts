@@ -1,4 +1,4 @@
-// Tests the author's converters on single values. These tests apply the same rules as a peer, but also name the converter that is at fault.
+// Tests the author's converters on single values. A peer rejects the same conversions, but these tests also report which converter is at fault.
 
 import { messageOf } from '@instar/core'
 import { findPathOfLostArrayItem, findPathOfLostValue, formatFirstIssue } from '@instar/simulator-runtime/internal'

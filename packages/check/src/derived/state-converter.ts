@@ -14,8 +14,8 @@ export class StateConverter {
   readonly matchedNames = new Set<string>()
   readonly #step: DerivedUpgradeOrExtension
   /**
-   * For each sublevel (key prefix) of the state, one example of an entry that the author may have forgotten: the entry contains an object,
-   * but the upgrade's `stored` option does not list it.
+   * Examples of entries that the author may have forgotten to list in the upgrade's `stored` option. These are unlisted entries that
+   * contain an object. The map keeps one example per key prefix (sublevel).
    */
   readonly #unnamedEntries = new Map<string, string>()
   /** Caches the last conversion in each direction, because most entries stay the same from one step to the next. */

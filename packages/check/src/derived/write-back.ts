@@ -28,7 +28,7 @@ import { findMethodPair, type ConverterDirection } from './round-trip.js'
 /** A value that the running class returns, but that old clients cannot see. */
 interface HiddenValue extends NestedValue {
   readonly query: CheckedCall
-  /** The complete response as an old client sees it, converted back to the new types. */
+  /** The query's complete response after a conversion to the old version and back. It contains only the data that an old client can see. */
   readonly known: unknown
   /** The upgrade whose `down` converter drops this value. */
   readonly step: DerivedUpgradeOrExtension
@@ -45,15 +45,12 @@ interface WriteBackDataLossCheckerInit {
 }
 
 const attemptsMax = 24
-/**
- * Limits the work per query. A large state can have thousands of hidden values (values that old clients cannot see), and checking a few of
- * them is enough.
- */
+/** Limits the work per query. A large state can have thousands of values that old clients cannot see, and checking a few of them is enough. */
 const hiddenValuesPerQueryMax = 8
 
 /**
- * Checks whether the commands of one old version erase new fields when they write back a record (read-modify-write). Each checker is valid
- * for only one state of the object.
+ * Checks whether an old client erases new fields when it reads a record and writes it back (read-modify-write). A checker covers one old
+ * version. Create a new checker whenever the object's state changes.
  */
 export class WriteBackDataLossChecker {
   readonly #init: WriteBackDataLossCheckerInit
@@ -64,8 +61,8 @@ export class WriteBackDataLossChecker {
   }
 
   /**
-   * Searches for an old version's command that risks erasing a new field. Such a command is safe only if its method in the past simulation
-   * object merges the given record with the stored record.
+   * Searches for a command of the old version that could erase a new field by overwriting a record. To avoid the erasure, the past
+   * simulation object must merge the given record with the stored one.
    */
   async findErasingCall(
     commands: readonly MethodCallPool[],
@@ -132,8 +129,8 @@ export class WriteBackDataLossChecker {
     const control = object.copy()
     if (isErrorResponse(await control.call(next.method, whole, moment))) return false
     if (!areEqualValues(await this.#queryHiddenValue(hidden, control), hidden.value)) return false
-    // Also check the stored state, because the query alone can mislead. A command that adds an equal record can push the original record
-    // out of the query's result without erasing that record.
+    // Also check the stored state, because a value that is missing from the query's result may still be stored. For example, the command
+    // may have added an equal record, which now appears in the result in place of the original.
     return countStoredCopies(after, hidden.value) < countStoredCopies(object, hidden.value)
   }
 
@@ -205,8 +202,8 @@ function listRecords(args: ArgumentList): readonly NestedValue[] {
 }
 
 /**
- * Lists the records that enclose a hidden value (a value that old clients cannot see). Each record is in the form that an old client sees,
- * and its `path` leads from the record to the hidden value.
+ * Lists the records that contain a value that old clients cannot see, from the outermost to the innermost. Each record is returned as an
+ * old client sees it. Its `path` leads from the record to the hidden value.
  */
 function listEnclosingRecords({ known, path }: HiddenValue): readonly NestedValue[] {
   return path
@@ -215,7 +212,7 @@ function listEnclosingRecords({ known, path }: HiddenValue): readonly NestedValu
 }
 
 /**
- * Adds a hidden value (one that old clients cannot see) to the arguments, so that they are what a new client would send. Returns
+ * Inserts a value that old clients cannot see into an old client's arguments. The result is what a new client would send. Returns
  * `undefined` if the arguments do not contain the record to which the value belongs.
  */
 function withHiddenValue(args: ArgumentList, hidden: HiddenValue): ArgumentList | undefined {
@@ -230,8 +227,9 @@ function withHiddenValue(args: ArgumentList, hidden: HiddenValue): ArgumentList 
 }
 
 /**
- * Puts the record that encloses a hidden value (one that old clients cannot see) into a call's arguments. This may also set the other
- * arguments to the record's id. The id is guessed from the record's fields, and from the arguments of the query that returned the record.
+ * Builds the arguments with which an old client writes back a record that it has read. The record is the one that contains the value
+ * `hidden`, which old clients cannot see. Other arguments may be set to a guess of the record's id. The guesses come from the record's
+ * fields, and from the arguments of the query that returned the record.
  */
 function withRecord(args: ArgumentList, hidden: HiddenValue, random: Random): ArgumentList | undefined {
   const fitting = listRecords(args).flatMap(({ path, value }) =>

@@ -28,9 +28,9 @@ type ReferenceObjectLookup = (version: number) => ReferenceObject | undefined
 const attemptsPerCall = 12
 const attemptsPerProbe = 4
 /**
- * How many probes (queries that check the state) are added after a call and after an event. `gained` is the number of new probes per query
- * method. `kept` is the number of probes that are retained; older probes are dropped. An event such as an upgrade can change every entry,
- * so it adds more probes than a call.
+ * How many probes to add after a call and after an event. A probe is a query that checks the state. For each query method, `gained` probes
+ * are added, and only the newest `kept` probes are retained. An event such as an upgrade can change every entry, so it needs more probes
+ * than a call.
  */
 const addedProbes = { call: { gained: 1, kept: 2 }, event: { gained: 5, kept: 7 } } as const
 
@@ -67,8 +67,8 @@ export class CallChooser {
   }
 
   /**
-   * Chooses the caller of a step. The test includes a second member besides the tested node. If the call fails for the planned caller but
-   * succeeds for that second member, this usually chooses the second member.
+   * Chooses the caller of a step. Some calls may succeed only if another member makes them. So if the call fails for the planned caller but
+   * succeeds for the test's second member, that member usually becomes the caller.
    */
   async chooseCaller(step: CallStep): Promise<CallStep> {
     const { call, moment } = step
@@ -81,8 +81,8 @@ export class CallChooser {
   }
 
   /**
-   * Chooses the call to make for a test step. If `writeBack` is given, this often chooses a read-modify-write by an old client: an old
-   * version's command whose arguments contain a record from an earlier read.
+   * Chooses the call to make for a test step. If `writeBack` is given, the call is often an old client's command that writes back a record
+   * from an earlier read (read-modify-write).
    */
   async choose({ call, moment, isOpening }: CallStep, writeBack?: WriteBackDataLossChecker): Promise<CheckedCall> {
     const random = createSeededRandom(moment.seed)
@@ -119,7 +119,8 @@ export class CallChooser {
   }
 
   /**
-   * Builds new probes (query calls that check the state) from the values of recent calls. They replace the oldest probes built this way.
+   * Builds new probes from the values of recent calls. A probe is a query that checks the state. The oldest probes that this method built
+   * earlier are dropped.
    */
   async renewProbes(
     after: 'call' | 'event',
@@ -155,8 +156,8 @@ export class CallChooser {
   }
 
   /**
-   * Searches for other arguments with which a query succeeds and returns a different result than with its original arguments. Returns the
-   * original query if the search fails.
+   * Searches for new arguments for a query. With them, the query must succeed, and its result must differ from the original result. Returns
+   * the original query if no such arguments are found.
    */
   async #findQuery(
     query: CheckedCall,

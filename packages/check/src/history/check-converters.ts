@@ -13,8 +13,9 @@ import type { HistoryResult, TranscriptLine } from './result.js'
 import { isLifecycleEvent, type CallStep, type TestHistory } from './steps.js'
 
 /**
- * Checks the converters of derived upgrades without a database. From the generated test, each class runs only the calls to its own version.
- * Its state is then converted and passed to the next class. This is fast, so even a short check tries all edge cases on the converters.
+ * Checks the converters of derived upgrades without a database. The classes run in order, starting with the oldest. Each class runs only
+ * the test's calls to its own version. Then its state is converted and passed to the next class. This is fast, so even a short check tries
+ * all edge cases on the converters.
  */
 export async function checkConvertersInMemory(
   lineage: CheckedVersions,
@@ -28,13 +29,13 @@ export async function checkConvertersInMemory(
   const chooser = new CallChooser(pools, history, () => object)
 
   /**
-   * Runs the generated test's calls to one revision (contract version). If a derived upgrade leads to the next revision, returns the state
-   * converted for that revision.
+   * Runs those calls of the generated test that use one contract version. If a derived upgrade leads to the next contract version, converts
+   * the resulting state with that upgrade and returns it.
    */
   async function runCalls(revision: number, entries: StoredEntries | undefined): Promise<StoredEntries | undefined> {
     const last = lineage.revisions.lastIndexOf(revision) + 1
-    // If a migration lies between this class and the next derived upgrade, the derived upgrade never sees this class's entries. So do not
-    // convert the entries.
+    // Do not convert this class's entries if a migration comes before the next derived upgrade. A real peer would give that derived upgrade
+    // only the migrated entries.
     const next = lineage.versions.slice(revision, last).every(isStatePreservingVersion)
       ? lineage.derived.get(last + 1)
       : undefined

@@ -10,8 +10,8 @@ type Entry =
   | { readonly what: 'refused'; readonly revision: number; readonly method: string; readonly args: readonly unknown[] }
 
 /**
- * Describes one run of a shadow method: a method that applies another version's command to the state of the method's own version. The
- * record contains copies of that state from before and after the run.
+ * Describes one run of a shadow method, and holds copies of the state from before and after the run. A shadow method, such as `$post`,
+ * updates one version's state after the command `post` has run at another version.
  */
 export interface RecordedShadowRun {
   readonly revision: number
@@ -23,7 +23,7 @@ export interface RecordedShadowRun {
 
 /**
  * Records what the checked code does during one call: which commands each version runs, and which calls the shadow methods return. A shadow
- * method, such as `$post`, applies another version's command to its own version's state.
+ * method, such as `$post`, updates one version's state after the command `post` has run at another version.
  */
 export class ExecutionRecorder {
   #entries: Entry[] = []
@@ -31,8 +31,8 @@ export class ExecutionRecorder {
   /** For each error of the current call, the innermost method that threw it. */
   readonly #throwers = new Map<unknown, string>()
   /**
-   * The runs of shadow methods in twin upgrades. A shadow method, such as `$post`, applies another version's command to its own version's
-   * state. The runs are recorded only if the upgrade has no specification.
+   * The runs of shadow methods, recorded only for twin upgrades without a specification. A shadow method, such as `$post`, updates one
+   * version's state after the command `post` has run at another version.
    */
   shadowRuns: RecordedShadowRun[] = []
   flaw: CheckViolation | undefined
@@ -59,8 +59,8 @@ export class ExecutionRecorder {
 
   commandsOf(revision: number): readonly TranslatedCall[] | undefined {
     const ran = this.#entries.flatMap(each => (each.what === 'ran' && each.revision === revision ? [each] : []))
-    // An interceptor is a simulation object that can change calls before it forwards them to the object. So if one took part, the commands
-    // that really ran are unknown.
+    // If an interceptor took part, the commands that really ran are unknown. An interceptor is a simulation object that can change a call
+    // before forwarding it to the object.
     return ran.some(each => each.instead) ? undefined : ran.map(each => each.call)
   }
 
@@ -91,7 +91,10 @@ export class ExecutionRecorder {
     }
   }
 
-  /** Returns whether a method of the instance `self` is running. This is used to skip recording the calls between methods of the same instance. */
+  /**
+   * Returns whether a method of the instance `self` is running. If so, a further call on `self` comes from the instance itself, and is not
+   * recorded.
+   */
   isBusy(self: object): boolean {
     return this.#busy.has(self)
   }

@@ -46,8 +46,8 @@ const historySizes = {
 const largeStateCommands = [130, 130, 300, 130, 1200]
 const probesPerQuery = 6
 /**
- * The fraction of a generated test, counted from its start, in which no command may end the login session, as a logout does. Most calls
- * would fail after such a command.
+ * During this first fraction of a generated test, no command may end the login session, as a logout does. Most calls would fail after such
+ * a command.
  */
 const loggedInShare = 0.8
 const noOpeningCalls: OpeningCallSequence = { steps: [], closingMethods: new Set(), withOpeningValues: call => call }
@@ -61,8 +61,8 @@ export class HistoryGenerator {
   readonly #openings: readonly OpeningCallsGenerator[]
 
   /**
-   * Creates the generator of histories (sequences of calls and events). The kind of a history depends only on its index. So every seed and
-   * every budget gives the same mix of kinds.
+   * Creates the generator of histories (sequences of calls and events). The kind of a history, such as its size, depends only on its index.
+   * So checks with different seeds or budgets run the same mix of kinds.
    *
    * @throws TypeError that names the methods whose arguments the author has to provide
    */
@@ -129,8 +129,8 @@ export class HistoryGenerator {
   }
 
   /**
-   * Picks the opening calls, such as a login, of the newest version that is served at the start. If only a later version has opening calls,
-   * they are picked for only some of the tests, because such a test must first advance to that version.
+   * Picks which version's opening calls, such as a login, begin a test. It prefers the newest version that is served at the start. If no
+   * served version has opening calls, it sometimes picks a later version. The test must then first advance to that version.
    */
   #pickOpening(life: VersionLifecycle, random: Random): OpeningCallsGenerator | undefined {
     const openings = this.#openings.filter(({ version }) => version >= life.low)
@@ -168,7 +168,7 @@ function buildHistory(
   const life = new VersionLifecycle(lineage, start)
   const length = opened.steps.length + inRange(historySizes[size].steps)
   const eventShare = inRange(historySizes[size].events) / 100
-  // Some generated tests call only one version. This finds simulation objects that lose the data which callers of the simulated version have written.
+  // Some generated tests call only one version. These tests find simulation objects that lose data written by their own callers.
   const only = size === 'ordinary' && random() < 0.15 ? pickRandomInteger(1, newest, random) : undefined
   // Half of the tests begin with calls, before any event. Without those calls, the author's transforms would mostly see an empty state.
   const firstCalls = size === 'ordinary' && random() < 0.5 ? length / 3 : 0
@@ -185,7 +185,7 @@ function buildHistory(
   steps.push(...opened.steps)
   const openPools = pools.map(pool => withoutCommands(pool, opened.closingMethods))
   while (steps.length < length) {
-    // While only one version is served, make events such as upgrades more likely. Most mistakes show only after an event has added a second version.
+    // While only one version is served, make events such as upgrades more likely, because most mistakes show only when two versions are served.
     const share = life.high === life.low ? 3 * eventShare : eventShare
     const versions = listServedVersions(life, only)
     if (versions.length === 0 || (steps.length >= firstCalls && random() < share)) take(pickEvent(life, random))
@@ -297,8 +297,9 @@ const missesMax = 40
 const stateBytesMax = 512 * 1024
 
 /**
- * Returns version 1 commands that build a large state. It tries commands whose arguments are made unique with a counter, and keeps the
- * commands that enlarge the state. It begins with the opening calls of version 1, and stops early if the state no longer grows.
+ * Returns commands of version 1 that build a large state. The list begins with the opening calls of version 1, such as a login. The
+ * function then tries commands whose arguments it makes unique with a counter, and keeps those that enlarge the state. It stops early if
+ * the state no longer grows.
  *
  * @param object the class of version 1 in its initial state. The commands modify this state.
  */
@@ -315,8 +316,8 @@ async function generateLargeStateCommands(
     !isLifecycleEvent(step) && step.isOpening && step.call.version === 1 ? [step] : []
   )
   for (const { call, moment } of kept) chooser.recordCall(call, await object.call(call.method, call.args, moment))
-  // The commands normally get times in the past, one second apart. If there are opening calls, give all commands the same time instead,
-  // because the clock would otherwise move backwards after those calls.
+  // The commands normally run one second apart, and end at the test's start time. But opening calls run first, and at that start time. So
+  // if there are any, run all commands at the start time too. Otherwise the clock would move backwards.
   const pauseMs = kept.length === 0 ? 1000 : 0
 
   async function tryToGrowState(ordinary: CheckedCall): Promise<boolean> {
@@ -360,7 +361,8 @@ function createNumberedCall(
   random: Random
 ): CheckedCall {
   const call = pickRandom(calls, random)
-  // Leave most of the first few calls unchanged, so that the state also contains keys without an added number, which later test steps use.
+  // Usually leave the first few calls unchanged. Later test steps use keys that have no number added, so the state must contain some of
+  // those keys too.
   if (number < 5 && random() < 0.7) return call
   const letters = String(number).replace(/\d/g, digit => 'abcdefghij'.charAt(Number(digit)))
   const args = replaceNestedValues(call.args, accepts, ({ path, value }) => {

@@ -357,8 +357,8 @@ async function checkEntryConversion({ sublevel, key }: MappedEntry, convertEntry
 }
 
 /**
- * Runs the conversion of one entry, and returns the values that it writes. Each value is indexed by the name of the state, the sublevels
- * (key prefixes) and the entry's key.
+ * Runs the conversion of one entry, and returns the values that it writes. A key of the returned map consists of the state's name, the
+ * entry's key prefixes (sublevels) and the entry's own key.
  */
 async function collectWrites(convertEntry: EntryConversion): Promise<ReadonlyMap<string, unknown> | undefined> {
   const writes = new Map<string, unknown>()

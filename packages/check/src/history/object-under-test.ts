@@ -72,7 +72,7 @@ export class ObjectUnderTest {
     return this.#object as TestObject
   }
 
-  /** The number of timers and queued calls. */
+  /** The total number of the object's timers and queued calls to other peers. */
   get scheduled(): number {
     const { host } = this.object
     return (host.timers()?.count ?? 0) + host.stats().outbox.waiting

@@ -4,8 +4,9 @@
 // The opening calls first run on the class alone, in memory. They then become the first steps of the history, where they run with the same
 // times and seeds. So the real object returns the same tokens as the in-memory run.
 //
-// A contract does not say which argument takes a token. So the check tries each value from the opening calls in each argument, once. If the
-// outcome changes, the class has recognised the value. Such an argument is called a *slot* for that value.
+// A contract does not say which argument takes a token. So the check tries every combination of an argument and a value from the opening
+// calls. It runs this search only once. If the outcome of the call changes, the class has recognised the value. Such an argument is called
+// a *slot* for that value.
 
 import { messageOf } from '@instar/core'
 import { createContractStub, createSeededRandom } from '@instar/simulator-runtime/internal'
@@ -48,21 +49,25 @@ interface OpeningRun extends Pick<CheckedRequestContext, 'headers'> {
   readonly object: ReferenceObject
 }
 
-/** An argument that takes values from the opening calls: the class recognises such a value, for example a login token, in this argument. */
+/** An argument in which the class expects a value from the opening calls, such as a login token. */
 interface ArgumentSlot {
   readonly path: NestedValue['path']
   readonly valueIndexes: readonly number[]
 }
 
 interface OpeningValueUsage {
-  /** The slots (arguments that take values from the opening calls) of each method, in the order in which the method checks them. */
+  /**
+   * For each method, the arguments that expect a value from the opening calls, such as a login token. They are listed in the order in which
+   * the method checks them.
+   */
   readonly slots: ReadonlyMap<string, readonly ArgumentSlot[]>
   readonly closingMethods: ReadonlySet<string>
 }
 
 /**
- * The probability of filling a slot (an argument that takes values from the opening calls) with such a value. A method's first slot usually
- * takes a token. Its later slots take ids, which random commands also create.
+ * The probability that an argument receives a value from the opening calls, if it expects such a value. A method's first such argument
+ * usually takes a token, so it is almost always filled. Later ones take ids, which random commands also create, so they are filled less
+ * often.
  */
 const slotFillShare = { first: 0.92, later: 0.4 } as const
 
@@ -88,8 +93,8 @@ export class OpeningCallsGenerator {
     const firstSlots = [...slots.values()].flatMap(each => each.slice(0, 1))
 
     function withOpeningValues(call: CheckedCall, accepts: ArgumentsPredicate, random: Random): CheckedCall {
-      // If a method exists only in another version, it is unknown which of its arguments take values from the opening calls. Guess that the
-      // method takes a token in the same argument as a known method does.
+      // The arguments that expect a token are known only for the methods of the version that made the opening calls. For any other method,
+      // sometimes guess that the token goes in the same position as in a known method.
       const own =
         slots.get(call.method) ?? (firstSlots.length === 0 || random() < 0.5 ? [] : [pickRandom(firstSlots, random)])
       let { args } = call
@@ -141,8 +146,7 @@ export class OpeningCallsGenerator {
   }
 
   async #findUsage(): Promise<OpeningValueUsage> {
-    // Run the opening calls with a fixed time and seed. The result is cached, so it must not depend on which history (generated test) a
-    // worker runs first.
+    // Run the opening calls with a fixed time and seed. The result is cached, so it must not depend on which test a worker happens to run first.
     const now = createRegularUtcClock().firstMs
     const run = await this.#run(now, createSeededRandom(0))
     const moment = { now, seed: 0, caller: testCallerNames[0], headers: run.headers }
@@ -198,8 +202,8 @@ async function findSlots(
     const valueIndexes: number[] = []
     for (const [i, { value, isResult }] of values.entries()) {
       const filled = withValueAtPath(args, path, value)
-      // If the call already succeeds with a sample value, only a token can change its outcome. So try only the values that could be tokens:
-      // strings that the opening calls have returned.
+      // If the call fails with the sample arguments, try every value. If it already succeeds, only a token, such as a login token, can
+      // change its outcome. In that case, try only the strings that the opening calls have returned.
       const mayHelp = usual.isError || (isResult && typeof value === 'string')
       if (!mayHelp || values.findIndex(each => each.value === value) < i || !accepts(filled)) continue
       // If the response differs only by echoing the tried value, treat the response as unchanged. An echo does not show that the class

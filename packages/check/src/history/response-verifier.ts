@@ -45,8 +45,8 @@ export class ResponseVerifier {
   }
 
   /**
-   * Throws if a simulation object has failed. A real peer would only refuse the command or stop serving that object's version (§7), but the
-   * check reports the failure as a mistake.
+   * Throws if a simulation object has failed. The check reports every such failure as a mistake, although a real peer would survive it.
+   * That peer would refuse the command, or stop serving the simulated version (§7).
    */
   assertNoSimulationFailed(): void {
     const failed = this.#history.failures.find(
@@ -77,8 +77,8 @@ export class ResponseVerifier {
       throw createViolationError('disallow', `${formatCheckedCall(call)} of the current version was refused`, says)
     if (!reference().canPredict(revision)) return true
     const declared = /\(version (\d+)\) disallows this call of (\w+)/.exec(response.message)
-    // The call may have been forwarded to another simulation object, which refused it. So accept the refusal if the specification allows it
-    // at the called version or at the refusing version.
+    // The called simulation object may have forwarded the call to a second one, which refused it. So accept the refusal if the
+    // specification allows either of the two to refuse.
     const candidates = [
       { revision, method: call.method, args: call.args },
       ...(recorder.refused === undefined ? [] : [recorder.refused]),
@@ -116,8 +116,8 @@ export class ResponseVerifier {
   }
 
   /**
-   * Checks that an event, such as an upgrade, has not changed a response (R10). This is for versions without a specification, whose correct
-   * responses are unknown.
+   * Checks that an event, such as an upgrade, has not changed a response (R10). Use this if a version has no specification, so that its
+   * correct responses are unknown.
    */
   compareWithPrevious(call: CheckedCall, answer: CallResponse, after?: LifecycleEvent): void {
     const seen = this.#lastResponses.get(toCheckedCallKey(call))?.answer
@@ -156,15 +156,18 @@ export class ResponseVerifier {
     this.#lastResponses.clear()
   }
 
-  /** Clears the stored responses of versions that are no longer served, because the data of these versions is lost. */
+  /**
+   * Clears the cached responses of versions that are no longer served. Their data is lost, so their responses may differ if they are served
+   * again.
+   */
   clearUnservedResponses(): void {
     for (const [key, { version }] of this.#lastResponses)
       if (!this.#history.life.serves(version)) this.#lastResponses.delete(key)
   }
 
   /**
-   * The checked code translates a call at one contract version into calls at other versions. Returns the calls at version `revision` that
-   * resulted from the last call, or `undefined` if they are unknown.
+   * The checked code translates a call at one contract version into calls at other versions. This method returns how the last call was
+   * translated for the contract version `revision`. It returns `undefined` if the translation is unknown.
    *
    * @param at the contract version at which the last call was made
    */
@@ -174,8 +177,8 @@ export class ResponseVerifier {
     if (shadows !== undefined) return shadows
     const current = revisionOfVersion(lineage, life.current)
     const isNearer = (at < revision && revision <= current) || (at > revision && revision >= current)
-    // For an extension (an upgrade that only adds to the contract), the host process derives the simulation objects itself. So the recorder
-    // does not see their calls.
+    // The recorder cannot see the calls of an extension's simulation objects, because the host process generates those objects itself. An
+    // extension is an upgrade that only adds to the contract.
     const upgrade = revision > current ? revision : lineage.revisions.find(each => each > revision)
     if (revision !== current && lineage.derived.get(upgrade ?? 0)?.isExtension === true) return undefined
     return isNearer ? recorder.commandsOf(revision) : undefined
@@ -183,8 +186,8 @@ export class ResponseVerifier {
 }
 
 /**
- * Checks a shadow method, such as `$post`, in a twin upgrade that has no specification (§7). A shadow method applies another version's
- * command to its own version's state. It also returns a list of calls that should make the same change.
+ * Checks a shadow method, such as `$post`, in a twin upgrade that has no specification (§7). The shadow method updates one version's state
+ * after the command `post` has run at another version. It also returns a list of calls that should make the same change.
  *
  * This function runs those calls on a copy of the earlier state. The copy must then give the same responses as the state that the shadow
  * method changed.

@@ -47,7 +47,10 @@ import { formatExpectedStates, formatStoredStates, RollbackCompatibilityChecker 
 
 interface HistoryRun {
   readonly lineage: CheckedVersions
-  /** A second copy of the versions, used to predict the correct responses. If possible, this copy loads its own modules. */
+  /**
+   * A second copy of the versions, used to predict the correct responses. If possible, it is loaded separately, so that it shares no
+   * variables with the checked code.
+   */
   readonly reference: CheckedVersions
   /** Reloads the versions as a new process would, which resets all module-level variables. */
   readonly reload?: (() => Promise<CheckedVersions>) | undefined
@@ -193,8 +196,8 @@ class HistoryRunner {
     this.#verifier.assertNoSimulationFailed()
     if (this.#real.recorder.flaw !== undefined) throw new ViolationError(this.#real.recorder.flaw)
     if (step.event === 'upgrade') this.#coverage.recordUpgrade(this.#lifecycle.current)
-    // The event has moved the object to the other side of a derived upgrade. So a different class now computes the responses from the
-    // shared state. The new responses cannot be compared with the earlier ones, and only the oracle's predictions can verify them.
+    // The event has applied or rolled back a derived upgrade, so a different class now computes the responses. They may differ from the
+    // earlier responses, so discard those. Only the oracle's predictions can verify the new responses.
     if ([...lineage.derived.keys()].some(each => each > current !== each > this.#lifecycle.current))
       this.#verifier.clearResponses()
     await this.#oracle.refresh()
@@ -206,8 +209,8 @@ class HistoryRunner {
   }
 
   /**
-   * Describes an entry that the old class could not read after the rollback of a patch or an extension. Such a rollback keeps the state, so
-   * the old class would run on the entries that the new class wrote (§8).
+   * Describes an entry that the new class wrote, and that the old class would fail to read after a rollback. This matters only for patches
+   * and extensions, because their rollback keeps the state unchanged (§8).
    */
   async #findUnreadableAfterRollback(): Promise<string | undefined> {
     const { lineage } = this.#run
@@ -419,8 +422,8 @@ export async function checkSpecificationInMemory({
         await note(response === undefined ? formatCheckedCall(call) : formatCallAndResponse(call, response))
         if (response !== undefined) chooser.recordCall(call, response)
         await chooser.renewProbes('call', version => life.serves(version), moment)
-        // Also run the call on the copies of the state that were converted to a plain value and back by the specification's view. If the
-        // view loses data, the loss may show only after a call.
+        // Also run the call on the round-tripped copies, which the specification's `views` have converted to a plain value and back. If
+        // that conversion loses data, the loss may show only after a call.
         for (const { object } of copies) await object.call(method, args, moment)
         await assertViewsLossless(copies, reference, chooser.probes, moment)
       }
@@ -434,8 +437,8 @@ export async function checkSpecificationInMemory({
 }
 
 /**
- * Checks that the specification's view (its conversion from a stored state to a plain value) loses no observable data. A state must give
- * the same responses after it is converted to a plain value and back.
+ * Checks that the specification's `views` lose no data that callers can observe. The views convert a stored state to a plain value and
+ * back. The state must give the same responses after this round trip.
  */
 async function assertViewsLossless(
   rewritten: readonly RoundTrippedState[],

@@ -12,8 +12,8 @@ import {
 import type { CheckedCall } from '../reference/calls.js'
 
 /**
- * An event that changes which versions an object serves, or restarts the object. `by` is the number of versions that an upgrade advances:
- * more than one if the peer is catching up.
+ * An event that changes which versions an object serves, or restarts the object. `by` is the number of versions by which an upgrade
+ * advances. It is more than one if the peer is catching up on missed versions.
  */
 export type LifecycleEvent =
   | { readonly event: 'introduce' | 'withdraw' | 'rollBack' | 'commit' | 'retire' | 'restart' | 'crash' }
@@ -41,7 +41,7 @@ export interface TestHistory {
   readonly start: number
   /** The time zone of the process. */
   readonly zone: string
-  /** The time and the caller that the object sees before the test's first call. */
+  /** The time and the caller that the object sees until the test makes its first call. */
   readonly first: CheckedRequestContext
   /** Commands of version 1 that build the initial state. They run in memory, and are not checked. */
   readonly setup: readonly CallStep[]
@@ -65,7 +65,7 @@ export class VersionLifecycle {
   /** The version to which the object can still roll back. `undefined` if no trial is running. */
   before: number | undefined
 
-  /** @param start the version with which a new peer begins. That peer also serves all earlier versions. */
+  /** @param start the version at which the peer starts. The peer also serves all earlier versions. */
   constructor(
     {
       versions,
@@ -102,8 +102,8 @@ export class VersionLifecycle {
           this.#canUpgradeInOneSwitch(step.by)
         )
       case 'rollBack':
-        // A rollback that loses data also loses the states of older simulation objects. So allow such a rollback only if those simulation
-        // objects are stateless.
+        // A rollback that loses data also discards the states of the simulation objects for older versions. So allow such a rollback only
+        // if those simulation objects have no state.
         return (
           this.before === this.current - 1 &&
           this.before >= this.low &&
@@ -130,7 +130,7 @@ export class VersionLifecycle {
         this.high--
         break
       case 'upgrade':
-        // Only a single-version upgrade can be rolled back, because the test commits a multi-version upgrade immediately.
+        // The test commits a multi-version upgrade immediately, so only an upgrade by one version can be rolled back.
         this.before = step.by === 1 ? this.current : undefined
         this.current += step.by
         this.high = Math.max(this.high, this.current)
@@ -154,8 +154,8 @@ export class VersionLifecycle {
   }
 
   /**
-   * Whether a peer that runs version `current` can serve version `served` through a chain of simulation objects. In a chain, a simulation
-   * object of the `twin` model cannot follow one of the `direct` model (§7).
+   * Whether a peer that runs version `current` can serve version `served` through a chain of simulation objects. Each simulation object has
+   * a `model`. Counting from the running version, one with the model `twin` cannot come after one with the model `direct` (§7).
    */
   #canChainSimulations(current: number, served: number): boolean {
     const role = served < current ? 'past' : 'future'
@@ -169,8 +169,8 @@ export class VersionLifecycle {
   }
 
   /**
-   * Whether the object can advance `by` versions in one switch. A single switch cannot include both a twin upgrade and an extension (an
-   * upgrade that only adds to the contract).
+   * Whether the object can advance by `by` versions at once. It cannot if those versions include both a twin upgrade and an extension. An
+   * extension is an upgrade that only adds to the contract.
    */
   #canUpgradeInOneSwitch(by: number): boolean {
     const passed = this.#versions.slice(this.current, this.current + by)
@@ -178,7 +178,10 @@ export class VersionLifecycle {
     return !hasTwin || passed.every((_, i) => this.#derived.get(this.current + i + 1)?.isExtension !== true)
   }
 
-  /** Whether all served versions below `version` are served by derived simulation objects, which keep no state. */
+  /**
+   * Whether the simulation objects of all served versions below `version` are stateless. Only those of derived upgrades and extensions
+   * count as stateless.
+   */
   #hasNoPastStates(version: number): boolean {
     return version === this.low || (this.#derived.has(version) && this.#hasNoPastStates(version - 1))
   }
@@ -200,8 +203,8 @@ export class VersionLifecycle {
 }
 
 /**
- * Returns whether a peer that runs one version of an upgrade can also serve the other version. `past` asks about serving the old version,
- * and `future` about serving the new one. Either requires a simulation object or an unchanged contract.
+ * Returns whether a peer that runs one version of an upgrade can also serve the other version. It can if the upgrade has a simulation
+ * object for that role, or if the contract is unchanged. The role `past` serves the old version, and `future` serves the new one.
  */
 function canServeOtherVersion(definition: VersionDefinitions[number] | undefined, role: 'past' | 'future'): boolean {
   if (definition?.instar !== 'upgrade') return definition !== undefined

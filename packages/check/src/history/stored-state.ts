@@ -102,8 +102,8 @@ interface OldClass {
 }
 
 /**
- * Finds entries that the new class wrote during the trial of a patch, and that the old class could not use after a rollback (§8). A patch
- * is an upgrade that keeps the contract.
+ * Finds entries that would be unusable after the rollback of a patch, which is an upgrade that keeps the contract. These are entries that
+ * the new class wrote during its trial, and that the old class cannot use (§8).
  */
 export class RollbackCompatibilityChecker {
   readonly #stored: StoredStateReader

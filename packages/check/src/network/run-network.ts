@@ -279,8 +279,8 @@ class NetworkRunner {
       nodes: this.#checkedNodes.map(node => node.name),
       pick: items => pickRandom(items, random),
       at: (contract, wanted) => {
-        // Give every node a random rank, even a node that is down. The chosen node then stays the same if shrinking (simplifying a failed
-        // test) removes the crash of another node.
+        // Draw a random rank for every node, even for a node that is down. The check simplifies a failed test by removing steps, and
+        // removing the crash of one node must not change the ranks of the others.
         const rank = createSeededRandom(random())
         const ranked = [...this.#nodes.values()].map(node => ({ node, rank: rank() })).sort((a, b) => a.rank - b.rank)
         const found = ranked.find(
@@ -403,8 +403,8 @@ class CheckedNode {
   readonly #versionsByContract = new Map<Contract, readonly number[]>()
 
   /**
-   * @param known maps contract objects to their versions, where these are known. Any other contract object is matched to a version by its
-   *   methods, because each bundle has its own copies of the contracts.
+   * @param known the version of each contract object, if known. Other contract objects are matched to a version by comparing their methods.
+   *   They cannot be compared by identity, because each bundle has its own copies of the contracts.
    */
   constructor(
     readonly name: string,

@@ -10,12 +10,12 @@ export type TranslatedCall = Pick<ExecutedCommand, 'method' | 'args' | 'result'>
 export type SampleCallSource = (target: EquivalentCallSearchTarget) => readonly TranslatedCall[]
 
 /**
- * Searches for calls at the target version that reproduce a state change made at another version. Normally a shadow method (`$m`), which
- * mirrors the other version's command, returns these calls. But a `direct` simulation object sees only the calls of its own version, and
- * has no shadow methods.
+ * Searches for calls at the target version that reproduce a state change made at another version. Normally the author's code supplies these
+ * calls: a shadow method, such as `$post`, returns them. The search is needed for `direct` simulation objects, which have no shadow methods
+ * and see only the calls of their own version.
  *
  * The search tries three candidates: no call at all, the original call, and some sample calls. If none reproduces the change, it returns
- * `undefined`, and the responses of later versions cannot be predicted.
+ * `undefined`. The responses of later versions then cannot be predicted.
  */
 export async function findEquivalentCalls(
   target: EquivalentCallSearchTarget,
@@ -77,8 +77,8 @@ export interface EquivalentCallSearchTarget {
 }
 
 /**
- * Checks the result of a shadow method (`$m`) in the checked code (§7). Such a method mirrors another version's command, and returns
- * equivalent calls to its own version. These calls must have the effect that the specification requires.
+ * Checks that the calls returned by a shadow method have the effect that the specification requires (§7). A shadow method, such as `$post`,
+ * translates another version's command into calls at its own version.
  */
 export async function assertCallsHaveSpecifiedEffect(
   executed: readonly ExecutedCommand[] | undefined,
@@ -101,8 +101,8 @@ export async function assertCallsHaveSpecifiedEffect(
 }
 
 /**
- * Checks the results that a shadow method (`$m`, which mirrors another version's command) has declared. The method returns equivalent calls
- * together with their expected results, and these must equal the actual results.
+ * Checks that calls return the results that a shadow method has predicted. A shadow method, such as `$post`, translates another version's
+ * command into calls at its own version. It returns those calls together with their expected results.
  * @param what a description of the calls, for the error message
  */
 export function assertShadowResultsMatch(

@@ -35,8 +35,8 @@ export interface RoundTrippedState {
  * Predicts the correct responses of every version (R9). The model runs the real class of each version on a separate state. After a command
  * at one version, the functions of the specifications update the states of all other versions.
  *
- * The model cannot carry a command's effect across an upgrade that has no specification, so the versions beyond that upgrade become
- * unpredictable. If that upgrade is derived, the `DerivedUpgradeOracle` restores their expected states afterwards.
+ * If an upgrade has no specification, the model cannot tell how a command changes the versions on the other side of that upgrade. So the
+ * model stops predicting those versions. For a derived upgrade, the `DerivedUpgradeOracle` then computes their expected states instead.
  */
 export class ReferenceModel {
   readonly #lineage: CheckedVersions
@@ -44,8 +44,8 @@ export class ReferenceModel {
   readonly #samples: SampleCallSource
   #objects = new Map<number, ReferenceObject>()
   /**
-   * The revisions (versions that changed the contract) that are served, but whose state the model cannot predict. Such a state may contain
-   * data that no other version has, so the specification's `map` cannot recreate it.
+   * The contract versions that are served, but whose state the model cannot predict. The model cannot rebuild such a state with the
+   * specification's `map`, because the state may contain data that no other version has.
    */
   #unknown = new Set<number>()
 
@@ -93,8 +93,8 @@ export class ReferenceModel {
   }
 
   /**
-   * Returns the specification's function that converts the state of this revision (a version that changed the contract) to a plain value.
-   * Returns `undefined` if there is none.
+   * Returns the specification's function that converts the stored state of one contract version to a plain value. Returns `undefined` if
+   * there is none.
    */
   viewOf(revision: number): ((state: MemoryState) => Promise<unknown>) | undefined {
     const [asOld, asNew] = [
@@ -148,15 +148,15 @@ export class ReferenceModel {
     this.#unknown.delete(revision)
   }
 
-  /** Sets the object that holds the expected state of a revision (a version that changed the contract). */
+  /** Sets the object that holds the expected state of one contract version. */
   setExpectedState(revision: number, object: ReferenceObject): void {
     this.#objects.set(revision, object)
     this.#unknown.delete(revision)
   }
 
   /**
-   * Stops predicting the responses of the revision `from` (a version that changed the contract). It also stops for all newer revisions if
-   * `direction` is 1, and for all older revisions if `direction` is -1.
+   * Stops predicting the responses of the contract version `from`. If `direction` is 1, this also applies to all newer contract versions.
+   * If it is -1, this also applies to all older ones.
    */
   stopPredicting(from: number, direction: -1 | 1): void {
     for (const revision of this.#objects.keys()) {
@@ -285,8 +285,9 @@ export class ReferenceModel {
   }
 
   /**
-   * Carries a command of the old version across a derived upgrade: converts the command, and runs it on the upgrade's new class. Otherwise
-   * each such command would make all later versions unpredictable, and the specifications of those versions would go unchecked.
+   * Converts a command of a derived upgrade's old version, and runs it on the upgrade's new class. This keeps the new version's expected
+   * state up to date. Otherwise the model could no longer predict any later version, and would never check the specifications of later
+   * upgrades.
    */
   async #forwardAcrossDerived(
     revision: number,

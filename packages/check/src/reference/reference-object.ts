@@ -55,8 +55,8 @@ export interface CheckedRequestContext {
   readonly seed: number
   readonly caller: string
   /**
-   * The HTTP headers of the request, such as a cookie. They result from the calls that the author's `opening` function makes at the start
-   * of each test, such as a login. The names are in lower case.
+   * The HTTP headers of the request, such as a cookie, with names in lower case. The headers come from the first calls of the test, such as
+   * a login, which the author's `opening` function makes.
    */
   readonly headers?: Readonly<Record<string, string>> | undefined
 }

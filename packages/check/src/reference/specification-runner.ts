@@ -41,7 +41,7 @@ export class SpecificationRunner {
     return this.#runTotalFunction(`views.${side}.read`, () => this.#specification.init.views[side].read(state.view()))
   }
 
-  /** Converts a plain value to a stored state with the specification's view. Checks that reading the state returns the same value. */
+  /** Converts a plain value to a stored state, using the specification's `views`. Checks that reading that state returns the same value. */
   async write(side: UpgradeSide, value: unknown): Promise<MemoryState> {
     const state = new MemoryState()
     await this.#runTotalFunction(`views.${side}.write`, () =>
@@ -78,8 +78,9 @@ export class SpecificationRunner {
   }
 
   /**
-   * Applies the effect of a command that ran at one version (`side`) to the other version's state value (`other`), and returns the new
-   * value. The specification's `shadows` function for that command computes the value.
+   * Computes how a command that ran at one version changes the state of the other version, using the specification's `shadows` function for
+   * that command. `side` is the version at which the command ran. `other` is the other version's state as a plain value. Returns the
+   * updated value.
    *
    * @throws ViolationError if the specification's function throws
    */

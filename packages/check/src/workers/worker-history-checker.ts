@@ -38,7 +38,7 @@ function listReadablePaths({ versions, specifications }: CheckModuleUrls): reado
 export class WorkerHistoryChecker implements HistoryChecker {
   specified!: SpecificationSummary
   readonly #worker: ReturnType<typeof forkConfined>
-  /** The reply to the last message. Callers wait for it before they send the next request. */
+  /** Resolves with the worker's reply to the last message. Callers must wait for it before they send the next request. */
   #pendingReply = Promise.withResolvers<unknown>()
   #isClosed = false
   #attempts: readonly string[] = []

@@ -63,19 +63,17 @@ const progressSchema = z.object({
    */
   hasFailed: z.literal(true).optional(),
   /**
-   * Set if the rehearsal (the test run before the upgrade) found a problem: the version responds much worse to replayed requests, or a
-   * count of the data shows a loss. Other peers treat this result like an inconclusive trial.
+   * Set if the test run before the upgrade (the rehearsal) found a problem. Either the version responded much worse to replayed requests,
+   * or rows, files or entries were missing after the migration. Other peers treat this result like an inconclusive trial.
    */
   isCaught: z.literal(true).optional(),
   /**
-   * Only for a failure or an inconclusive result: the id of the newest resume order (a signed order to continue the roll-out) that the peer
-   * had applied before this result. Other peers use it to decide whether a resume order covers the result (§1).
+   * The id of the newest signed order to resume the roll-out that the peer had applied when this result occurred. Present only for a
+   * failure or an inconclusive result. Other peers use the id to tell whether the result is older than an order, and can therefore be
+   * ignored (§1).
    */
   afterResume: z.string().max(80).optional(),
-  /**
-   * Set if this failure or inconclusive result happened before a resume order (a signed order to continue the roll-out). Other peers then
-   * ignore the result.
-   */
+  /** Set if a signed order to resume the roll-out came after this failure or inconclusive result. Other peers then ignore the result. */
   isExcused: z.literal(true).optional()
 })
 
@@ -84,7 +82,10 @@ const pendingSchema = progressSchema.extend({
   reason: z.string().max(300).optional(),
   /** The `ReasonCode` of `reason`, if it has one. A later release of Instar may send codes that this release does not know. */
   code: z.string().max(40).optional().catch(undefined),
-  /** Set if the host process keeps crashing on this version, and the version is not committed. See `announcesCrashLoop`. */
+  /**
+   * Set if the host process keeps crashing while it runs this version. Only an uncommitted version uses this flag. `announcesCrashLoop`
+   * explains how a peer reports the crashes of a committed version.
+   */
   keepsCrashing: z.literal(true).optional(),
   /**
    * Set if a committed version has failed because its calls did not pass the health evaluation. The flag distinguishes this failure from a
@@ -92,13 +93,13 @@ const pendingSchema = progressSchema.extend({
    */
   failsCalls: z.literal(true).optional(),
   /**
-   * Set if a local problem, such as a full disk or a hold (an operator's order not to upgrade), blocks the upgrade. Other peers do not wait
+   * Set if something at this peer blocks the upgrade, such as a full disk or the operator's order not to upgrade. Other peers do not wait
    * for this peer.
    */
   isBlocked: z.literal(true).optional(),
   /**
-   * Set if the rehearsal (the test run before the upgrade) found that the version loses data. A signed order to resume the roll-out clears
-   * `isCaught`. It does not clear this field, because such an order never accepts data loss.
+   * Set if the test run before the upgrade (the rehearsal) found that the version loses data. Unlike `isCaught`, this flag stays set after
+   * a signed order to resume the roll-out, because such an order never permits data loss.
    */
   losesData: z.literal(true).optional(),
   /** Set if the peer has skipped the rehearsal. It is only for display. */
@@ -118,7 +119,7 @@ export const announcedUpdatesMax = 4
 export const pastFailuresMax = 4
 
 /**
- * A member grants at most this many requests for a slot (the group's permission to go down) at once. Further requests wait until earlier
+ * A member can have granted at most this many requests of other members to go down (slot requests). Further requests wait until earlier
  * ones have ended.
  */
 export const slotGrantsMax = 16
@@ -129,26 +130,32 @@ const shortHash = z.string().regex(/^[0-9a-f]{1,16}$/)
 
 const slotSchema = z.object({
   /**
-   * The member's availability. All values except `up` count against the group's limit on unavailable members.
+   * The member's availability. A group limits how many of its members may be unavailable, and every value except `up` counts as
+   * unavailable.
    * - `down`: the member is upgrading, on trial or out of service.
-   * - `recovering`: its service is starting, or has not passed its checks for long enough.
-   * - `behind`: for a long time, its program has failed the `caughtUp` check, or its checks have been flapping.
+   * - `recovering`: its service is starting, or has only recently begun to pass its checks.
+   * - `behind`: its program has been failing the `caughtUp` check for a long time, or its checks keep alternating between success and
+   *   failure.
    */
   standing: z.enum(['up', 'down', 'recovering', 'behind']),
-  /** One hash for each group that the member belongs to. The hash covers the group's member list and its limit on unavailable members. */
+  /**
+   * One hash for each group that the member belongs to. It is computed from the group's member list and from the number of members that may
+   * be unavailable at once.
+   */
   lists: z.array(shortHash).max(groupsPerPeerMax),
-  /** The id of the member's request for a slot, which is the group's permission to go down. */
+  /** The id of this member's request to go down, for example to upgrade. The group's permission to do so is called a slot. */
   request: shortHash.optional(),
   /**
-   * The version for which this member lets another member upgrade first. The other member is down or behind, which keeps this member from
-   * upgrading, and waits for the same version. Without this field, each would wait for the other.
+   * Set if this member lets another member upgrade first to this version. That happens if both wait for the version, and the other member
+   * is `down` or `behind`. This member cannot upgrade while the other is unavailable. So if the other member also waited for this one, the
+   * two would deadlock.
    */
   cedes: versionNumberSchema.optional(),
-  /** The ids of the requests for a slot (the group's permission to go down) that this member has granted to other members. */
+  /** The ids of other members' requests to go down (slot requests) that this member has granted. */
   grants: z.array(shortHash).max(slotGrantsMax)
 })
 
-/** Unknown fields are dropped, so that a later release can add some (§16). */
+/** The schema of an announcement. It drops unknown fields instead of rejecting them, so that a later release of Instar can add fields (§16). */
 const announcementSchema = z.object({
   format: z.literal(1),
   network: hexDigestSchema,
@@ -174,8 +181,8 @@ const announcementSchema = z.object({
   run: announcedPeerRunSchema.optional(),
   running: versionRef,
   /**
-   * Which optional migration steps have run on this peer's data. The text has one digit for each step in the running version's `accepted`
-   * list, and `1` means that the step has run. Required steps are not listed, because all of them have run.
+   * Which optional migration steps have run on this peer's data. The running version lists its optional steps in `accepted`. This string
+   * has one digit for each of them, and `1` means that the step has run. Required steps need no digit, because all of them have run.
    */
   accepted: z
     .string()
@@ -186,20 +193,24 @@ const announcementSchema = z.object({
   /** The lowest and highest version that the peer serves now. Absent if it serves no version. */
   served: z.tuple([versionNumberSchema, versionNumberSchema]).optional(),
   /**
-   * The versions that this peer has neither committed nor retired, in ascending order. The list also contains the version `floor` if a
-   * later version has superseded it, and a committed version that is failing. In each entry, `reason` explains a delay or a failure (R18).
+   * The versions that this peer has neither committed nor retired, in ascending order. In each entry, `reason` explains a delay or a
+   * failure (R18).
+   *
+   * The list also includes:
+   * - a committed version that is failing
+   * - the lowest version that the peer can still run (`floor`), if a later version has superseded it
    */
   versions: z.array(pendingSchema).max(16),
   /**
-   * A committed version that has received too few calls to evaluate its health. It has a field of its own, because other peers would take a
-   * committed version in `versions` as the sign of a crash loop.
+   * A committed version whose health is unknown, because it has received too few calls. It is not listed in `versions`, because a committed
+   * version in that list tells other peers that the host process keeps crashing.
    */
   untested: versionNumberSchema.optional(),
   /** The newest committed version that has passed the health evaluation with real calls at this peer. */
   tested: versionNumberSchema.optional(),
   /** How the old and the new release responded differently in the peer's last replay of recent requests. It is only for display. */
   differences: z.object({ version: versionNumberSchema, text: z.string().max(300) }).optional(),
-  /** Which tests the peer ran before it switched to the running version, encoded as letters; see `coverageStatements`. It is only for display. */
+  /** The tests that the peer ran before it switched to the running version, encoded as letters; see `coverageStatements`. It is only for display. */
   coverage: z.string().max(40).optional(),
   /**
    * Set if the policy setting `ask` is on, so that the peer's operator must approve each version. While a version waits for this approval,
@@ -207,24 +218,24 @@ const announcementSchema = z.object({
    */
   asks: z.literal(true).optional(),
   /**
-   * Present if the peer accepts updates of Instar itself. `committed` is the peer's committed release of Instar, and `versions` is its
-   * progress with later releases.
+   * Present if the peer accepts updates of Instar itself. `committed` is the newest release of Instar that the peer has committed.
+   * `versions` lists the peer's progress with each later release.
    */
   updates: z
     .object({ committed: z.string().max(40), versions: z.array(pendingSchema).max(announcedUpdatesMax) })
     .optional(),
   /**
-   * The newest versions that failed at this peer and have since been superseded (replaced by a repair). A peer that has not received the
-   * repair yet still needs these failure reports.
+   * The newest versions that failed at this peer and that a later version has since superseded. Peers that have not received the later
+   * version yet still need to know about these failures.
    */
   pastFailures: z
     .array(progressSchema.refine(({ phase }) => isFailurePhase(phase), 'not a failure'))
     .max(pastFailuresMax)
     .optional(),
   /**
-   * The peer's timeline in its latest roll-out, such as `3 d1798478567000 w340 u1200 t45 c60000`. It is only for display. The version comes
-   * first. Each step then consists of the first letter of its kind and a time in milliseconds. The first time counts from 1970, and each
-   * later time counts from the previous step.
+   * The times of the steps in the peer's latest roll-out, such as `3 d1798478567000 w340 u1200 t45 c60000`. It is only for display. The
+   * first number is the version. Each further item is one step: the first letter of the step's kind, and a time in milliseconds. The first
+   * step's time is a Unix timestamp, and each later time is the delay since the previous step.
    */
   steps: z
     .string()
@@ -260,7 +271,7 @@ export type AnnouncedProgress = Readonly<z.infer<typeof progressSchema>>
 /** A version number with a prefix of its chain id, the hash that identifies the version's history (R1). */
 export type VersionRef = Readonly<z.infer<typeof versionRef>>
 
-/** Whether a peer reports that a version has failed there. The version may still run. */
+/** Whether a peer reports that a version has failed at that peer. The peer may still be running the version. */
 export function reportsFailure({ phase, hasFailed }: Pick<AnnouncedProgress, 'phase' | 'hasFailed'>): boolean {
   return isFailurePhase(phase) || phase === 'rollingBack' || hasFailed === true
 }
@@ -308,7 +319,7 @@ export function buildAnnouncedReasonFields(
   return omitUndefined({ reason: text(reason), code: reasonCodeOf(reason), doubt: text(doubt) })
 }
 
-/** If failures have paused the upgrade at the announcing peer, returns the first of the peers at which the version has failed. */
+/** If the announcing peer is waiting because the version has failed at other peers, returns the first of those peers. */
 export function findFailedPeerPausingRollOut({ wait }: Announcement['versions'][number]): string | undefined {
   return wait?.kind === 'failures' ? wait.for?.[0] : undefined
 }
@@ -332,7 +343,10 @@ export function selectDecisionRelevantFields(progress: Announcement['versions'][
   ]
 }
 
-/** The compiled schema validates several times as fast. Compiling takes some milliseconds, so it happens at the first use. */
+/**
+ * A cache for the compiled schema, which validates several times as fast as the plain one. Compiling takes some milliseconds, so it is
+ * delayed until the first use.
+ */
 let compiledSchema: typeof announcementSchema | undefined
 
 /**
@@ -340,7 +354,7 @@ let compiledSchema: typeof announcementSchema | undefined
  * throws.
  */
 export function parseAnnouncement(payload: Uint8Array, extraFields: object = {}): Verdict<Announcement> {
-  // The limits leave room for the fields that later releases of Instar may add, because a peer bans a sender that exceeds them.
+  // The limits are generous, so that later releases of Instar can add fields. Otherwise this peer would ban a newer peer for exceeding the limits.
   const json = parseBoundedJson(payload, { bytesMax: announcementBytesMax, depthMax: 8, itemsMax: 800 })
   if (json.verdict !== 'accept') return json
   compiledSchema ??= z.compile(announcementSchema)

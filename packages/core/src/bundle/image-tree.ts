@@ -19,7 +19,8 @@ const count = z.int().min(0)
 const owner = z.tuple([count.max(65_535), count.max(65_535)]).optional()
 
 const entrySchema = z.discriminatedUnion('kind', [
-  // Outside the container, the peer's user owns all entries, and must be able to delete them. The allowed modes exclude the setuid and setgid bits.
+  // A folder's mode must give its owner full access, because the peer's user owns all entries outside the container and must be able to
+  // delete them. No mode may have the setuid or setgid bit.
   z.strictObject({ kind: z.literal('folder'), path, mode: count.max(0o1777), owner }),
   z.strictObject({
     kind: z.literal('file'),

@@ -76,9 +76,9 @@ export function parseBundleManifest(bytes: Uint8Array, bundle?: string): Verdict
 }
 
 /**
- * A fast path that validates the files of a manifest without the schema. Returns the files if all are clearly valid, and otherwise
- * undefined. The schema needs 0.1 s for 7,000 files, in the CLI and in each peer. So the schema checks the files only if this function
- * fails, in order to explain the problem.
+ * Quickly validates the files of a manifest without the schema. Returns the files if all are clearly valid, and otherwise undefined. This
+ * fast path exists because the schema takes 0.1 s for 7,000 files, in the CLI and again in each peer. The schema checks the files only if
+ * this function returns undefined, because the schema gives a precise error message.
  */
 function fastValidateFiles(json: Json): ManifestFile[] | undefined {
   const files: unknown = (json as { readonly files?: Json } | null)?.files

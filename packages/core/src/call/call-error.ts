@@ -19,8 +19,8 @@ export const callErrorCodes = [
   /** A later version has replaced this one (§4). @fix Use the version that `by` names. */
   'Superseded',
   /**
-   * The version does not exist in this network, or it is forked: two different upgrades have this number (R3, R20). @fix Compare `instar
-   * network show` at both ends.
+   * The version does not exist in this network, or two different upgrades have this number because of a fork (R3, R20). @fix Compare
+   * `instar network show` at both ends.
    */
   'UnknownVersion',
   /** The peer runs another class. @fix Choose another peer or class. */
@@ -57,8 +57,8 @@ export const callErrorCodes = [
   /** The call passed through too many peers, probably in a loop. @fix Remove the cycle that the message shows. */
   'TooManyHops',
   /**
-   * The version history has forked: two different upgrades have the same number. The peer follows another branch than the caller, or a
-   * branch that was rejected (§6).
+   * The version history has forked: two different upgrades have the same number. Either the peer and the caller are on different branches,
+   * or the peer is on a rejected branch (§6).
    * @fix Call another peer. The operator runs `instar peer reset`.
    */
   'Diverged',
@@ -71,22 +71,22 @@ export const callErrorCodes = [
 /** The code of a failed call. docs/reference/errors.md explains what to do about each code. */
 export type CallErrorCode = (typeof callErrorCodes)[number]
 
-/** Details of a failed call. Which fields exist depends on the code. */
+/** Details of a failed call. Which fields are present depends on the error code. */
 export interface CallErrorDetail {
   /** A message for people. It names the class, the version and the method if they are known. */
   readonly message: string
   /** `no`: the call was not executed. `unknown`: it was possibly executed, so a retry must use the same request id. */
   readonly executed: 'no' | 'unknown'
   /**
-   * True if the peer is returning the stored error of an earlier attempt. `executed` then covers all attempts of the request, not just this
-   * one (§12).
+   * True if the peer is returning the stored error of an earlier attempt. `executed` then says whether any attempt of the request may have
+   * run, not just this attempt (§12).
    */
   readonly isStored?: true
   readonly retryAfterMs?: number
   readonly served?: readonly [low: number, high: number]
   /** The newest version whose descriptor the peer trusts. A caller on an older version can fetch that descriptor and upgrade (§14). */
   readonly newest?: number
-  /** The later version that replaces the one in the call. */
+  /** The later version that has superseded the version that the call used. */
   readonly by?: number
   readonly reason?: string
   /**
@@ -139,19 +139,18 @@ export function isImplementationError(code: CallErrorCode): boolean {
 }
 
 /**
- * Whether a peer may soon use different code to serve the calls of a revision. A revision is the version that last changed the contract
- * (§9).
- * @param running the revision of the peer's object. Each higher revision is served by a future simulation object, which the upgrade will
- *   replace
- * @param isChanging whether the peer's object may itself be replaced, as during a trial
+ * Whether different code may soon serve the calls of one contract version, because the peer may upgrade or roll back (§9).
+ * @param running the contract version of the running object. A newer contract is served by a future simulation object, which the upgrade
+ *   will replace
+ * @param isChanging whether the running object may itself be replaced, as during a trial
  */
 export function isRevisionServedByTemporaryCode(revision: number, running: number, isChanging: boolean): boolean {
   return isChanging || revision > running
 }
 
 /**
- * Adds `retryAfterMs` to an error that an upgrade or a rollback of this peer may fix. The sender of a queued call then retries the call
- * instead of giving up (§9).
+ * Adds `retryAfterMs` to an error if the call may succeed after this peer upgrades or rolls back. If the call comes from another peer's
+ * queue, that peer then retries the call instead of giving up (§9).
  */
 export function addRetryHintIfImplementationError(error: CallError): CallError {
   const { code, detail } = error
@@ -160,7 +159,7 @@ export function addRetryHintIfImplementationError(error: CallError): CallError {
 
 const known: ReadonlySet<string> = new Set(callErrorCodes)
 
-/** Whether a text is an error code that this release knows. */
+/** Whether a string is an error code that this release of Instar knows. */
 export function isCallErrorCode(text: string): text is CallErrorCode {
   return known.has(text)
 }

@@ -1,9 +1,9 @@
-// A timer's command runs under a caller name made of this prefix and the name of the caller that set the timer. So if the timer crashes the
-// host process, the resulting ban applies only to that caller's timers. Remote callers cannot fake such a name, because real identities
-// contain no spaces.
+// The caller name of a timer's command is this prefix, followed by the name of the caller that set the timer. If the command crashes the
+// host process, the peer bans that combined name. So the ban affects only the timers of that one caller. Remote callers cannot fake such a
+// name, because real identities contain no spaces.
 const prefix = 'timer of '
 
-/** Returns the caller name under which this caller's timers run. A timer that is set by another timer keeps the same name. */
+/** Returns the caller name under which this caller's timers run. If a timer sets another timer, both run under the same name. */
 export function toTimerCallerName(caller: string): string {
   return prefix + stripTimerCallerPrefix(caller)
 }

@@ -19,7 +19,7 @@ export const tokenSchema = z
     /** The Ed25519 public key that belongs to the token's secret. */
     key: z.string().regex(/^[0-9a-f]{64}$/),
     expires: z.iso.datetime(),
-    /** The lifetime with which the token was signed. Present only if it is shorter than {@link defaultTokenLifetimeMs}. */
+    /** How long the token was valid when it was signed. Present only if that is shorter than {@link defaultTokenLifetimeMs}. */
     lifeMs: z.int().min(0).exactOptional(),
     /** `read` allows all queries. `write` allows all methods. */
     scope: z.enum(['read', 'write']).exactOptional(),
@@ -33,7 +33,10 @@ export const tokenSchema = z
 /** The public part of a client's credential: who may call what, and until when. The admission document lists all tokens. */
 export type Token = Readonly<z.infer<typeof tokenSchema>>
 
-/** Describes what a token may call, for example "queries, add of class Notes" for all queries and the method `add`. */
+/**
+ * Describes what a token may call. For example, "queries, add of class Notes" means that it may call all queries and the method `add` of
+ * the class `Notes`.
+ */
 export function describeTokenScope({ scope, methods = [], class: className }: Token): string {
   const allowed = scope === 'write' ? ['all methods'] : scope === 'read' ? ['queries', ...methods] : methods
   return `${allowed.join(', ')}${className === undefined ? '' : ` of class ${className}`}`

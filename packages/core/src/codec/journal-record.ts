@@ -37,7 +37,7 @@ export type JournalContents =
       readonly bytes: number
     }
   | {
-      /** A complete record is damaged. The records after it cannot be trusted, but the caller must not remove anything. */
+      /** A complete record is damaged. The records after it cannot be trusted, but the caller must not truncate the file or delete any record. */
       readonly outcome: 'damaged'
       /** The index of the damaged record, counted from 0. `offset` is its position in the file. */
       readonly index: number

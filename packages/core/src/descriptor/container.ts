@@ -1,6 +1,6 @@
-// If Instar 0.4.0 or later has built the release of an image, the image runs as a container (decision 35). A container can request the
-// machine's network, a device or a Linux capability. The operator grants each request by setting a configuration value to `yes`, so a grant
-// persists across upgrades like any other value.
+// A release of a container image runs as a container if the release was built with Instar 0.4.0 or later (decision 35). A container can
+// request the machine's network, a device or a Linux capability. The operator must permit each request with a *grant*. A grant is stored as
+// a configuration value that is set to `yes`, so it persists across upgrades.
 
 import * as z from 'zod'
 import { absolutePathSchema, configValueNameSchema, processNameSchema } from './fields.js'
@@ -39,7 +39,7 @@ export const containerDeclarationSchema = z
     exposes: z.boolean(),
     /** Whether an exit with code 0 is also treated as a failure, as with `restart: always` in a compose file. */
     restarts: z.boolean(),
-    /** The time limit for one health check of the container. If the peer's own limit is longer, the peer uses that instead. */
+    /** The time limit for one health check of the container. The peer applies this limit or its own, whichever is longer. */
     checkMs: z.int().min(1).max(3_600_000),
     /** The container's host name. Default: the machine's host name. */
     hostname: processNameSchema,
@@ -54,7 +54,7 @@ export const containerDeclarationSchema = z
     hosts: z.record(z.string().regex(/^[\w.-]{1,253}$/), z.string().regex(/^([\da-fA-F.:]{2,45}|host-gateway)$/)),
     /** Maps the path of each secret file to the name of the configuration value that the file contains. */
     secrets: z.record(absolutePathSchema, configValueNameSchema),
-    /** The mount points whose volume, if it is empty, is initialised with the files that the image has at that path. */
+    /** The mount points at which an empty volume is initialised with the image's files from the same path. */
     fills: z.array(absolutePathSchema).max(64),
     /** The process whose network this container shares. */
     networkOf: processNameSchema,
@@ -99,8 +99,8 @@ export function hasContainers(program: ProgramContainerFields | undefined): bool
 }
 
 /**
- * Lists the names of the grants (operator permissions) that a program needs. With `which: 'outside'`, lists only the grants for the
- * machine's network and devices. A rehearsal runs without those grants.
+ * Lists the names of the permissions (grants) that the operator must give to a program's containers.
+ * @param which `outside` lists only the permissions to use the machine's network and devices. A rehearsal runs without those permissions
  */
 export function listRequiredGrants(program: ProgramContainerFields = {}, which: 'all' | 'outside' = 'all'): string[] {
   return Object.entries({ [program.name ?? 'main']: program, ...program.processes }).flatMap(([name, { image }]) => {
@@ -132,8 +132,8 @@ export function formatGrantCommands(grants: readonly ContainerGrant[]): string[]
 }
 
 /**
- * Returns the `instar` command that sets the configuration value `name`. If `name` is the name of a grant (a container's permission),
- * returns the command that gives this grant.
+ * Returns the `instar` command line that sets the configuration value `name`. A container's permissions (grants) are configuration values
+ * too, but they are set with `instar service grant add`.
  */
 export function formatConfigCommand(name: string): string {
   const grant = splitGrantName(name)

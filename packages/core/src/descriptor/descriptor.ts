@@ -34,8 +34,8 @@ export const lossDescriptionLengthMax = 300
 export const extensionDescriptionLengthMax = 400
 
 /**
- * The contracts that a class or a simulation object declares in `calls`, in the order of that declaration. Each contract is identified by a
- * class name and by a version in which the class has that contract.
+ * The contracts that a class or a simulation object calls, in the order in which its `calls` field declares them. An entry identifies a
+ * contract by the name of a class and a version of that class.
  */
 const callsSchema = z
   .array(z.strictObject({ className: classNameSchema, version: versionNumberSchema }))
@@ -56,8 +56,8 @@ const systemRequirementsSchema = z.strictObject({
     .max(1024 * 1024)
     .optional(),
   /**
-   * The longest time for which the author allows calls to wait during the upgrade. Set it only if the upgrade takes longer than a peer
-   * would otherwise keep calls waiting (`holdMs`).
+   * The longest pause that the author accepts for callers during the upgrade. It is needed only if the pause exceeds the peer's normal
+   * limit for queued calls (`holdMs`).
    */
   pauseMs: z.int().min(0).optional(),
   /** The supported platforms in Node's notation, for example `linux-x64`. If omitted, every platform is supported. */
@@ -67,8 +67,8 @@ const systemRequirementsSchema = z.strictObject({
     .max(32)
     .optional(),
   /**
-   * The names of the configuration values that the class needs in order to start. The build detects these names, and the plan that is
-   * printed before a release shows them.
+   * The names of the configuration values that the class needs in order to start. The build detects these names. The author sees them in
+   * the plan that is printed before a release.
    */
   config: z.array(z.string().min(1).max(200)).min(1).max(256).optional(),
   /** The releases of Node that can run the upgrade, for example `>=22.12`. */
@@ -86,8 +86,8 @@ export function satisfiesNodeRequirement(node: string, needed: string): boolean 
 /** How an upgrade changes one class: its code, the transform of the state, the simulation objects and the schedule. */
 const classUpgradeSchema = z.strictObject({
   /**
-   * The version from which the class upgrade starts. Defaults to the previous version. The field is needed if the descriptor replaces bad
-   * versions. Such a descriptor has one class upgrade for each version that peers may still run (§4).
+   * The version from which the class upgrade starts. Defaults to the previous version. A descriptor that replaces bad versions needs this
+   * field, because it contains a separate class upgrade from each version that peers may still run (§4).
    */
   from: versionNumberSchema.optional(),
   /** The class before the upgrade. Absent if the class is new at this version. In the first descriptor, all classes are new. */
@@ -98,8 +98,8 @@ const classUpgradeSchema = z.strictObject({
   /** The path of the ES module in the bundle. Its default export is the class (version 1) or the definition of the upgrade. */
   entry: z.string().min(1).max(200),
   /**
-   * A hash of the new contract's name, methods and JSON Schemas. Only the build of a later release reads the hash, to identify the
-   * contracts that the later release calls.
+   * A hash of the new contract's name, methods and JSON Schemas. Peers do not use it. When a later release is built, the build uses the
+   * hash to identify which contracts that release calls.
    */
   contract: hexDigestSchema.optional(),
   /** The capabilities of the runtime that the code needs, sorted by name. */
@@ -109,8 +109,9 @@ const classUpgradeSchema = z.strictObject({
   /** The contracts that the simulation objects call, other than the old and the new contract of this class. */
   simulationCalls: callsSchema.optional(),
   /**
-   * Replacement code for the past simulation objects of earlier upgrades (§7). In each entry, `version` identifies the earlier upgrade, and
-   * `index` is the position of the new code in the class's `simulations`. `index` is absent if the module itself is the corrected upgrade.
+   * Corrected code for the past simulation objects of earlier upgrades (§7). In each entry, `version` identifies the earlier upgrade.
+   * `index` locates the corrected code in the `simulations` list of the exported class. `index` is absent if the module exports the
+   * corrected upgrade directly.
    */
   simulations: z
     .array(
@@ -125,8 +126,9 @@ const classUpgradeSchema = z.strictObject({
    */
   compatible: z.boolean(),
   /**
-   * Present if the upgrade is an extension, whose contract only adds to the old contract. The text lists the additions. The module then
-   * exports an ordinary class without upgrade code. The state stays unchanged, and the host derives both simulation objects (§7).
+   * A list of what the upgrade adds to the contract, as text. Present only for an extension, which is an upgrade that keeps the old
+   * contract and only adds to it. An extension's module exports an ordinary class without upgrade code. The state stays unchanged, and the
+   * host generates both simulation objects (§7).
    */
   adds: z.string().min(1).max(extensionDescriptionLengthMax).optional(),
   /**
@@ -138,8 +140,8 @@ const classUpgradeSchema = z.strictObject({
   /** How the new state is created; see `transformKinds`. */
   transform: z.enum(transformKinds),
   /**
-   * The versions whose migrations this upgrade runs, in order. These are versions from other channels, followed by this version if it has a
-   * migration of its own. If the field is present, `transform` is `whole`. Only Instar 0.3.0 writes this field.
+   * The versions whose migrations this upgrade runs, in order. The list begins with versions from other release channels. It ends with this
+   * version if this version has its own migration. Only Instar 0.3.0 writes this field, always together with `transform: 'whole'`.
    */
   migrations: z.array(versionNumberSchema).min(1).max(64).optional(),
   /**
@@ -157,8 +159,8 @@ const classUpgradeSchema = z.strictObject({
   /**
    * How a peer can roll back from a trial, and what it loses (§8):
    *
-   * - `exact`: only data that the old version cannot store is lost. This needs an upgrade that keeps both states up to date (a twin), an
-   *   extension, or a compatible upgrade without a transform.
+   * - `exact`: only data that the old version cannot store is lost. The old state must stay up to date for this. It does in a twin upgrade,
+   *   in an extension (`adds`), and in a `compatible` upgrade without a transform.
    * - `transform`: the upgrade's reverse transform rebuilds the old state. `loses` describes the lost data.
    * - `copy`: the state from before the upgrade is restored. Changes during the trial are lost.
    * - `none`: the peer cannot roll back.
@@ -167,14 +169,17 @@ const classUpgradeSchema = z.strictObject({
   /** What the reverse transform loses, described by the author (R22). Only with `back: 'transform'`. */
   loses: z.string().min(1).max(lossDescriptionLengthMax).optional(),
   /**
-   * The data that the upgrade removes on purpose, by name. If a peer's test run loses any other data, the peer does not switch to the
-   * release (R28).
+   * The names of the tables, columns or folders whose data the upgrade removes on purpose. Each peer first tests the upgrade on a copy of
+   * its data, and does not upgrade if any other data is lost (R28).
    */
   drops: declaredLossesSchema.optional(),
   schedule: scheduleSchema,
   /** How long the new version's code must stay loaded without a failure before the peer accepts calls to that version (§2). */
   probationMs: durationUpToDaysSchema(1),
-  /** The upgrade's extra system requirements. The peer already estimates basic requirements from the size of its state. */
+  /**
+   * System requirements that the author declares for the upgrade. They apply in addition to those that the peer estimates from the size of
+   * its state.
+   */
   needs: systemRequirementsSchema.optional(),
   /** How long the new object must run without a crash before the upgrade is committed. */
   stableMs: durationUpToDaysSchema(1),
@@ -207,7 +212,7 @@ export const descriptorSchema = z.strictObject({
   network: hexDigestSchema,
   version: versionNumberSchema,
   /**
-   * The chain id of the previous version: the full-length hash of the version history up to that version. In the first descriptor, this
+   * The hash of the version history up to the previous version (that version's chain id, at full length). In the first descriptor, this
    * field is the network id.
    */
   previous: hexDigestSchema,
@@ -217,23 +222,28 @@ export const descriptorSchema = z.strictObject({
   /** The releases of Instar that can run this version, for example `>=0.1.0` (§16). */
   runtime: z.string().regex(runtimeRequirementPattern),
   /**
-   * Maps each channel that receives this version to the preceding version in that channel (§4). Absent in a network without channels, and
-   * in an update of Instar.
+   * Each key is a channel to which this version is released. Its value is the previous version in that channel (§4). Absent in a network
+   * without channels, and in an update of Instar.
    */
   channels: z.record(channelNameSchema, versionNumberSchema).optional(),
   /** The versions from other release channels whose changes are included in this version. */
   includes: z.array(versionNumberSchema).min(1).max(64).optional(),
-  /** The bad versions that this version replaces, in descending order (§4). Without `channels`, the bad versions immediately precede this version. */
+  /**
+   * The bad versions that this version replaces, in descending order (§4). If the descriptor has no `channels`, these must be the versions
+   * directly before this one, without a gap.
+   */
   supersedes: z.array(versionNumberSchema).max(64),
   /**
-   * The superseded versions from which this descriptor provides no upgrade, for at least one class. A peer that has committed such a
-   * version stays on it (§4).
+   * Lists each replaced (superseded) version from which at least one class has no upgrade to this version. A peer that has already
+   * committed a listed version keeps running it (§4).
    */
   withoutUpgradeFrom: z.array(versionNumberSchema).min(1).max(64).optional(),
   /**
-   * Set by `instar revert`, which takes back a bad version. If this descriptor has no upgrade from the bad version, a peer rolls the bad
-   * version back, even after its commit. The rollback uses the bad version's reverse transform or twin. With the value `snapshot`, a
-   * program is restored from its snapshot instead, once the operator has approved.
+   * Set by `instar revert`, which undoes a bad version. If this descriptor contains no upgrade from the bad version, peers roll that
+   * version back, even if they have already committed it. The value selects how:
+   *
+   * - `true`: with the bad version's reverse transform, or by returning to the old class of a twin upgrade.
+   * - `snapshot`: by restoring a program's snapshot. The operator must approve this first.
    */
   reverts: z.literal([true, 'snapshot']).optional(),
   /** Present if the version is an update of Instar. Such a version changes no class. */
@@ -262,12 +272,12 @@ export type InstarUpdate = Readonly<z.infer<typeof updateSchema>>
 
 /** How an upgrade changes one class. */
 export type ClassUpgrade = Readonly<z.infer<typeof classUpgradeSchema>>
-/** The signed document that defines one version of the network. */
+/** The signed document that defines one version: an upgrade of the service, or an update of Instar. */
 export type Descriptor = Readonly<Omit<z.infer<typeof descriptorSchema>, 'classes'>> & {
   readonly classes: readonly ClassUpgrade[]
   /**
-   * Present if the peer has only the outline of this descriptor (the few fields that every release of Instar can read). The value is the
-   * hash of the complete descriptor. A peer never runs such a version, and never upgrades past it.
+   * The hash of the complete descriptor. Present only if the peer holds just an outline, which consists of the few fields that every
+   * release of Instar can read. The peer then neither runs this version nor upgrades to a later one.
    */
   readonly outlineOf?: string
 }
@@ -289,9 +299,9 @@ export function parseDescriptor(bytes: Uint8Array): Verdict<Descriptor> {
 }
 
 /**
- * Like {@link parseDescriptor}, but falls back to the outline (the fields that never change) if this release of Instar cannot read the
- * descriptor. The outline is a placeholder for the version in the history, so that the peer can still see updates of Instar after that
- * version (§16).
+ * Like {@link parseDescriptor}, but also accepts a descriptor that this release of Instar cannot fully read. In that case it returns an
+ * outline, which has only the fields whose format never changes. The outline fills the version's position in the history, so that the peer
+ * can still receive later updates of Instar (§16).
  */
 export function parseDescriptorOrOutline(bytes: Uint8Array): Verdict<Descriptor> {
   const whole = parseDescriptor(bytes)
@@ -425,7 +435,10 @@ export function hasOwnMigration({ migrations, transform }: ClassUpgrade, version
   return migrations?.includes(version) ?? transform !== 'none'
 }
 
-/** Checks that a class upgrade names no version that comes after it. */
+/**
+ * Checks the version numbers that a class upgrade refers to. It may replace only simulation objects of earlier versions, and must not call
+ * the contract of a later version.
+ */
 function validateVersionReferences(upgrade: ClassUpgrade, version: number): string | undefined {
   const { newClass, simulations = [] } = upgrade
   if (simulations.some(each => each.version >= version))
@@ -436,8 +449,8 @@ function validateVersionReferences(upgrade: ClassUpgrade, version: number): stri
 }
 
 /**
- * Checks that trials last at least as long as the schedule's `soakMs`. The next roll-out stage begins when the trials end, so shorter
- * trials would cut the soak time short.
+ * Checks that each trial (`stableMs`) lasts at least as long as the schedule's soak time (`soakMs`). The next roll-out stage begins when
+ * the trials end, so with shorter trials it would begin too early.
  */
 function validateSoakTime({
   newClass,
@@ -450,8 +463,8 @@ function validateSoakTime({
 }
 
 /**
- * Checks that the upgrade's settings suit an external program. The state must be a directory, and a migration command needs the matching
- * `transform` or `back` setting.
+ * Checks that the upgrade's settings suit an external program. The state must be a directory. A `migrate` command requires `transform:
+ * 'whole'`, and a `reverse` command requires `back: 'transform'`.
  */
 function validateProgramUpgrade({ newClass, program, state, transform, past, back }: ClassUpgrade): string | undefined {
   if (program === undefined) return undefined
@@ -466,8 +479,8 @@ function validateProgramUpgrade({ newClass, program, state, transform, past, bac
 }
 
 /**
- * Checks the settings of a twin upgrade, in which both versions keep a full state. `future` and `past` must both be `twin`, and `transform`
- * must be `mapping` (§8).
+ * Checks the settings of a twin upgrade, in which both versions run side by side, each with its own state. Such an upgrade needs all three
+ * of `future: 'twin'`, `past: 'twin'` and `transform: 'mapping'` (§8).
  */
 function validateTwin({ newClass, future, past, transform, back }: ClassUpgrade): string | undefined {
   const parts = [future === 'twin', past === 'twin', transform === 'mapping']
@@ -487,8 +500,8 @@ function validateExtension(upgrade: ClassUpgrade): string | undefined {
 }
 
 /**
- * Checks that a lossless rollback (`back: 'exact'`) is possible, which requires the old version's state to stay up to date. Only twin
- * upgrades, extensions and compatible upgrades without a transform keep it up to date (§8).
+ * Checks that an upgrade declares a lossless rollback (`back: 'exact'`) only if the old version's state stays up to date (§8). That is true
+ * for twin upgrades, for extensions (`adds`), and for `compatible` upgrades without a transform.
  */
 function validateExactRollback({ oldClass, newClass, back, ...upgrade }: ClassUpgrade): string | undefined {
   const isPossible = upgrade.transform === 'mapping' || (oldClass !== undefined && upgradeSharesState(upgrade))
@@ -507,16 +520,17 @@ export function upgradeSharesState(upgrade: Pick<ClassUpgrade, 'compatible' | 'a
 }
 
 /**
- * Whether a peer that catches up to a later version can skip this upgrade without fetching its code (§14). That is true for a patch of a
- * class. A patch that replaces simulation objects cannot be skipped, because later versions still use their code.
+ * Whether a peer that is several versions behind can skip this upgrade without downloading its code (§14). Only a patch of a class can be
+ * skipped, because it changes neither the contract nor the state. The exception is a patch that replaces simulation objects, because later
+ * versions still use their code.
  */
 export function isSkippableInCatchUp(upgrade: ClassUpgrade): boolean {
   return isSkippableWhenBad(upgrade) && !serviceTraitsOf(upgrade).convertsState
 }
 
 /**
- * Whether a peer may skip this upgrade if it is bad at this peer (R4). This function can return true for the upgrade of a program, whereas
- * `isSkippableInCatchUp` cannot.
+ * Whether a peer may skip this upgrade if the version does not work at that peer (R4). Unlike `isSkippableInCatchUp`, this check also
+ * accepts a patch of an external program, unless the program is replicated.
  */
 export function isSkippableWhenBad(upgrade: ClassUpgrade): boolean {
   const { oldClass, newClass, simulations, compatible } = upgrade
@@ -525,8 +539,8 @@ export function isSkippableWhenBad(upgrade: ClassUpgrade): boolean {
 }
 
 /**
- * Whether a peer that has skipped some versions can apply this upgrade directly to its older state. That is not possible with a program's
- * transform, which expects the files of the immediately preceding release.
+ * Whether a peer that has skipped some versions can apply this upgrade directly to its older state. That is not possible if the upgrade
+ * converts a program's files, because the conversion expects the files of the immediately preceding release.
  */
 export function canFollowSkippedVersions(upgrade: ClassUpgrade): boolean {
   const { convertsState, takesSnapshot } = serviceTraitsOf(upgrade)

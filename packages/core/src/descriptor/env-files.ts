@@ -1,9 +1,9 @@
-// Under Docker, a .env file supplies the variables that the compose file refers to. The other values in the .env file reach only the
-// services that list it as their `env_file`. Instar imitates this behaviour: a release built from a compose file lists the `env_file`
-// paths, and a peer records the source file of each imported value.
+// Under Docker, the values in a .env file fill in the `${…}` references of the compose file. Apart from that, they reach only the services
+// that list the file under `env_file`. Instar imitates this behaviour. A release that is built from a compose file lists each service's
+// `env_file` paths, and a peer records which file each imported value came from.
 //
-// The paths and the source files are stored in fields that Instar 0.4.0 already reads (§16). A new descriptor field would make every
-// release of a compose file require Instar 0.5.0.
+// This information is stored in ordinary environment variables and configuration values, which Instar 0.4.0 already reads (§16). A new
+// descriptor field would make every release of a compose file require Instar 0.5.0.
 
 import { hasContainers } from './container.js'
 import type { Program } from './program.js'
@@ -15,14 +15,14 @@ import type { Program } from './program.js'
 export const envFileListVariableName = 'INSTAR_ENV_FILES'
 
 /**
- * The name of the environment variable that lists which variables the compose file sets in a service's `environment` section. The names are
- * separated by colons. The list is present only for a service with an `env_file`. The service's other variables come from its image.
+ * The name of an environment variable that Instar sets for each compose service with an `env_file`. Its value is a colon-separated list of
+ * the variable names in the service's `environment` section. The list distinguishes these variables from those that the image defines.
  */
 export const inlineEnvListVariableName = 'INSTAR_ENV_LITERALS'
 
 /**
- * The configuration value `<prefix>NAME` holds the path of the file from which `NAME` was imported. The prefix cannot collide, because
- * `_file` is not a valid process name.
+ * When the operator imports a variable `NAME` from a .env file, the file's path is stored in the configuration value `<prefix>NAME`. This
+ * key cannot collide with a key of the form `env.<process>.NAME`, because `_file` is not a valid process name.
  */
 export const envSourceFileKeyPrefix = 'env._file.'
 
@@ -44,10 +44,9 @@ export function declaresEnvFiles(program: ProgramEnvFields): boolean {
 }
 
 /**
- * Whether a compose service receives a value that was imported from a .env file, although the release does not declare that value. Such a
- * value overrides a variable of the image, but not a variable that the compose file sets.
- * @param path the absolute path of the operator's .env file. The file is matched to the longest `env_file` entry that is a suffix of this
- *   path
+ * Whether the compose service `process` receives the variable `name`, which the operator has imported from a .env file and which the
+ * release does not declare. An imported variable overrides a variable of the image, but not one that the compose file sets.
+ * @param path the absolute path of the operator's .env file. It corresponds to the longest `env_file` entry with which this path ends
  */
 export function receivesImportedEnvValue(
   program: ProgramEnvFields,

@@ -2,22 +2,22 @@ import type { Descriptor } from './descriptor.js'
 import { satisfiesRuntime } from './runtime.js'
 
 /**
- * A part of the format of descriptors or of `config.json` that older releases of Instar cannot read. It is either a whole field, or some
- * values of a field.
+ * A field of a descriptor or of `config.json` that older releases of Instar cannot read. A feature can also cover just the new values of an
+ * existing field.
  */
 export interface FormatFeature {
   /** The path of the field, such as `classes.program.endpoints.*.kind`. List indices are left out of the path, and `*` matches any key. */
   readonly field: string
   /**
-   * Set if older releases know the field, but not all of its values. The pattern matches the new values. A value that is an object is
-   * matched as JSON text.
+   * A pattern that matches the new values of the field. Set only if older releases know the field, but not these values. An object value is
+   * converted to JSON before it is matched.
    */
   readonly value?: RegExp
   /** The first release of Instar that can read this field or value. */
   readonly since: string
 }
 
-/** All fields and values that were added to descriptors after 0.3.0 (§16). `test/releases/formats.test.ts` fails if an entry is missing. */
+/** All fields and values that were added to descriptors after Instar 0.3.0 (§16). `test/releases/formats.test.ts` fails if an entry is missing. */
 export const descriptorFeatures: readonly FormatFeature[] = [
   { field: 'classes.health.replay', since: '0.4.0' },
   { field: 'steps', since: '0.4.0' },

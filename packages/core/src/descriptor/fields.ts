@@ -2,7 +2,7 @@ import * as z from 'zod'
 import { processNamePattern } from '../reason.js'
 import { channelPattern } from './channel-name.js'
 
-/** A SHA-256 hash as 64 hexadecimal digits. Several signed documents share this schema and the following ones. */
+/** A SHA-256 hash as 64 hexadecimal digits. This schema and the others in this file are shared by several kinds of signed documents. */
 export const hexDigestSchema = z.string().regex(/^[0-9a-f]{64}$/)
 export const chainIdPrefixSchema = z.string().regex(/^[0-9a-f]{16}$/)
 export const classNameSchema = z.string().regex(/^[A-Za-z][A-Za-z0-9._-]{0,63}$/)
@@ -50,10 +50,7 @@ export const stateKinds = ['managed', 'directory'] as const
  */
 export const transformKinds = ['none', 'whole', 'entries', 'mapping'] as const
 
-/**
- * A reference to a module in a bundle. The process that starts the host (the child process that runs the author's code) converts the
- * reference to a file path.
- */
+/** A reference to a module in a bundle. The peer converts the reference to a file path when it starts the host process, which runs the module. */
 export interface CodeRef {
   readonly bundle: string
   readonly entry: string

@@ -26,8 +26,8 @@ export function validateLabels(labels: Labels): string | undefined {
 }
 
 /**
- * Matches a valid peer name. The pattern keeps a name from imitating an option, a peer id, a shortened id or a serial number. It also
- * excludes look-alike letters of other alphabets.
+ * Matches a valid peer name. A valid name cannot be mistaken for a command-line option, a full or shortened peer id, or a serial number. It
+ * also excludes look-alike letters of other alphabets.
  */
 export const peerNamePattern = /^[a-z0-9][a-z0-9-]{0,29}$/
 

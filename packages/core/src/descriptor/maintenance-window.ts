@@ -1,6 +1,6 @@
 import { toLocalTime, type LocalTime } from './local-time.js'
 
-/** The names of weekdays in a policy. */
+/** The names of the weekdays, as they are written in a maintenance window. */
 export const weekdays = ['mon', 'tue', 'wed', 'thu', 'fri', 'sat', 'sun'] as const
 type Weekday = (typeof weekdays)[number]
 

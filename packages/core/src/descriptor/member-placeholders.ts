@@ -10,7 +10,7 @@ import type { Program } from './program.js'
 /** Matches a `{members…}` placeholder. The pattern is not global (no `g` flag). */
 const membersPattern = /(?<!\$)\{members(?:(\.self)?\.([a-z][a-z0-9_]*)(?::([^{}]+))?)?\}/
 
-/** One parsed `{members…}` placeholder. Without an endpoint, it expands to the path of the file that lists the members. */
+/** One parsed `{members…}` placeholder. If it names no endpoint, it expands to the path of the file that lists the members. */
 export interface MembersPlaceholder {
   readonly isSelf: boolean
   readonly endpoint: string | undefined
@@ -26,7 +26,8 @@ export function findMembersPlaceholders(program: Commands): readonly MembersPlac
   let found = byProgram.get(program)
   if (found !== undefined) return found
   const { endpoints = {}, volumes = {}, config } = program
-  // If the program has its own endpoint, volume or value named `members`, the placeholder refers to that instead.
+  // If the program declares an endpoint, a volume or a configuration value named `members`, then `{members}` refers to that declaration,
+  // and not to the list of members.
   const isTaken = [...Object.keys(endpoints), ...Object.keys(volumes), ...config].includes('members')
   const matches = isTaken ? [] : [...JSON.stringify(program).matchAll(new RegExp(membersPattern, 'g'))]
   found = matches.map(([, self, endpoint, form]) => ({ isSelf: self !== undefined, endpoint, form }))

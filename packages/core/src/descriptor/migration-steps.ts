@@ -1,7 +1,7 @@
 import * as z from 'zod'
 import { classNameSchema } from './fields.js'
 
-/** The maximum number of migration steps in one list of a release. */
+/** The maximum length of a list of migration steps in a descriptor. */
 export const migrationStepsMax = 1000
 
 /** Matches the file name of a migration step. */
@@ -10,25 +10,31 @@ const stepFilePattern = /^[A-Za-z0-9][\w.+-]{0,119}$/
 const fileName = z.string().regex(stepFilePattern)
 const stepName = z.union([fileName, z.string().regex(/^version [1-9]\d{0,6}$/)])
 
-/** The migration steps that a release declares for one program. The same steps apply whichever version the program upgrades from. */
+/** The migration steps that a release declares for one program. The list does not depend on the version from which a peer upgrades. */
 export const migrationStepsSchema = z.strictObject({
   className: classNameSchema,
   /** The required steps in the folder `migrations`. Maps the name of each step's file to a prefix of the file's hash. */
   files: z.record(fileName, z.string().regex(/^[0-9a-f]{8}$/)),
   /** The steps that the release still requires, although their files were deleted. */
   gone: z.array(stepName).max(migrationStepsMax),
-  /** The optional steps: the release can run on data to which they were applied, but does not require them. */
+  /** The optional steps. The release does not require them, but it can run on data to which they were applied. */
   accepted: z.array(stepName).max(migrationStepsMax),
-  /** The renamed steps, as the author gave them with `--had`. Maps each file to the earlier name under which existing data records the step. */
+  /**
+   * The migration steps that the author has renamed with `--had`. Maps each step's current file name to its former name, which existing
+   * data still records.
+   */
   had: z.record(fileName, stepName)
 })
 
-/** The migration steps of a release: those that it requires, and the optional ones that it merely tolerates in existing data. */
+/**
+ * The migration steps of a release. Required steps must be applied before the release runs. Optional steps may have been applied to
+ * existing data, but need not be.
+ */
 export type MigrationSteps = Readonly<Omit<z.infer<typeof migrationStepsSchema>, 'className'>>
 
 /**
- * Returns the name, such as `version 3`, under which a migration published with Instar 0.3.0 is treated as a migration step. The step
- * `version 1` is treated as already applied to all data.
+ * Instar 0.3.0 had migrations, but no named migration steps. This function returns the step name that stands for such a migration, such as
+ * `version 3`. The step `version 1` always counts as already applied.
  */
 export function legacyStepName(version: number): string {
   return `version ${version}`
@@ -50,8 +56,8 @@ export function listRequiredMigrationSteps({ files, gone }: MigrationSteps): str
 }
 
 /**
- * Returns the migration steps that are recorded as applied when a release starts with new, empty data. Each peer that runs the release has
- * applied at least these steps.
+ * Returns the migration steps that a fresh installation of the release records as already applied. Every peer that runs the release has
+ * recorded at least these steps.
  */
 export function listBaselineMigrationSteps(steps: MigrationSteps): string[] {
   return sortSteps(listRequiredMigrationSteps(steps).map(each => recordedStepName(steps, each))).filter(
@@ -59,7 +65,10 @@ export function listBaselineMigrationSteps(steps: MigrationSteps): string[] {
   )
 }
 
-/** Returns the migration steps that this release tolerates in existing data: the required steps and the optional ones (`accepted`). */
+/**
+ * Returns the migration steps that may have been applied to data on which this release runs: the required steps and the optional ones
+ * (`accepted`).
+ */
 export function listCompatibleMigrationSteps(steps: MigrationSteps): string[] {
   return [...listBaselineMigrationSteps(steps), ...steps.accepted]
 }

@@ -1,5 +1,6 @@
 // With `overlap`, the authors allow a release to run at the same time as the previous release. This file checks the preconditions that can
-// be decided from the descriptor alone. The program driver (the code that runs programs) checks the preconditions that depend on the peer.
+// be decided from the descriptor alone. The program driver, which starts and stops programs, checks the preconditions that depend on the
+// peer.
 
 import { listRequiredGrants } from './container.js'
 import { findMembersPlaceholders } from './member-placeholders.js'
@@ -19,8 +20,8 @@ export function findOverlapBlocker(program: DeclaredProgram): string | undefined
   const [folder] = listFolderVolumes(program)
   const direct = endpoints.find(isDirectEndpoint)
   const isPrivate = program.privateNetwork === true || imagesOf(program).length > 0
-  // The peer can move a fixed port to another number only if the port's placeholder appears in the command or the environment of a process.
-  // A placeholder in a health check is not enough.
+  // Two releases cannot listen on the same fixed port, so the peer must give one of them another port number. It can do that only if the
+  // port's placeholder appears in the command or the environment of a process. A placeholder in a health check is not enough.
   const inputs = processesIn(program).map(({ run, env }) => [run, env])
   const fixed = endpoints.find(
     ({ name, port }) => port !== undefined && !isPrivate && !containsPlaceholder(inputs, name)

@@ -70,7 +70,7 @@ const image = z.strictObject({
    * volume, the image's own file stays at that path, and is read-only.
    */
   mounts: z.record(absolutePathSchema, imageMount).optional(),
-  /** The container settings. Absent if Instar 0.3.0 has built the release, in which case the image runs with only one user id. */
+  /** The container settings. Absent if the release was built with Instar 0.3.0. The image of such a release runs with only one user id. */
   container: containerDeclarationSchema.optional()
 })
 
@@ -84,11 +84,14 @@ const endpoint = z.strictObject({
   kind: z.enum(['http', 'grpc', 'tcp', 'direct', 'udp']),
   port: port.optional(),
   ready: ready.optional(),
-  /** The classes whose programs, running at other members, may call this endpoint; see `listEndpointsOpenToClass`. */
+  /** The classes that may call this endpoint from the programs of other peers; see `listEndpointsOpenToClass`. */
   openTo: z.array(classNameSchema).max(64).optional(),
   /** The process that listens at this endpoint. Default: the main process. */
   process: processNameSchema.optional(),
-  /** If set, the program can be ready even while this port is closed. But if the port was open under the previous version, it must open again. */
+  /**
+   * If set, the program can count as ready even if nothing listens on this port. The exception is a port on which the previous version
+   * listened: the new version must listen on it too.
+   */
   optional: z.literal(true).optional()
 })
 
@@ -105,15 +108,15 @@ const processFields = z.strictObject({
   /** The command that starts the program. */
   run: command,
   /**
-   * A health check that runs in addition to the checks of the endpoints. It is either a command, or an HTTP path or `grpc`, which are
-   * requested at the main endpoint. The value `port` adds no check.
+   * A health check that runs in addition to the checks of the endpoints. The value can be a command to run, an HTTP path to request, or
+   * `grpc` for a gRPC health check. HTTP and gRPC checks go to the main endpoint. The value `port` adds no check.
    */
   ready: ready.optional(),
   /** How long the program may take to stop before it is killed. */
   stopMs: timeLimitMs.optional(),
   /** How long the program may take to become ready. */
   readyMs: timeLimitMs.optional(),
-  /** Environment variables. Their values can have the placeholders of a command. */
+  /** Environment variables. Their values can contain the same placeholders as a command line, such as `{data}`. */
   env: z.record(variableName, z.string().regex(/^[^\0]{0,10000}$/)).optional(),
   /** Present if `files` refers to a container image. The image is then the root file system of the sandbox. */
   image: image.optional(),
@@ -148,8 +151,8 @@ const programFields = processFields.extend({
   /** Those names in `config` that an operator need not set. Their placeholders can have a default, as in `{NAME:-text}`. */
   optionalConfig: config.optional(),
   /**
-   * The settings of an image that the author has overridden, with the author's values. Only the build of the next release reads this field,
-   * so that the next release inherits the overrides.
+   * The author's overrides of an image's default settings. Peers ignore this field. It exists so that the build of the next release can
+   * inherit the overrides.
    */
   chosen: z
     .strictObject({
@@ -165,8 +168,8 @@ const programFields = processFields.extend({
   /** The ports on which the program listens. Default: one endpoint with the name `port`. */
   endpoints: namedEntriesSchema(endpoint).optional(),
   /**
-   * Whether the dry run before an upgrade (the rehearsal) starts the program. If the value is a command, the rehearsal starts the program
-   * with that command instead of `run`. Default: true.
+   * Whether the program is started during the rehearsal, which is the dry run before an upgrade. If the value is a command, the rehearsal
+   * starts the program with that command instead of `run`. Default: true.
    */
   rehearse: z.union([z.boolean(), command]).optional(),
   /**
@@ -174,13 +177,13 @@ const programFields = processFields.extend({
    * forget votes that it has already cast in the cluster's consensus protocol.
    */
   replicated: z.boolean().optional(),
-  /** A second check of a replicated program, which passes only when the member has the current data of its cluster. */
+  /** An additional health check for a replicated program. It passes only when this member has caught up with the data of its cluster. */
   caughtUp: check.optional(),
   /** How long the checks `ready` and `caughtUp` must keep passing before the next member of the group may go down. */
   caughtUpMs: timeLimitMs.optional(),
   /**
-   * A check that fails while the program has work in progress, such as a backup. While the check fails, the peer does not upgrade to the
-   * next version.
+   * A check that fails while the program has work in progress, such as a backup. While the check fails, the peer postpones its upgrade to
+   * the next version.
    */
   settled: check.optional(),
   /** Whether this release may run at the same time as the one before it, so that callers need not wait for its start. */
@@ -217,9 +220,12 @@ export type ProgramPlan = Omit<Program, 'files' | 'processes'> & {
   readonly processes?: Readonly<Record<string, FurtherProcess & { readonly bundle?: string }>> | undefined
   /** The bundle of the previous release. Present if there are migration steps, or if a command of the upgrade uses `{previous}`. */
   readonly previous?: string
-  /** The time limit for one health check. Present only if the operator has changed the time limits (`limitFactor`). */
+  /** The time limit for one health check. Present only if the operator has scaled the default time limits with `limitFactor`. */
   readonly checkMs?: number
-  /** Set in an upgrade from a release without containers to one with containers. The peer then sets the owners of the files in the volumes. */
+  /**
+   * Set if this release runs in containers and the previous release did not. The peer must then change the owner of each volume's files to
+   * the container's user.
+   */
   readonly setsOwners?: true
 }
 
@@ -303,8 +309,8 @@ export function listProcessBundles(
 }
 
 /**
- * Returns the bundle that an earlier release of the program had for the same process and platform. For a new process name, it returns the
- * bundle of the main process.
+ * Returns the bundle that an earlier release of the program used for the same process and platform. If the earlier release had no process
+ * with that name, returns the bundle of its main process.
  */
 export function findBundleInEarlierRelease(earlier: Program, { process, platform }: ProcessBundle): string | undefined {
   return bundleForPlatform(listProgramProcesses(earlier).find(each => each.name === process) ?? earlier, platform)
@@ -371,12 +377,12 @@ function validateProcesses(program: Program): string | undefined {
 export type Endpoint = Readonly<z.infer<typeof endpoint> & { name: string }>
 
 /**
- * The name of the main endpoint. The peer forwards the HTTP routes of the contract to this endpoint, and also the callers that connect to
- * the listeners of `--http` and `--tcp`.
+ * The name of the main endpoint. The peer forwards two kinds of traffic to this endpoint: calls to the contract's HTTP routes, and
+ * connections to the ports that the options `--http` and `--tcp` open.
  */
 export const mainEndpointName = 'port'
 
-/** Returns the endpoints of a program. A worker has none. */
+/** Returns the endpoints of a program. The list is empty for a worker, which listens on no port. */
 export function endpointsOf({
   endpoints = { [mainEndpointName]: { kind: 'http' } }
 }: Pick<Program, 'endpoints'>): Endpoint[] {
@@ -384,8 +390,8 @@ export function endpointsOf({
 }
 
 /**
- * Whether a program may be a worker (a program without a port) whose author forgot `--endpoint none`. That is suspected if the program has
- * the default endpoint, but no command or check uses the port.
+ * Whether a program appears to listen on no port, although its author has not passed `--endpoint none`. That is suspected if the program
+ * has the default endpoint, but neither its command nor its readiness check uses the port.
  */
 export function mayBeUndeclaredWorker({
   endpoints,
@@ -480,10 +486,13 @@ export const defaultReadyTimeoutMs = 60_000
 export const defaultStopTimeoutMs = 10_000
 
 /**
- * The id of the bundle with the default module. A program uses this module if its author has written none. The default module declares no
- * HTTP routes.
+ * The id of the bundle that contains the default contract module for programs. A program uses this module if its author has not written
+ * one. The module declares no HTTP routes.
  */
 export const defaultModuleBundleId = '3325395479c84b28b8730d02cb103e0acadb9722e23f1d24175824b5cb359375'
 
-/** The path at which every sandbox mounts the release. It is fixed, so that software which hard-codes its installation path can be built for it. */
+/**
+ * The path at which every sandbox mounts the files of the release. The path never changes, because some software has its installation path
+ * compiled in.
+ */
 export const sandboxReleasePath = '/instar/release'

@@ -1,6 +1,9 @@
 import type { ClassUpgrade } from './descriptor.js'
 
-/** A feature of Instar 0.2.0 that this release does not run. Descriptors that use it still parse, because a history may contain them. */
+/**
+ * A feature of Instar 0.2.0 that this release no longer supports. Descriptors that use the feature can still be parsed, because they may be
+ * part of a network's version history.
+ */
 export interface RemovedFeature {
   readonly what: string
   /** What the authors can do instead, as a clause for an error message. */
@@ -10,7 +13,8 @@ export interface RemovedFeature {
 type Code = Pick<ClassUpgrade, 'state' | 'program'>
 
 /**
- * Returns the removed feature, if any, that a peer would need to run this class, to upgrade to it or to roll back from it.
+ * Checks whether running this class, upgrading to it, or rolling back from it needs a feature that Instar no longer supports. Returns that
+ * feature, or undefined if there is none.
  * @param before the class that the upgrade replaces. If it is omitted, only the new class is checked.
  */
 export function findRemovedFeature(

@@ -2,17 +2,19 @@
 export const instarVersion: string = '0.5.0'
 
 /**
- * Returns the first release of this release's series, such as `0.4.0` for `0.4.2`. Releases of one series have the same formats and
- * features, and differ only in bug fixes.
+ * Returns the first release with the same minor version, such as `0.4.0` for `0.4.2`. Releases with the same minor version have the same
+ * formats and features, and differ only in bug fixes.
  */
 export function toReleaseSeries(release: string): string {
   return `${release.split('.', 2).join('.')}.0`
 }
 
 /**
- * The minimum release of Instar that a newly built descriptor requires by default. Using one of the `descriptorFeatures` raises the
- * requirement. Peers with an older Instar must still be able to install the service's releases. So raise this default only if bundles need
- * a newer host, and never above the previous minor version of Instar.
+ * The default value of a new descriptor's `runtime` field, which names the oldest release of Instar that can run the version. A descriptor
+ * that uses one of the `descriptorFeatures` requires a newer release.
+ *
+ * Keep this default low, so that peers with an older Instar can still upgrade their service. Raise it only if bundles need a newer host
+ * process, and never above the previous minor version of Instar.
  */
 export const defaultRuntimeRequirement = '>=0.3.0'
 
@@ -20,23 +22,24 @@ export const defaultRuntimeRequirement = '>=0.3.0'
 export const hostCapabilities = [
   // The peer's HTTP gateway serves the assets (static files) in the bundle.
   'assets',
-  // The host supports the options that the code of a derived upgrade uses: `inputs`, `startsEmpty` and `setsAside`.
+  // The host supports the options `inputs`, `startsEmpty` and `setsAside`. Instar uses them in the code that it generates for a derived upgrade.
   'derivation',
   // The host has `ctx.header`, `ctx.setHeader` and `ctx.redirect`, and refuses requests from web pages of other origins (CSRF protection).
   'headers',
-  // The host provides `ctx.isShadow`, which is true while code repeats a command of another version.
+  // The host provides `ctx.isShadow`. It is true while one version's code repeats a command that another version has received, to keep its
+  // own state up to date.
   'isShadow',
   // The host has `ctx.randomBytes` and `ctx.randomUUID`.
   'randomBytes',
-  // In a twin upgrade, each version repeats the commands of the other version. The host does not queue the calls or change the timers of
-  // such a command a second time.
+  // In a twin upgrade, each version repeats the commands of the other version. With this capability, the host skips the side effects of the
+  // repetition: it does not queue outgoing calls or change timers a second time.
   'repeatedEffects'
 ] as const
 
 /** A host feature that a bundle requires. */
 export type HostCapability = (typeof hostCapabilities)[number]
 
-/** Whether a release comes after another one. False if either text is not a release. */
+/** Whether the version string `release`, such as `0.5.1`, is newer than `other`. Returns false if either string cannot be parsed. */
 export function isLaterRelease(release: string, other: string): boolean {
   return satisfiesRuntime(`>=${other}`, release) && !satisfiesRuntime(`>=${release}`, other)
 }
@@ -53,7 +56,7 @@ export function isMoreThanOneMinorVersionAhead(release: string, other: string): 
   )
 }
 
-/** Whether a text names a later release of Instar than this one. */
+/** Whether `release` is a valid version string, such as `0.6.0`, that is newer than the running release of Instar. */
 export function isNewerInstar(release: string): boolean {
   return runtimeRequirementPattern.test(`>=${release}`) && !satisfiesRuntime(`>=${release}`, instarVersion)
 }
@@ -67,7 +70,7 @@ export function satisfiesRuntime(runtime: string, instar: string): boolean {
 }
 
 /**
- * Whether a release such as `22.12.0` is at least `needed`, the lowest allowed release as a list of numbers. False if `release` cannot be
+ * Whether the version string `release`, such as `22.12.0`, is at least `needed`, such as `[22, 12]`. Returns false if `release` cannot be
  * parsed, or if `needed` is undefined.
  */
 export function isReleaseAtLeast(release: string, needed: readonly number[] | undefined): boolean {

@@ -13,10 +13,7 @@ import {
 const timeOfDay = z.string().regex(/^([01]\d|2[0-3]):[0-5]\d$/)
 
 const stageSchema = z.union([
-  /**
-   * The given percentage of peers, taken from the front of the roll-out order (the order in which peers upgrade). The first peer is always
-   * included.
-   */
+  /** The given percentage of peers, counted from the start of the order in which peers upgrade. The first peer is always included. */
   z.strictObject({ percent: z.int().min(1).max(99) }),
   /** All peers that have these labels. */
   z.strictObject({
@@ -26,11 +23,14 @@ const stageSchema = z.union([
 ])
 
 const simpleStrategySchema = z.discriminatedUnion('type', [
-  /** Upgrade as soon as the checks that always apply allow it: trust in the signatures, health, and the group's limit on unavailable members. */
+  /**
+   * Upgrade as soon as possible. Only the mandatory checks apply: valid signatures, the version's health, and the group's limit on
+   * unavailable members.
+   */
   z.strictObject({ type: z.literal('eager') }),
   /**
-   * Upgrade in waves of 1, 2, 4, … peers, up to a quarter of the peers that run the class. A wave starts when 80 % of the peers in earlier
-   * waves have committed.
+   * Upgrade in waves of 1, 2, 4, … peers. The size doubles until it reaches a quarter of the peers that run the class. A wave starts when
+   * 80 % of the peers in earlier waves have committed.
    */
   z.strictObject({ type: z.literal('waves') }),
   /** At most `maxUnavailable` peers upgrade at a time. The limit applies to the members of `group`, or by default to all peers that run the class. */
@@ -89,22 +89,22 @@ const strategySchema = z.discriminatedUnion('type', [
 ])
 
 /**
- * Defines when peers upgrade. A peer upgrades when the strategy allows it, or else after the deadline. The deadline does not apply while
- * failures have paused the roll-out (R16).
+ * Defines when peers upgrade. A peer upgrades when the strategy allows it, and at the latest after the deadline. The deadline does not
+ * apply while failures have paused the roll-out (R16).
  */
 export const scheduleSchema = z.strictObject({
   strategy: strategySchema,
   /**
-   * Before the last member of a group upgrades, it waits for an approval, or until the other members have been up for this many
-   * milliseconds (§3).
+   * Makes the last member of a group wait before it upgrades (§3). With `'approval'`, it waits for its operator's approval. With a number,
+   * it waits until the other members have been up for that many milliseconds.
    */
   beforeLast: z.union([z.literal('approval'), durationUpToDaysSchema(30).min(1)]).optional(),
   /**
    * After this time, a peer upgrades even if the strategy says to wait. The trust, health and limit checks still apply (§1). Each peer
-   * extends the deadline by the time between the descriptor's `createdAt` and the moment when the peer was ready.
+   * postpones the deadline by the time that passed from the descriptor's `createdAt` until the peer was ready to upgrade.
    */
   deadline: isoTimeSchema,
-  /** Peers that have not upgraded by the deadline spread their upgrades over this period (R16). */
+  /** The maximum extra delay that each peer adds to the deadline. It keeps the remaining peers from all upgrading at the same moment (R16). */
   deadlineSpreadMs: durationUpToDaysSchema(30)
 })
 
@@ -138,8 +138,8 @@ export function listSchedulingFunctions(strategy: Strategy): readonly FunctionSt
 }
 
 /**
- * Whether a peer needs its operator's approval even after the deadline (R16). If one stage of a two-stage strategy is `manual`, both stages
- * need approval. Otherwise the second stage could upgrade while the first stage still waits for its approval.
+ * Whether a peer needs its operator's approval even after the deadline (R16). If either stage of a `firstThen` strategy is `manual`, the
+ * peers of both stages need approval. Otherwise the second stage could upgrade while the first stage still waits for its approval.
  */
 export function strategyNeedsApproval(strategy: Strategy): boolean {
   if (strategy.type === 'any') return strategy.of.every(strategyNeedsApproval)

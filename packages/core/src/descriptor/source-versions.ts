@@ -1,6 +1,6 @@
 import { stableChannel } from './channel-name.js'
 
-/** The part of a descriptor that defines the source versions, from which its class upgrades start. */
+/** The fields of a descriptor that determine from which versions a peer can upgrade to it. */
 interface WithSourceVersions {
   readonly version: number
   readonly channels?: Readonly<Record<string, number>> | undefined
@@ -26,8 +26,8 @@ export function channelsOf({ channels }: Pick<WithSourceVersions, 'channels'>): 
 }
 
 /**
- * Returns the version that precedes this version in a channel. If this version is not released to that channel, the result is its
- * predecessor in the stable channel. If it is not released there either, the result is its oldest predecessor.
+ * Returns the predecessor of this version in `channel`. If this version is not released to `channel`, falls back to the stable channel. If
+ * it is not released to the stable channel either, returns the lowest predecessor in any channel.
  */
 export function baseVersionInChannel(
   { version, channels, supersedes }: Omit<WithSourceVersions, 'classes'>,
@@ -38,15 +38,18 @@ export function baseVersionInChannel(
   return (own === undefined ? undefined : channels[own]) ?? Math.min(...Object.values(channels))
 }
 
-/** Returns the versions whose changes this version contains: its predecessor in each channel, and the versions in `includes`. */
+/**
+ * Returns the versions that this version is based on, like the parents of a merge commit: its predecessor in each channel, and the versions
+ * in `includes`.
+ */
 export function listParentVersions(descriptor: Omit<WithSourceVersions, 'classes'>): readonly number[] {
   const bases = channelsOf(descriptor).map(channel => baseVersionInChannel(descriptor, channel))
   return [...new Set([...bases, ...(descriptor.includes ?? [])])]
 }
 
 /**
- * Returns the versions from which peers can upgrade directly to this version, in descending order (§4). There are several if the descriptor
- * supersedes other versions, or has upgrades from the versions of other channels.
+ * Returns the versions from which peers can upgrade directly to this version, in descending order (§4). Usually there is only one. There
+ * are several if this version replaces bad versions, or if it also offers upgrades to peers from other release channels.
  */
 export function sourceVersionsOf(descriptor: WithSourceVersions): readonly number[] {
   const { version, channels, supersedes, classes } = descriptor
@@ -55,8 +58,8 @@ export function sourceVersionsOf(descriptor: WithSourceVersions): readonly numbe
 }
 
 /**
- * Validates the channel fields of a descriptor. Only a release for the stable channel may change a contract, so that the history of
- * contracts never branches (§4).
+ * Validates the channel fields of a descriptor. Only a release for the stable channel may change a contract. Otherwise two channels could
+ * develop conflicting contracts (§4).
  */
 export function validateChannels(descriptor: WithSourceVersions): string | undefined {
   const { version, channels, includes, classes } = descriptor
@@ -71,7 +74,7 @@ export function validateChannels(descriptor: WithSourceVersions): string | undef
 
 /**
  * Checks that each class has exactly one upgrade from each possible starting version (§4). If the class did not exist at a starting
- * version, that upgrade has no `oldClass`. Upgrades may be missing only from the versions in `withoutUpgradeFrom`.
+ * version, that upgrade has no `oldClass`. The starting versions in `withoutUpgradeFrom` need no upgrade.
  */
 export function validateSourceVersions(descriptor: WithSourceVersions): string | undefined {
   const { version, channels, supersedes, withoutUpgradeFrom = [], classes } = descriptor

@@ -92,8 +92,8 @@ function describeOverlap(upgrade: Parameters<typeof describeClassUpgrade>[0], na
 }
 
 /**
- * Describes the rollback of a release that overlaps the previous one. Such a program usually keeps its data outside of snapshots, so a
- * rollback does not undo its writes.
+ * Describes the rollback of a release that runs at the same time as the previous one during the switch (`overlap`). Such a program usually
+ * keeps its data where snapshots do not reach, such as in a shared database. So a rollback does not undo those writes.
  */
 function describeOverlapRollback({ program, back }: Parameters<typeof describeClassUpgrade>[0]): string | undefined {
   if (back !== 'copy' || program?.overlap !== true || findOverlapBlocker(program) !== undefined) return undefined
@@ -148,8 +148,8 @@ const replicatedText =
   '; the old program must accept the current files, and peers do NOT test this for a replicated program'
 
 /**
- * Describes a lossless (`exact`) rollback. After a twin upgrade, the peer returns to the old class's state, which is up to date, and saves
- * the new state for the operator. After an extension, both versions share one state.
+ * Describes a lossless (`exact`) rollback. In a twin upgrade, the old class has kept its own state up to date. The peer returns to that
+ * state, and saves the new state for the operator. If the upgrade only added to the contract (`adds`), both versions share one state.
  */
 function describeExactRollback(adds: string | undefined, names: VersionNames): string {
   if (adds !== undefined)

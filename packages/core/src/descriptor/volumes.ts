@@ -11,8 +11,9 @@ export function listFolderVolumes(program: WithVolumes, which: 'all' | 'rolled b
 }
 
 /**
- * Describes which data of a program a snapshot, a rollback or a backup covers. The text continues a sentence: "covers …".
- * @param ownDatabases the databases that the operator has bound with `own:`. Omit it if the text is for all peers
+ * Describes which of a program's data is included in a snapshot, a rollback or a backup. The text has no subject, and begins with "covers".
+ * @param ownDatabases the names of the databases that the operator has configured as exclusive to this peer (`own:`). Omit this parameter
+ *   if the text must be true for all peers
  */
 export function describeSnapshotCoverage(program: WithVolumes, ownDatabases?: readonly string[]): string {
   const covered = ['the data folder']
@@ -27,7 +28,10 @@ export function describeSnapshotCoverage(program: WithVolumes, ownDatabases?: re
   return `covers ${covered.join(' and ')}, but NOT ${[...others, 'any other data'].join(' or ')}`
 }
 
-/** Returns the program with `kept` set on each folder volume that the operator has marked with `kept.<name>`. A kept folder is never copied. */
+/**
+ * Returns the program with the flag `kept` set on each folder volume for which the operator has set the configuration value `kept.<name>`.
+ * Such a folder is never copied, so snapshots, rollbacks and backups do not cover it.
+ */
 export function withKeptVolumes<P extends WithVolumes>(
   program: P,
   values: Readonly<Record<string, string | undefined>>
@@ -38,8 +42,8 @@ export function withKeptVolumes<P extends WithVolumes>(
 }
 
 /**
- * Returns the volumes that a new release no longer uses (`dropped`), and those that start empty (`empty`). The volume of a container image
- * stays declared even while no service mounts it. So such a volume does not count as empty when a later release mounts it again.
+ * Returns the volumes that a new release no longer uses (`dropped`), and those that it begins to use without any data (`empty`). A volume
+ * that the previous release declared but did not mount may still hold data, so it is not listed in `empty`.
  */
 export function compareVolumes(before: Program | undefined, after: Program): { dropped: string[]; empty: string[] } {
   const usedBy = (program: Program): string[] => {
@@ -55,7 +59,10 @@ export function compareVolumes(before: Program | undefined, after: Program): { d
   }
 }
 
-/** Formats a volume's name with the paths at which images mount it, as in `media (web:/media, its folder new at loader:/out)`. */
+/**
+ * Formats a volume's name, followed by its mount points in parentheses. For example, `media (web:/media, its folder new at loader:/out)`
+ * means that the process `web` mounts the whole volume, and that `loader` mounts the subfolder `new`.
+ */
 export function describeVolume(program: Program, name: string): string {
   const mountPaths = listProgramProcesses(program).flatMap(process =>
     Object.entries(process.image?.mounts ?? {})
@@ -69,8 +76,8 @@ export function describeVolume(program: Program, name: string): string {
 }
 
 /**
- * Returns warnings about the volumes, processes and endpoints that operators lose with a release. The author's plan and each approval
- * prompt show them.
+ * Returns warnings about the volumes, processes and endpoints that a release removes or leaves empty. The warnings appear in the plan that
+ * the author sees before a release, and in each operator's approval prompt.
  */
 export function listProgramChangeWarnings(before: Program | undefined, after: Program | undefined): string[] {
   if (after === undefined) return []
@@ -100,9 +107,9 @@ export function listProgramChangeWarnings(before: Program | undefined, after: Pr
 /** A volume that is a database. */
 type DatabaseVolume = Exclude<NonNullable<Program['volumes']>[string], { kind: 'folder' }>
 
-/** The parsed configuration value `database.<name>`, with which the operator binds a database. */
+/** The parsed configuration value `database.<name>`, in which the operator gives the URL of one of the program's databases. */
 interface DatabaseBinding {
-  /** Whether only this peer's program uses the database. The peer never saves or restores a shared database. */
+  /** True if only this peer's program uses the database. Otherwise the database is shared, and the peer never saves or restores it. */
   readonly isOwn: boolean
   readonly url: string
   /** The URL without its password. Only this form may appear in a command line. */
@@ -131,7 +138,7 @@ export function listRequiredConfigNames(
 
 /** Splits `own:<URL>` or `shared:<URL>`. Returns undefined for any other text, and for a URL in which the end of the password is ambiguous. */
 export function toDatabaseBinding(value = ''): DatabaseBinding | undefined {
-  // This uses a regular expression, because the class `URL` rejects forms that PostgreSQL allows, such as a user without a host.
+  // Parse with a regular expression, because the built-in `URL` class rejects some URLs that PostgreSQL allows, such as one with a user but no host.
   const form = /^(own|shared):(([a-z][\w+.-]*:\/\/)(?:([^:@/?]*)(?::([^@/]*))?@)?([^@?]*)(?:\?([^@]*))?)$/
   const [, use, url = '', scheme = '', user, secret, place = '', query] = form.exec(value) ?? []
   if (use === undefined || /[\s\0]|%00/.test(value)) return undefined

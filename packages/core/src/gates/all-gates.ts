@@ -34,7 +34,7 @@ export function evaluateUpgradeGates(state: PeerState, progress: VersionProgress
 }
 
 /**
- * Returns the first closed gate, if there is one. The limit gate comes last, because a peer requests permission to go down (a slot) only
+ * Returns the first closed gate, if there is one. The limit gate comes last, because a peer asks its group for permission to go down only
  * when all other gates are open.
  */
 export function findFirstClosedGate(state: PeerState, progress: VersionProgress, now: Now): ClosedGate | undefined {

@@ -35,17 +35,18 @@ const untriedPhases: ReadonlySet<Phase> = new Set<Phase>([
 ])
 
 /**
- * The health gate blocks a version that has failed at this peer (§1). It also blocks the version if enough other peers of one class report
- * a failure, and the version changes that class. All of these conditions must hold:
+ * The health gate blocks a version that has failed at this peer (§1). It also blocks a version that has failed at too many other peers of a
+ * class that the version changes. "Too many" means that all of these conditions hold:
  *
  * - At least two peers have failed.
  * - At least `abortPercent` of the peers that tried the version have failed.
  * - The failed peers are a large enough share of their class (see `findClassesBlockingUpgrade`).
  *
- * Before the upgrade, the gate also counts peers that have moved on to a later version that this peer does not know. They may have done so
- * because this version was halted.
+ * Until this peer has upgraded, another peer also counts as failed if it has moved on to a later version that this peer does not know. The
+ * reason for its move may be a halt that this peer has not received yet.
  *
- * Failures before a `resume` are ignored. Each version has its own gate, so a failed version does not block the version that fixes it.
+ * Failures that happened before a `resume` are ignored. Each version has its own gate, so a failed version does not block the version that
+ * fixes it.
  */
 export function evaluateHealthGate(
   state: PeerState,
@@ -53,8 +54,8 @@ export function evaluateHealthGate(
   now: Now,
   own = state.versions.get(version)
 ): GateState {
-  // Updates of Instar and versions of the service share one sequence of numbers. A failed update must not keep the service from moving past
-  // the update's number.
+  // Updates of Instar and versions of the service are numbered in one sequence. If this number belongs to an update, the service only has
+  // to step over it, so a failure of the update must not block the service.
   if (findInstarUpdate(state.log, version) !== undefined && !own?.isUpdate) return openGateState
   if (own !== undefined && isFailurePhase(own.phase)) {
     const cause = own.cause ?? 'no cause is known'
@@ -85,7 +86,10 @@ export function evaluateHealthGate(
   return createClosedGate('health', '§1', reason, left.peers, { kind: 'condition' })
 }
 
-/** Finds a class in which enough peers match the query to close the health gate. Returns those peers, and how many peers tried the version. */
+/**
+ * Finds a class in which so many peers match `objections` that the health gate must close. Returns the matching peers, and the number of
+ * peers in that class that have tried the version.
+ */
 function findWidespreadFailure(state: PeerState, now: Now, objections: RosterQuery<string>) {
   const policy = resolveTrialHealthPolicy(state, objections.version)
   for (const [key, peers] of findClassesBlockingUpgrade(state, now, objections)) {
@@ -95,7 +99,10 @@ function findWidespreadFailure(state: PeerState, now: Now, objections: RosterQue
   return undefined
 }
 
-/** Returns a roster query for the peers that have tried the version. It also matches every peer that the query `objections` matches. */
+/**
+ * Returns a query for the peers that have tried the version. The result also includes all peers that match `objections`, so that these
+ * peers are always a subset of the result.
+ */
 function triedPeersQuery(log: VersionLog, objections: RosterQuery<string>): RosterQuery<string> {
   const { name, version, keyOf } = objections
   return {
@@ -106,15 +113,15 @@ function triedPeersQuery(log: VersionLog, objections: RosterQuery<string>): Rost
 }
 
 function hasTried({ announcement, committed }: AdmittedPeerSnapshot, log: VersionLog, version: number): boolean {
-  // A peer that has committed the repair of a version may have skipped that version.
+  // A peer that has committed the replacement of this version may have skipped this version, so do not count it as having tried it.
   if (committed >= (findSupersedingVersion(log, version, channelOf(announcement)) ?? Infinity)) return false
   const phase = findAnnouncedPhase(announcement, version, committed)
   return phase !== undefined && !untriedPhases.has(phase)
 }
 
 /**
- * Returns a roster query for the peers at which the version has failed, and for those that have moved on to a later version that this peer
- * does not know.
+ * Returns a query for the peers that have abandoned the version. Either the version has failed there, or they have moved on to a later
+ * version that this peer does not know.
  */
 function abandoningPeersQuery(state: PeerState, version: number): RosterQuery<string> {
   const { log } = state
@@ -122,8 +129,8 @@ function abandoningPeersQuery(state: PeerState, version: number): RosterQuery<st
   const failed = failedPeersQuery(state, version)
   const hasMovedOn = ({ announcement, objectsAs }: AdmittedPeerSnapshot): boolean => {
     if (objectsAs === undefined || findClassUpgrade(log, objectsAs, version) === undefined) return false
-    // Ignore a diverged peer, which runs a version that the root key holders have rejected. Otherwise this peer would wait forever for the
-    // trust documents of that version.
+    // Ignore a diverged peer: after a fork, it runs the version that the holders of the root keys have rejected. This peer will never
+    // receive valid trust documents for that version, so it would wait for them forever.
     if (announcement.versions.some(each => each.phase === 'diverged')) return false
     return findAnnouncedPhase(announcement, version) === 'superseded' || announcement.running.version > newest
   }
@@ -136,8 +143,8 @@ function abandoningPeersQuery(state: PeerState, version: number): RosterQuery<st
   }
 }
 
-// Failures at other peers pause a roll-out through the schedule or through the health gate. An inconclusive trial pauses the later waves of
-// its class in the same way. Such a pause continues even after the deadline.
+// Failures at other peers can pause a roll-out in two ways: the schedule decides to wait, or the health gate closes. An inconclusive trial
+// also pauses the roll-out, for the later waves of the same class. The deadline ends none of these pauses.
 
 /** Whether failures or inconclusive results at other peers keep this peer from upgrading to a version, or from committing it. */
 export function isRollOutPaused(state: PeerState, progress: VersionProgress, now: Now): boolean {
@@ -147,8 +154,8 @@ export function isRollOutPaused(state: PeerState, progress: VersionProgress, now
 }
 
 /**
- * Whether the last decision was to wait because of failures or inconclusive results. The decision comes from the schedule, or from the
- * waves in which peers introduce the version.
+ * Whether the latest scheduling decision was to wait because other peers report failures or inconclusive results. This covers both the wait
+ * to upgrade (`schedule`) and the earlier wait to load the new version's code (`loading`).
  */
 export function isPausedBySchedule({ schedule, loading }: VersionProgress): boolean {
   return (schedule?.decision === 'wait' ? schedule.cause : loading?.wait)?.kind === 'failures'
@@ -163,8 +170,8 @@ export function mayBePausedBySchedule(state: PeerState, progress: VersionProgres
 }
 
 /**
- * Returns the other peers at which a version has failed, if the failures are serious enough to alert every operator. Otherwise the list is
- * empty. Failures are serious if they have paused the roll-out at some peer, or if they affect a noticeable share of a class.
+ * Returns the other peers at which a version has failed, but only if the failures are serious enough to alert every operator. Failures are
+ * serious if they have paused the roll-out at some peer, or if they affect at least `blockingPeerShare` of the peers in a class.
  */
 export function listPeersWithAlarmingFailures(state: Readonly<PeerState>, version: number, now: Now): Sequence<string> {
   const query = failedPeersQuery(state, version)
@@ -176,8 +183,8 @@ export function listPeersWithAlarmingFailures(state: Readonly<PeerState>, versio
 }
 
 /**
- * Returns the other peers whose trial of a version is inconclusive. The list is empty unless one of these trials has paused the roll-out,
- * here or at another peer.
+ * Returns the other peers whose trial of a version is inconclusive, but only if one of these trials has paused the roll-out at some peer.
+ * Otherwise returns an empty list.
  */
 export function listInconclusivePeersCausingPause(
   state: Readonly<PeerState>,
@@ -190,7 +197,7 @@ export function listInconclusivePeersCausingPause(
     : []
 }
 
-/** Whether the roll-out is paused here, or another peer announces a pause because of one of these peers. */
+/** Whether the roll-out is paused at this peer, or another peer announces that it has paused because of one of the peers in `causes`. */
 function isPausedByPeers(
   state: Readonly<PeerState>,
   version: number,

@@ -19,16 +19,16 @@ import { scheduleOf } from './schedule-gate.js'
 import { embedReasonInSentence } from '../reason.js'
 
 /**
- * A peer ignores the grants for its slot request (for permission to go down) once the request is older than this. The members that granted
- * it may have failed since. The group's limit itself does not depend on clocks.
+ * How long a request for permission to go down stays valid. The peer ignores approvals of an older request, because the members that
+ * approved it may have failed since. This is only a precaution: enforcing the group's limit does not depend on clocks.
  */
 export const slotRequestAgeMsMax = 15_000
 
 type SlotPurpose = NonNullable<PeerState['slots']['purpose']>
 
 /**
- * Returns a closed gate if something is known to keep this peer from getting a slot, which is its group's permission to go down (R17). An
- * open gate does not permit the peer to go down. Only `requestSlot` does.
+ * Checks the limit on how many members of a group may be down at once (R17). The gate is closed if this peer already knows that it would
+ * not get permission to go down. An open gate is not that permission, which only `requestSlot` obtains.
  */
 export function evaluateLimitGate(state: Readonly<PeerState>, purpose: SlotPurpose, now: Now): GateState {
   if (waitsForUpdate(state, purpose)) return updateTrialGate
@@ -49,8 +49,8 @@ export function evaluateLimitGate(state: Readonly<PeerState>, purpose: SlotPurpo
 }
 
 /**
- * Like `evaluateLimitGate`, for the restart that installs an update of Instar. The update waits for a running upgrade of the service, just as an
- * upgrade waits for an update (`waitsForUpdate`).
+ * Like `evaluateLimitGate`, but for the restart that installs an update of Instar. The gate is also closed while the service is being
+ * upgraded. `waitsForUpdate` handles the opposite case.
  */
 export function evaluateUpdateLimitGate(state: Readonly<PeerState>, now: Now): GateState {
   if (!isChangingVersion(state)) return evaluateLimitGate(state, 'restart', now)
@@ -58,8 +58,8 @@ export function evaluateUpdateLimitGate(state: Readonly<PeerState>, now: Now): G
 }
 
 /**
- * Requests a slot, the permission to go down, from this peer's groups. If the returned gate is open, the peer may go down in this step.
- * Otherwise call this function again in each step.
+ * Asks this peer's groups for permission to go down, which is called a slot. If the returned gate is open, the peer may go down in the
+ * current lifecycle step. If it is closed, call this function again in each later step.
  */
 export function requestSlot({ state, now }: StepContext, purpose: SlotPurpose): GateState {
   if (waitsForUpdate(state, purpose)) return updateTrialGate
@@ -77,7 +77,7 @@ export function requestSlot({ state, now }: StepContext, purpose: SlotPurpose): 
   return createClosedGate('limit', 'R17', 'it asks the other members of its group whether it may go down')
 }
 
-/** Returns the group in which this peer waits for a slot (permission to go down), if there is one. */
+/** Returns a group of this peer that cannot let another member go down at the moment, or undefined if there is no such group. */
 export function findGroupWithoutFreeSlot(state: Readonly<PeerState>, now: Now): GroupWithoutSlot | undefined {
   const view = buildSlotView(state, now)
   return view && findFullGroup(view)
@@ -95,16 +95,16 @@ const updateTrialGate = createClosedGate(
 )
 
 /**
- * Whether an upgrade of the service must wait for an update of Instar. With two trials at once, a failure could be blamed on the wrong one.
- * The new version might also need the release that is on trial.
+ * Whether an upgrade of the service must wait until an update of Instar has finished its trial. If both were on trial at once, a failure
+ * could be blamed on the wrong one. Also, the service's new version might require the new Instar, which could still be rolled back.
  */
 function waitsForUpdate(state: Readonly<PeerState>, purpose: SlotPurpose): boolean {
   return purpose !== 'restart' && isUpdatingInstar(state) && scheduleOf(state, purpose) !== undefined
 }
 
 /**
- * Returns this peer's view of its groups' slots (permissions to go down), or undefined if no limit on downtime applies. A version that does
- * not change the class needs no slot.
+ * Returns this peer's view of which members of its groups are down or may go down. Returns undefined if the peer needs no permission to go
+ * down: either no group limits its downtime, or the version does not change its class.
  */
 function slotViewIfLimited(state: Readonly<PeerState>, purpose: SlotPurpose, now: Now): SlotView | undefined {
   if (purpose !== 'restart' && scheduleOf(state, purpose) === undefined) return undefined
@@ -113,8 +113,8 @@ function slotViewIfLimited(state: Readonly<PeerState>, purpose: SlotPurpose, now
 }
 
 /**
- * Whether the peer already counts as down, and so needs no further slot (its group's permission to go down). For example, if a version is
- * on trial, the upgrade to its repair reuses the slot of that trial.
+ * Whether the peer already counts as down, and so needs no new permission from its group to go down. For example, a peer counts as down
+ * during a trial. If a fix for the version on trial arrives, the upgrade to the fix reuses the existing permission.
  */
 function needsNoSlot(state: Readonly<PeerState>, purpose: SlotPurpose, now: Now): boolean {
   return isOutOfService(state, now) || (purpose !== 'restart' && isChangingVersion(state))
@@ -133,7 +133,10 @@ const slotBlockerTexts: Readonly<Record<SlotBlocker, string>> = {
   silent: 'not answering'
 }
 
-/** Explains why replicas that belong to no signed group may not go down (their limit is 0), and how to fix that. */
+/**
+ * Returns the error message for replicas that may not go down because no signed group includes them. The message also says how to add them
+ * to a group.
+ */
 export function describeUngroupedReplicas({ members }: DownLimitGroup): string {
   return `no signed group contains ${formatShortPeerIds(members)}, unlike the other replicas: add each replica to the group of its cluster with \`instar member group\``
 }
@@ -159,8 +162,8 @@ export function listMembersNotUpgraded(
 }
 
 /**
- * Returns what the last member of a group must wait for before it upgrades: an approval, or a time in milliseconds. The operator's approval
- * ends both kinds of wait.
+ * Returns what the last member of a group must wait for before it upgrades: either `'approval'`, or the number of milliseconds for which
+ * the other members must have been up. Returns undefined if no wait is required, or if the operator has approved the upgrade.
  */
 export function findLastMemberWaitCondition(
   state: Readonly<PeerState>,
@@ -192,9 +195,9 @@ function evaluateLastMemberGate(state: Readonly<PeerState>, view: SlotView, vers
 }
 
 /**
- * Whether another member will upgrade after this peer, given that this peer is out of service. Members that are out of service request no
- * slot (permission to go down), so they could all upgrade at once. To prevent that, the one with the highest peer id counts as the last to
- * upgrade.
+ * Whether `peer` will upgrade after this peer. Call this function only while this peer is out of service. Members that are out of service
+ * need no permission to go down, so they could all upgrade at once, and none would count as the last. Ties between such members are
+ * therefore broken by peer id: the highest id is last.
  */
 function upgradesAfterSelf({ self, others }: SlotView, peer: string): boolean {
   const standing = others.get(peer)?.slot.standing
@@ -202,9 +205,9 @@ function upgradesAfterSelf({ self, others }: SlotView, peer: string): boolean {
 }
 
 /**
- * Whether, in each group, this peer's slot request has been granted by a member that has not upgraded yet. The last member of a group must
- * wait before it upgrades. If a group lets several members go down at once, its last two members could otherwise upgrade together, and both
- * bypass that wait.
+ * Whether, in each group, a member that has not upgraded yet has approved this peer's request to go down. This check protects the
+ * schedule's `beforeLast` rule, under which the last member of a group must wait before it upgrades. If a group lets several members go
+ * down at once, the last two could otherwise upgrade together, and neither would wait.
  */
 function hasGrantFromRemainingMember(state: Readonly<PeerState>, view: SlotView, version: SlotPurpose): boolean {
   if (version === 'restart' || findLastMemberWaitCondition(state, version) === undefined) return true

@@ -24,11 +24,11 @@ import type { InconclusiveTrial } from '../health/inconclusive.js'
 export const blockingPeerShare = 0.05
 
 /**
- * Groups the admitted peers into one list per key, using a cached query. Only the first call scans all peers. The lists are updated in
- * place as peers change, so do not keep them.
+ * Runs a query over the other members of the network, and returns the matching items grouped by key. The result is cached, so only the
+ * first call scans all peers. Do not store the returned lists, because they are updated in place when peers change.
  *
- * Lifecycle rules must read other peers only through this file. An announcement makes the rules run again only if it changes the result
- * of such a query.
+ * The lifecycle rules must read data about other peers only through the queries in this file. The reason is that a new announcement
+ * triggers the rules only if it changes a query's result. A rule that read the data directly would miss changes.
  */
 function queryPeers<Item>(
   state: Readonly<PeerState>,
@@ -39,9 +39,11 @@ function queryPeers<Item>(
 }
 
 /**
- * Like `queryPeers`, for a query about the roll-out of a version. Each channel has its own roll-out, so the query sees only the peers of
- * this peer's channel. If the version is an update of Instar, the query treats all peers that accept updates as one class, and sees each
- * peer's progress with that update.
+ * Like `queryPeers`, but limited to the peers that take part in the roll-out of a version. Each release channel has its own roll-out, so
+ * only peers that follow the same channel as this peer are included.
+ *
+ * An update of Instar is a special case. All peers that accept updates then count as one class, and the query receives their progress with
+ * the update in place of their progress with the service's versions.
  */
 export function queryRollOutPeers<Item>(
   state: Readonly<PeerState>,
@@ -60,8 +62,8 @@ export function queryRollOutPeers<Item>(
     const { announcement } = peer
     const there = extractUpdateProgress(announcement, { ...update, version })
     if (announcement.updates === undefined || isStoppedPhase(there.phase)) return undefined
-    // The other peer may have skipped this release of Instar in favour of a repair that this peer does not know yet. Its phase `committed`
-    // then proves nothing about this release.
+    // The other peer may announce `committed` without ever having run this release of Instar. That happens if it has skipped straight to a
+    // later fix, which this peer does not know yet. Treat such a peer as still waiting.
     const isUnproven =
       there.phase === 'committed' && announcement.newest > log.length && announcement.instar !== update.release
     const versions = [isUnproven ? { ...there, phase: 'waiting' as const } : there]
@@ -82,8 +84,8 @@ export function queryRollOutPeers<Item>(
 }
 
 /**
- * Whether another peer takes part in the same roll-out of a service version as this peer. The other peer must follow the same channel, and
- * the version must be offered to it.
+ * Whether another peer takes part in the same roll-out of a service version as this peer. The other peer must follow the same release
+ * channel, and the version must be released to that peer; see `takesPartInRollOut`.
  */
 export function isInRollOut(
   { log, lineage, isWithoutService }: Readonly<PeerState>,
@@ -95,7 +97,10 @@ export function isInRollOut(
   return !hasChannels(log) || takesPartInRollOut(log, { channel, running: announcement.running.version }, version)
 }
 
-/** Returns the key of the class with which this peer is counted in the roll-out of a version; see `AdmittedPeerSnapshot.objectsIn`. */
+/**
+ * Returns the map key of this peer's class, under which roll-out queries group the peers of that class; see
+ * `AdmittedPeerSnapshot.objectsIn`. For an update of Instar, all peers share one key.
+ */
 function ownClassKey({ log, lineage }: Readonly<PeerState>, version: number): string | undefined {
   return findInstarUpdate(log, version) === undefined ? lineage && classKey(lineage) : instarUpdateClassName
 }
@@ -115,19 +120,21 @@ export function listMatchingPeers(
   )
 }
 
-/** Updates and returns the cached results of queries about other peers. */
+/** Brings the cache of queries about other peers up to date, and returns the cache. */
 export function refreshPeerQueryCache(state: Readonly<PeerState>, now: Now): RosterQueryCache {
   const { roster, config, log, lineage } = state
   return roster.refreshQueryCache({ config, log, lineage, forks: listForkVersions(state) }, now)
 }
 
 /**
- * Returns the classes in which enough peers object to an upgrade to block it. The result is sorted by class and lists the objecting peers.
- * A peer objects if it reports a failure, for example. The threshold is a share of the class's admitted peers, including this peer. Silent
- * peers are left out, because replaced machines would otherwise outnumber the live ones. Each class is counted separately, so that a large
- * class cannot outvote a small one.
+ * Returns the classes in which enough peers object to an upgrade to block it, each with its objecting peers. The result is sorted by class.
+ * A typical objection is a reported failure.
  *
- * @param objections a query for the objecting peers, keyed by `objectsIn`
+ * A class blocks the upgrade if at least `blockingPeerShare` of its members object. The total includes this peer if it runs that class. The
+ * total excludes unreachable members, because machines that were replaced long ago could otherwise outnumber the live ones. Each class is
+ * counted separately, so that a large class cannot outvote a small one.
+ *
+ * @param objections a query for the objecting peers, grouped by class (`objectsIn`)
  */
 export function findClassesBlockingUpgrade(
   state: Readonly<PeerState>,
@@ -147,8 +154,8 @@ export function findClassesBlockingUpgrade(
 }
 
 /**
- * Counts the other admitted peers that run the same class and follow the same channel as this peer, and that share its version history up
- * to `version`.
+ * Counts the other members of the network that are comparable to this peer: they run the same class, follow the same channel, and have the
+ * same version history up to `version`.
  */
 export function countAdmittedPeersInOwnClass(state: Readonly<PeerState>, version: number, now: Now): number {
   const isCounted = (peer: AdmittedPeerSnapshot) => peer.isOwnClass && isInRollOut(state, peer, version)
@@ -176,17 +183,20 @@ export function isAdmittedPeer(state: Readonly<PeerState>, peer: string, now: No
 }
 
 /**
- * Decides which reported failures and inconclusive results of one version still count after a resume. The health gate, the schedules and
- * the status report all use this classifier.
+ * Decides which of the failures and inconclusive results that peers report for one version still count. Resuming the roll-out (`instar
+ * resume`) clears earlier reports. The health gate, the schedules and the status report all use this classifier.
  */
 export interface FailureClassifier {
-  /** Changes whenever the results of the functions below can change. Use it as the `parameter` of a roster query, to invalidate its cache. */
+  /**
+   * A cache key that changes whenever this classifier's functions may return different results. Pass it as the `parameter` of a
+   * `RosterQuery`, so that the query's cached result is invalidated.
+   */
   readonly parameter: unknown
-  /** Whether the peer reports a failure that no resume has cleared. */
+  /** Whether the peer reports a failure that still counts, because the roll-out has not been resumed since. */
   readonly hasFailed: (peer: AdmittedPeerSnapshot) => boolean
-  /** Whether the peer is live, and reports an inconclusive trial that no resume has cleared. */
+  /** Whether the peer is live and reports an inconclusive trial that still counts, because the roll-out has not been resumed since. */
   readonly isInconclusive: (peer: AdmittedPeerSnapshot) => boolean
-  /** Whether the peer reports a failure or an inconclusive result that is ignored because of a later resume. */
+  /** Whether the peer reports a failure or an inconclusive result that no longer counts, because the roll-out was resumed afterwards. */
   readonly isExcused: (peer: AdmittedPeerSnapshot) => boolean
 }
 
@@ -198,16 +208,19 @@ export function createFailureClassifier({ log, resumedHere }: Readonly<PeerState
     if (progress === undefined || !isFailedOrInconclusive(progress)) return 'none'
     // Ignore reports from a class that the version does not change, because that class runs no new code that could fail.
     if (findClassRollOutSettings(log, objectsAs, version) === undefined) return 'none'
-    // The other peer reports that its rehearsal has rejected the version. After a signed resume, ignore the report, because the resume will
-    // reach the reporting peer too. That peer stays in its wave until it upgrades or announces that it is blocked.
+    // `isCaught` means that the other peer's rehearsal has found the version faulty. Ignore that report once the authors have signed a
+    // resume, because the resume will also reach the other peer and let it proceed. The other peer keeps its position in its wave until it
+    // upgrades or announces that it is blocked.
     if (progress.isCaught === true) return resumed?.order === undefined ? 'inconclusive' : 'none'
     if (progress.isExcused === true) return 'excused'
     const report = reportsFailure(progress) ? 'failed' : 'inconclusive'
-    // An operator's local resume does not clear another peer's inconclusive result. Only the authors can do that (promise E).
+    // `instar resume --local` at this peer does not clear another peer's inconclusive result. Only a resume that the authors have signed
+    // can clear it (promise E in docs/internals/rules.md).
     if (report === 'inconclusive' && resumed?.isByOperator === true && progress.afterResume === resumed.order)
       return report
-    // A peer that was offline receives a resume late, possibly after it has heard of newer failures. Arrival times would then wrongly
-    // excuse those failures. So a failure always counts if its `afterResume` field says that it happened after this resume.
+    // A resume normally clears the failures that this peer heard of before the resume arrived. But a peer that was offline can receive the
+    // resume after reports of newer failures, and would clear those by mistake. So a failure always counts if its `afterResume` field says
+    // that it happened after this resume.
     if (resumed === undefined || (order !== undefined && progress.afterResume === order)) return report
     return (entry.troubleMonoMs.get(version) ?? Infinity) > resumed.monoMs ? report : 'excused'
   }
@@ -219,23 +232,20 @@ export function createFailureClassifier({ log, resumedHere }: Readonly<PeerState
   }
 }
 
-/** Returns a roster query for the peers at which a version has failed, grouped by class. */
+/** Returns a query that selects the peers at which a version has failed, grouped by class. */
 export function failedPeersQuery(state: Readonly<PeerState>, version: number): RosterQuery<string> {
   const { parameter, hasFailed } = createFailureClassifier(state, version)
   return { name: 'failed', version, parameter, ...byClass(hasFailed) }
 }
 
-/**
- * Returns the fields of a roster query that list the ids of the matching peers. The peers are grouped by the class towards which their
- * reports count.
- */
+/** Builds the part of a query that collects the ids of the matching peers, grouped by class (`objectsIn`). */
 function byClass(matches: (peer: AdmittedPeerSnapshot) => boolean): Pick<RosterQuery<string>, 'keyOf' | 'listing'> {
   return { keyOf: peer => (matches(peer) ? peer.objectsIn : undefined), listing: peerIdListFormat }
 }
 
 /**
- * Returns the live peers whose trial of a version is inconclusive, grouped by class. A class is omitted if one of its peers has passed its
- * trial with real calls.
+ * Returns the live peers whose trial of a version is inconclusive (neither passed nor failed), grouped by class. Once any peer of a class
+ * has passed its trial while serving real calls, that whole class is left out.
  */
 export function findInconclusivePeers(
   state: Readonly<PeerState>,
@@ -246,8 +256,8 @@ export function findInconclusivePeers(
   const select = (name: string, matches: (peer: AdmittedPeerSnapshot) => boolean) =>
     queryRollOutPeers(state, now, { name, version, parameter, ...byClass(matches) })
   const inconclusive = new Map(select('inconclusive', isInconclusive))
-  // For an update of Instar, skip the search for peers that have passed their trial with real calls. Peers announce such a pass only for
-  // versions of the service.
+  // For a service version, the code below drops each class in which some peer has passed its trial with real calls. Skip that step for an
+  // update of Instar, because peers do not announce such results for updates.
   if (inconclusive.size === 0 || findInstarUpdate(state.log, version) !== undefined) return inconclusive
   const passed = select(
     'tested',
@@ -261,7 +271,7 @@ export function findInconclusivePeers(
   return inconclusive
 }
 
-/** Returns the peers of this peer's class whose inconclusive trial pauses the later waves. */
+/** Returns the peers that run the same class as this peer, and whose trial is inconclusive. Such trials pause the later waves. */
 export function listInconclusivePeersInOwnClass(
   state: Readonly<PeerState>,
   version: number,
@@ -271,8 +281,9 @@ export function listInconclusivePeersInOwnClass(
 }
 
 /**
- * Returns the announcement fields `afterResume` and `isExcused`. Other peers use these fields to decide whether a signed resume has cleared
- * this peer's failure or inconclusive trial. The parameter `doubt` is the inconclusive result, if there is one.
+ * Returns the announcement fields `afterResume` and `isExcused`. The authors can sign a `resume` to continue a paused roll-out. From these
+ * fields, other peers determine whether that resume has cleared this peer's failure or inconclusive trial.
+ * @param doubt this peer's inconclusive result, if there is one
  */
 export function buildResumeAnnouncementFields(
   { resumedHere }: PeerState,

@@ -28,8 +28,8 @@ export function listPeerWaits(state: Readonly<PeerState>, now: Now): readonly Pe
 }
 
 /**
- * Selects the waits that an operator must resolve. In such a wait, the other peer is live, but it is blocked, or it is still not ready long
- * after this peer became ready. A peer that is ready and only waits for its wave is not stuck.
+ * Selects the waits for peers that are stuck, and so need an operator's attention. A peer is stuck if it is live but blocked, or if it is
+ * still not ready long after this peer became ready. A peer that is ready and only waits for its wave is not stuck.
  */
 export function selectStuckPeerWaits(
   state: Readonly<PeerState>,
@@ -42,14 +42,15 @@ export function selectStuckPeerWaits(
     const upgrade = state.lineage && findClassUpgrade(state.log, state.lineage, version)
     if (entry === undefined || upgrade === undefined || !isLive(entry)) return false
     const { readyMs = now.wallMs } = state.versions.get(version) ?? {}
-    // A peer that is introducing the version, or waits for its wave to do so, is not stuck. The last wave comes long after the first one.
+    // A peer is not stuck while it loads or tests the version's simulation object, or waits for its turn to do so. That turn can come much
+    // later than this peer's, because the waves run sequentially.
     const { phase, wait } = entry.announcement.versions.find(each => each.version === version) ?? {}
     if (phase === 'introducing' || phase === 'probation' || (phase === 'rehearsing' && wait !== undefined)) return false
     const isLate = now.wallMs - readyMs > upgrade.probationMs + introduceGraceMs
     const isBlocked = announcesBlockedUpgrade(entry.announcement, version)
     const isReady = comparePhases(findAnnouncedPhase(entry.announcement, version) ?? 'known', 'introduced') >= 0
-    // If a ready peer is blocked, its operator has blocked it on purpose, for example by putting the version on hold. So the peer counts as
-    // stuck only once it is also late.
+    // A peer that is ready but blocked was blocked by its operator on purpose, for example with a hold. Report such a peer as stuck only
+    // after the grace period has also passed (`isLate`).
     return isReady ? isBlocked && isLate : isBlocked || isLate
   })
 }
@@ -67,7 +68,8 @@ function findAwaitedPeers(state: Readonly<PeerState>, progress: VersionProgress,
   if (upgrade !== undefined && loading?.wait?.kind === 'peers') {
     const untilMs = ({ announcement: { peer } }: RosterEntry): number => {
       const monoMs = (loading.waited.sinceMonoMs.get(peer) ?? now.monoMs) + introduceGraceMs + upgrade.probationMs
-      // This peer still waits after the timeout only if all peers of a roll-out stage are gone. The wait then lasts until the deadline.
+      // If this peer is still waiting although the timeout has passed, all peers of an earlier roll-out stage must be unavailable. Such a
+      // wait lasts until the deadline.
       return loading.decidedMonoMs > monoMs ? effectiveDeadlineMs(state, upgrade.schedule, version) : wallMsOf(monoMs)
     }
     return { ahead: loading.wait.waitsFor, untilMs }
@@ -77,14 +79,17 @@ function findAwaitedPeers(state: Readonly<PeerState>, progress: VersionProgress,
   if (schedule === undefined || gate?.gate !== 'schedule' || gate.cause.kind === 'failures')
     return { ahead: [], untilMs: () => now.wallMs }
   const deadlineMs = effectiveDeadlineMs(state, schedule, version)
-  // The timeout depends on the reason for the wait: the schedule's strategy (R15), or peers that do not serve the version yet (§1).
+  // The timeout depends on why this peer waits. It is `unreachableAfterMs` if the schedule's strategy demands the wait (R15). It is
+  // `introduceGraceMs` if other peers do not serve the version yet (§1).
   const timeoutMs = gate.rule === 'R15' ? unreachableAfterMs : introduceGraceMs
   return {
     ahead: gate.waitsFor,
     untilMs(entry) {
       const there = findAnnouncedPhase(entry.announcement, version)
-      // The wait for a silent peer normally times out. In two cases, it lasts until the deadline instead. The peer went silent during its
-      // own upgrade (R18). Or the timeout has passed and the schedule still waits for the peer, for example because it is the only canary.
+      // The wait for a silent peer normally ends after a timeout. It lasts until the deadline instead in two cases:
+      //
+      // - The other peer went silent during its own upgrade (R18).
+      // - The schedule still waits for the other peer although the timeout has passed, for example because that peer is the only canary.
       const keepsPlace =
         (there !== undefined && isSwitchingOrOnTrial(there)) || !isReachable(entry, now.monoMs, timeoutMs)
       return keepsPlace ? deadlineMs : Math.min(deadlineMs, wallMsOf((entry.silentMonoMs ?? now.monoMs) + timeoutMs))

@@ -32,9 +32,14 @@ import { isVersionOfOtherChannel, listVersionsSupersededBy } from '../state/upgr
 import { serviceTraitsOf } from '../service-traits.js'
 
 /**
- * Whether the schedule lets this peer upgrade now (§1). The operator's policy always applies. Normally, all other peers must also serve the
- * version, and the strategy must allow the upgrade. Those two checks are skipped once the operator forces the upgrade (`goNow`) or the
- * deadline passes. The deadline neither replaces the approval that a `manual` schedule needs, nor ends a pause after failures or inconclusive results.
+ * Checks whether the schedule lets this peer upgrade now (§1). There are three main conditions:
+ *
+ * 1. The operator's policy allows the upgrade.
+ * 2. The other peers already serve the new version.
+ * 3. The schedule's strategy allows the upgrade.
+ *
+ * Conditions 2 and 3 are skipped if the operator forces the upgrade (`goNow`), or once the deadline has passed. Even after the deadline, a
+ * `manual` schedule still needs approval, and failures or inconclusive results still pause the roll-out.
  */
 export function evaluateScheduleGate(state: PeerState, progress: VersionProgress, now: Now): GateState {
   const schedule = findRollOutSettings(state, progress)?.schedule
@@ -52,7 +57,8 @@ export function evaluateScheduleGate(state: PeerState, progress: VersionProgress
   const others = isPastDeadline(state, schedule, progress.version, now)
     ? openGateState
     : evaluatePeerReadinessGate(state, progress, now)
-  // If this peer is cut off from the network, report the lost connection instead. The other peers only appear silent because of it.
+  // If this peer is cut off from the network, report the lost connection rather than the wait for other peers. The lost connection is the
+  // real reason why those peers appear unresponsive.
   if (!others.open) return contact.open ? others : contact
   const strategy = evaluateStrategyGate(state, progress, now)
   if (strategy.open) return contact
@@ -68,8 +74,8 @@ export function mayBypassStrategy(state: PeerState, progress: VersionProgress, s
 }
 
 /**
- * Whether a local cause would keep this peer from switching when its wave comes, although it is ready. Examples are a hold and a missing
- * approval.
+ * Whether this peer is ready to upgrade, but something at this peer would still block the switch when its wave begins. For example, the
+ * operator may have put the version on hold, or may not have approved it yet.
  */
 export function isSwitchBlockedLocally(state: PeerState, progress: VersionProgress, now: Now): boolean {
   if (!evaluateDowntimeGate(state, progress).open || isUngroupedReplica(state, now)) return true
@@ -94,8 +100,8 @@ function isPastDeadline(state: PeerState, schedule: Schedule, version: number, n
 }
 
 /**
- * Checks the operator's policy, which can block an upgrade by a local stop or a closed maintenance window. Forcing the upgrade
- * (`goNow`) bypasses only the maintenance window.
+ * Checks the operator's policy. The gate is closed if the operator has blocked the version, for example with a hold, or if no maintenance
+ * window is open. Forcing the upgrade (`goNow`) bypasses only the maintenance window.
  */
 export function evaluateOperatorPolicyGate(
   state: PeerState,
@@ -130,8 +136,8 @@ export function evaluateOperatorPolicyGate(
 }
 
 /**
- * Blocks an upgrade whose rehearsal predicts a longer pause than callers can wait. The author or the operator can allow that pause. A peer
- * with maintenance windows needs no such permission, because it upgrades only in a window.
+ * Blocks an upgrade if its rehearsal predicts that calls would be paused for longer than callers can wait. The author or the operator can
+ * allow the longer pause. A peer with maintenance windows needs no such permission, because downtime is expected during a window.
  */
 export function evaluateDowntimeGate(state: PeerState, progress: VersionProgress): GateState {
   const { version, rehearsal } = progress
@@ -149,8 +155,8 @@ export function evaluateDowntimeGate(state: PeerState, progress: VersionProgress
 }
 
 /**
- * Blocks a rehearsal or a restart while the running program fails its `settled` check. A failed check means that the program has work in
- * progress. An open gate alone does not permit the step: the caller must still call `ensureProgramSettled`.
+ * Blocks a rehearsal or a restart while the running program is busy, which it signals by failing its `settled` check. This gate only looks
+ * at the last result, which may be outdated. So even if the gate is open, call `ensureProgramSettled` before the rehearsal or restart.
  */
 export function evaluateSettledGate(state: Readonly<PeerState>, progress: VersionProgress, now: Now): GateState {
   const cause = state.settled.last?.cause
@@ -169,8 +175,8 @@ function evaluateExecGate(state: Readonly<PeerState>, progress: VersionProgress,
 }
 
 /**
- * Whether the running program must pass its `settled` check before the next step towards a version. A program that is down or broken cannot
- * delay the step.
+ * Whether the peer must ask the running program if it is idle (its `settled` check) before a rehearsal or an upgrade. The check is skipped
+ * if the program is down or broken, so that such a program cannot delay the upgrade.
  */
 export function needsSettledCheck(state: Readonly<PeerState>, progress: VersionProgress, now: Now): boolean {
   const { host, settled, config } = state
@@ -189,8 +195,8 @@ function mayWaitForRunningWork(state: Readonly<PeerState>, progress: VersionProg
 }
 
 /**
- * Whether a version repairs or reverts a version that this peer has installed, or that has failed here. Only such a repair is urgent enough
- * to interrupt the service's work.
+ * Whether a version replaces a bad version that this peer has installed, or that has failed at this peer. Only such a repair or revert is
+ * urgent enough to interrupt the service's work.
  */
 export function isRepairOfLocalVersion(state: Readonly<PeerState>, { version }: VersionProgress): boolean {
   const { running, versions } = state
@@ -200,9 +206,11 @@ export function isRepairOfLocalVersion(state: Readonly<PeerState>, { version }: 
 }
 
 /**
- * Blocks the upgrade of a peer that is connected to no other member, even after the deadline. Such a peer would miss a halt, and would
- * consider all other peers silent. A member with an expired certificate is blocked too, because the other peers no longer include it in the
- * roll-out order. The gate stays open for the only member of a network. An approval by the operator also opens it.
+ * Blocks the upgrade of a peer that is connected to no other member, even after the deadline. Such a peer would not learn that the version
+ * was halted, and would wrongly assume that all other peers are offline. The gate stays open if the network has no other member.
+ *
+ * The gate also blocks a member whose certificate has expired, because the other peers no longer include it in the roll-out order. In both
+ * cases, the operator can open the gate with an approval.
  */
 export function evaluateConnectivityGate(state: PeerState, progress: VersionProgress, now: Now): GateState {
   const { version } = progress
@@ -231,7 +239,7 @@ export function nextMaintenanceWindowMs(state: PeerState, now: Now): number {
   return windows === undefined ? Number.POSITIVE_INFINITY : (nextWindowOpeningMs(windows, now.wallMs) ?? Infinity)
 }
 
-/** Returns the schedule of a version for this peer, or undefined if the version does not change its class. */
+/** Returns the schedule by which this peer upgrades to a version. Returns undefined if the version does not change the class that this peer runs. */
 export function scheduleOf(state: PeerState, version: number): Schedule | undefined {
   return state.lineage === undefined ? undefined : findClassUpgrade(state.log, state.lineage, version)?.schedule
 }
@@ -242,8 +250,8 @@ export function scheduleOf(state: PeerState, version: number): Schedule | undefi
  */
 export function effectiveDeadlineMs(state: PeerState, schedule: Schedule, version: number): number {
   const place = computeRollOutPosition(state.config.peer, versionEntryOf(state.log, version).chainId)
-  // Each peer's delay normally counts from the deadline. If a signed resume has ended a pause after the deadline, the delay counts from the
-  // resume instead.
+  // The extra delay of each peer normally begins at the deadline. If the authors resume a paused roll-out after the deadline, the delay
+  // begins at the resume instead. Otherwise all waiting peers would upgrade at once.
   const resumed = state.resumedHere.get(version)
   const deadlineMs = toLocalTimeLimitMs(state, version, schedule.deadline)
   const fromMs = Math.max(deadlineMs, resumed?.isByOperator === false ? resumed.wallMs : 0)
@@ -251,8 +259,9 @@ export function effectiveDeadlineMs(state: PeerState, schedule: Schedule, versio
 }
 
 /**
- * Converts a time limit of a descriptor to this peer's wall clock time. The limit is extended by the time between the build of the release
- * and the moment when this peer was ready. So slow signers or a late publication do not shorten the roll-out.
+ * Returns the wall clock time at which a deadline from a descriptor expires at this peer. The deadline is postponed by the time that passed
+ * from the build of the release until this peer was ready to upgrade. Otherwise slow signers or a late publication would leave less time
+ * for the roll-out.
  */
 export function toLocalTimeLimitMs(state: PeerState, version: number, time: string): number {
   const progress = findInstallationProgress(state, version)
@@ -261,15 +270,16 @@ export function toLocalTimeLimitMs(state: PeerState, version: number, time: stri
 }
 
 /**
- * Checks that the other peers serve the new version before this peer upgrades (§1). They must be able to serve this peer's calls, which use
- * the new version after the upgrade. The check ignores:
+ * Checks that the other peers serve the new version before this peer upgrades (§1). After its upgrade, this peer calls them with the new
+ * version, so they must be able to handle such calls. The check ignores:
  *
  * - peers that have been silent for `introduceGraceMs`;
  * - peers whose host process keeps crashing;
  * - peers at which the version has failed or is stopped;
  * - peers that announce that they are blocked (see `isUpgradeBlockedLocally`);
- * - late peers, if they are too small a share of their class to block an upgrade;
- * - peers that started more than `introduceGraceMs` after this peer became ready, because a large network always has a newcomer.
+ * - peers that do not serve the version yet, if they make up less than `blockingPeerShare` of their class;
+ * - peers that started more than `introduceGraceMs` after this peer became ready. In a large network, some peer has always just started, so
+ *   the wait would never end.
  */
 export function evaluatePeerReadinessGate(
   state: PeerState,
@@ -296,8 +306,8 @@ export function evaluatePeerReadinessGate(
 }
 
 /**
- * Whether no contract has changed between the code that runs here and `version`. If so, other peers can handle the calls of `version` with
- * the version that they already serve.
+ * Whether all contracts in `version` are the same as in the code that this peer runs. If so, other peers can already handle the calls that
+ * this peer will make after its upgrade.
  */
 function keepsContracts(state: PeerState, version: number): boolean {
   const { log, lineage, running } = state
@@ -314,21 +324,25 @@ function willServeSoon({ announcement }: RosterEntry, version: number): boolean 
   if (announcesBlockedUpgrade(announcement, version)) return false
   const phase = findAnnouncedPhase(announcement, version)
   if (phase === undefined) return true
-  // The other peer has unloaded this version's simulation object (§2c). That peer will serve the version only after its own upgrade.
+  // If the other peer has introduced the version but does not serve it, it has unloaded the version's simulation object (§2c). That peer
+  // will serve the version only after its own upgrade.
   const isLeftOut = announcement.served !== undefined && (phase === 'introduced' || phase === 'waiting')
   return !isLeftOut && !isFailurePhase(phase) && !isStoppedPhase(phase)
 }
 
-/** The reason that is shown during the short wait for a schedule's decision. */
+/** The message that is shown while the peer is still evaluating the schedule, which takes only a moment. */
 const evaluatingReason: Reason = { code: 'evaluating', words: 'the schedule is being evaluated' }
 
-/** Returns the schedule's latest decision. If the inputs have changed since then, the gate is closed until a new decision arrives. */
+/**
+ * Converts the schedule's latest decision to a gate state. If the decision was to upgrade but its inputs have since changed, the gate stays
+ * closed until the schedule has been evaluated again.
+ */
 export function evaluateStrategyGate(state: PeerState, { schedule }: VersionProgress, now: Now): GateState {
   if (schedule === undefined) return createClosedGate('schedule', 'R15', evaluatingReason)
   if (schedule.decision === 'wait') {
     const { reason, waitsFor, blockedBy = [], cause } = schedule
-    // If a wait has no timeout, the schedule names its peers in `blockedBy` instead of `waitsFor`. The status must still report those peers
-    // if they are silent.
+    // The schedule lists the awaited peers in `waitsFor`, or in `blockedBy` if the wait has no timeout. Pass on either list, so that the
+    // status can report awaited peers that are unreachable.
     return createClosedGate('schedule', 'R15', reason, waitsFor.length > 0 ? waitsFor : blockedBy, cause)
   }
   if (schedule.rosterRevision !== state.rosterRevision && now.monoMs >= schedule.keptUntilMonoMs) {

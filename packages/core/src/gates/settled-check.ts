@@ -1,8 +1,9 @@
-// A program can postpone an interruption while it has work in progress. Its `settled` check must pass before a rehearsal, an upgrade, or
-// the restart for an update of Instar.
+// A program can declare a `settled` check, which fails while the program has work in progress. The check must pass before the peer
+// interrupts the program for a rehearsal, an upgrade, or an update of Instar.
 //
-// The peer runs the check only when it is about to take such a step. After a failure, `evaluateSettledGate` is closed, and the peer repeats the
-// check until it passes. A job can still begin while the switch is being prepared, so the switch checks once more; see `planSwitchPreconditions`.
+// The peer runs the check only just before such an interruption. If the check fails, `evaluateSettledGate` returns a closed gate, and the
+// peer retries the check until it passes. The program could begin new work while the peer prepares the switch. So the peer checks once more
+// before it stops the program; see `planSwitchPreconditions`.
 
 import { serviceTraitsOf } from '../service-traits.js'
 import { isServiceRestarting } from '../hosting/availability.js'
@@ -19,12 +20,13 @@ export const settledCheckPendingText = 'it asks the running program whether it i
 
 /** How long a passed check stays valid. */
 const passValidMs = 5000
-/** Requests that are still transferring a body may delay a switch by up to this multiple of `drainMs`. */
+/** Uploads and downloads that are still running may delay a switch by at most `drainMs` times this factor. */
 const transferDrainFactor = 30
 
 /**
- * Whether the running program has recently passed its `settled` check, or needs none, so that the next step towards a version may begin.
- * Starts the check if the last pass is too old.
+ * Returns true if the peer may interrupt the running program for a rehearsal or an upgrade. That is the case if the program has recently
+ * passed its `settled` check, or needs no such check. If there is no result yet, or the last success is too old, starts the check and
+ * returns false.
  */
 export function ensureProgramSettled(turn: StepContext, progress: VersionProgress): boolean {
   const { state, now } = turn
@@ -57,7 +59,10 @@ export function recordSettledCheck({ state, now: { monoMs } }: StepContext, outc
   state.settled = { last: updateLastProgramCheck(last, outcome, monoMs), ...(!outcome.ok && { busySinceMonoMs }) }
 }
 
-/** Returns what a prepared switch still waits for while the old program runs: active transfers and the `settled` check. A repair does not wait. */
+/**
+ * Returns the conditions that must hold before the peer stops the old program: uploads and downloads have finished, and the `settled` check
+ * passes. There are no conditions if the new version repairs a bad one, because a repair is urgent.
+ */
 export function planSwitchPreconditions(state: PeerState, progress: VersionProgress, now: Now): HostPlan['patience'] {
   const { host, config } = state
   if (

@@ -4,8 +4,9 @@ import { findHaltOrFork } from '../state/stop.js'
 import { createClosedGate, type GateState, openGateState } from '../state/gate.js'
 
 /**
- * Allows a version if the trust metadata have not expired and the version is neither halted nor forked (§1). A closed gate keeps new work
- * from starting, but does not stop code that is already running (P1).
+ * Allows a version if the trust metadata have not expired, the version is not halted, and no conflicting version with the same number
+ * exists (a fork, §1). A closed gate keeps the peer from loading or installing the version, but does not stop code that is already running
+ * (P1).
  */
 export function evaluateTrustGate(state: PeerState, version: number, now: Now): GateState {
   const block = findHaltOrFork(state, version)

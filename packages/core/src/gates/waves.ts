@@ -4,12 +4,16 @@ import type { RollOutStage, SimpleStrategy, Strategy } from '../descriptor/sched
 import { formatShortPeerIds } from '../state/gate.js'
 import type { WaveWaitReason } from '../state/schedule-inputs.js'
 
-// Defines the order in which peers take a version (§2b). `sortIntoWaves` puts the peers of a class into waves, and `computeWaveWait` decides
-// when a peer may start. The same order is used twice: first for the probations, and then for the trials.
+// Defines the order in which peers adopt a version (§2b). `sortIntoWaves` puts the peers of a class into waves, and `computeWaveWait`
+// decides when a peer may start. A roll-out goes through this order twice. In the first pass, each peer tests the version's simulation
+// object (its probation). In the second pass, each peer upgrades and runs its trial.
 //
-// The sandbox for scheduling functions loads this file, so it must not import any package.
+// The sandbox for scheduling functions loads this file, so the file must not import any package.
 
-/** The rules that divide the peers of a class into waves. Each rule subdivides the waves that the previous rule has made. */
+/**
+ * A list of rules that divide the peers of a class into waves. The rules apply in order, and each one further splits the waves from the
+ * rule before it.
+ */
 export type WaveOrder = ReadonlyArray<
   | Extract<SimpleStrategy, { type: 'waves' | 'rolling' }>
   | { readonly type: 'canary'; readonly stages: readonly RollOutStage[] }
@@ -17,14 +21,14 @@ export type WaveOrder = ReadonlyArray<
 >
 
 /**
- * A peer's progress with its probation or trial.
- * - `late`: the other peers no longer wait for the peer, so it moves to the end of its stage.
- * - `gone`: the peer is in no wave, for example because it is silent.
+ * A peer's progress with the current test of a version, which is the probation before the upgrade or the trial after it.
+ * - `late`: the other peers have stopped waiting for the peer, so it moves to the end of its stage.
+ * - `gone`: the peer is left out of the waves, for example because it is unreachable.
  * - `stuck`: the peer has been trying the version for too long.
- * - `inconclusive`: the peer is live, and its trial is inconclusive or its rehearsal has rejected the version. No other peer has passed a
- *   trial with real calls yet.
+ * - `inconclusive`: the peer is live, and either its trial is inconclusive or its rehearsal has rejected the version. This status ends once
+ *   another peer passes a trial with real calls.
  * - `failing`: the version has failed, but the peer has not rolled it back.
- * - `unfit`: the version has failed before the peer could start, for example in a rehearsal. That can happen long before its wave.
+ * - `unfit`: the version has failed before the peer's test began, for example in a rehearsal. That can happen long before the peer's wave.
  */
 export type WaveStatus =
   | 'waiting'
@@ -45,13 +49,14 @@ export interface WavePeer {
   readonly labels: Labels
   readonly groups: readonly string[]
   readonly status: WaveStatus
-  /** The id of the peer whose failure has paused the roll-out. Set only if this peer announces such a pause. */
+  /** Set if the peer announces that its roll-out is paused. The value is the id of the peer whose failure has caused the pause. */
   readonly pausedBy?: string | undefined
 }
 
 /**
- * How long a peer waits for earlier peers that are not ready, before it goes ahead of them. Peers often become ready at almost the same
- * time, for example when their maintenance windows open. Without this wait, each of them would consider itself the first.
+ * How long a peer waits for the peers ahead of it in the roll-out order to become ready. After this time, it overtakes them. Peers often
+ * become ready at almost the same time, for example when their maintenance windows open. Without this wait, each of them would see no ready
+ * peer ahead, and all would upgrade at once.
  */
 export const unreadyPeerGraceMs = 30_000
 
@@ -61,25 +66,25 @@ export const waveOverheadMs = 3000
 /** A wave starts when this share of the peers in the earlier waves has passed its probation or trial. */
 export const passedShareToStartNextWave = 0.8
 /**
- * Stuck peers (which have been trying a version for too long) normally do not count as busy, so that other peers can go ahead. They do
- * count as busy once they make up this share of all peers.
+ * A peer is stuck if it has been trying a version for too long. Other peers normally ignore stuck peers and go ahead. Once this fraction of
+ * all peers is stuck, the other peers wait for them instead.
  */
 const stuckShare = 0.05
 
-/** Waves of 1, 2, 4, … peers, up to a quarter of the class. */
+/** Waves of 1, 2, 4, … peers. The size doubles until it reaches a quarter of the peers that run the class. */
 export const defaultWaveOrder: WaveOrder = [{ type: 'waves' }]
 const conditionStrategies: ReadonlyArray<Strategy['type']> = ['window', 'at', 'whenIdle', 'afterClass']
 
 /**
- * Returns the order in which peers upgrade. It is empty if the strategy has no waves. A strategy that is only a condition, such as `window`
- * or `at`, also gets the default waves.
+ * Returns the rules that divide peers into waves for the upgrade. The list is empty if the strategy has no waves. A strategy that only
+ * states a condition, such as `window` or `at`, uses `defaultWaveOrder`.
  */
 export function buildUpgradeWaveOrder(strategy: Strategy): WaveOrder {
   if (strategy.type === 'firstThen')
     return [
       { ...strategy, first: buildUpgradeWaveOrder(strategy.first), others: buildUpgradeWaveOrder(strategy.others) }
     ]
-  // Each alternative has its own order. Use the order of the first alternative that has waves.
+  // The strategies inside `any` can have different wave orders. Use the first strategy that has waves.
   if (strategy.type === 'any') return buildUpgradeWaveOrder(strategy.of.find(hasWaves) ?? { type: 'eager' })
   const parts = strategy.type === 'all' ? strategy.of : [strategy]
   const others = parts.filter(({ type }) => !conditionStrategies.includes(type))
@@ -91,31 +96,40 @@ export function buildUpgradeWaveOrder(strategy: Strategy): WaveOrder {
   ]
 }
 
-/** Whether a strategy determines how fast the whole class upgrades. `manual` does not, and neither does `rolling` for a single group. */
+/**
+ * Whether a strategy controls the pace of the roll-out for all peers of a class. Every strategy does, except `manual`, and `rolling` if it
+ * is limited to one group.
+ */
 function setsPace(strategy: Strategy): boolean {
   return strategy.type === 'rolling' ? strategy.group === undefined : strategy.type !== 'manual'
 }
 
-/** Whether a strategy divides the whole class into waves. It then needs details about every peer of the class, and not only counts. */
+/**
+ * Whether a strategy divides all peers of a class into waves. Evaluating such a strategy needs details about every peer of the class,
+ * whereas other strategies need only counts.
+ */
 export function hasWaves(strategy: Strategy): boolean {
   if (strategy.type === 'any') return strategy.of.some(hasWaves)
   return buildUpgradeWaveOrder(strategy).some(step => step.type !== 'rolling' || step.group === undefined)
 }
 
-/** Returns the order in which peers introduce a version. */
+/** Returns the waves in which peers introduce a version, which means that they begin to serve it with simulation objects before they upgrade. */
 export function buildIntroductionWaveOrder(strategy: Strategy): WaveOrder {
   return hasWaves(strategy) ? buildUpgradeWaveOrder(strategy) : defaultWaveOrder
 }
 
 /**
- * Whether peers introduce a version wave by wave. Without a future simulation object or a probation, waves would be pointless, because
- * earlier peers test nothing.
+ * Whether peers begin to serve a new version in waves before they upgrade. Waves are useful only if the earlier peers test something. That
+ * needs a future simulation object, and a test period for it (`probationMs`).
  */
 export function isIntroducedInWaves({ future, probationMs }: Pick<ClassUpgrade, 'future' | 'probationMs'>): boolean {
   return future !== undefined && probationMs > 0
 }
 
-/** Estimates how long the introduction takes at the peers that have not passed their probation. */
+/**
+ * Estimates how long it will take until all these peers serve the new version with simulation objects. Only waves in which some peer has
+ * not yet passed its probation add to the estimate.
+ */
 export function estimateIntroductionMs(
   upgrade: Pick<ClassUpgrade, 'future' | 'probationMs' | 'schedule'>,
   peers: readonly WavePeer[]
@@ -127,8 +141,8 @@ export function estimateIntroductionMs(
 
 /** Sorts the peers of one class into waves. No wave is empty. */
 export function sortIntoWaves<Peer extends WavePeer>(order: WaveOrder, peers: readonly Peer[]): Peer[][] {
-  // Peers with the status `gone` are normally left out. Keep them if their stage has no other peers. Otherwise switching off the only
-  // canary would start the next stage.
+  // Peers with the status `gone`, such as unreachable peers, are normally left out of the waves. But keep them if all peers of their stage
+  // are gone. Otherwise switching off the only canary would start the next stage.
   const deserted = listStages(order).filter(
     stage => !('percent' in stage) && !peers.some(each => each.status !== 'gone' && isInStage(stage, each))
   )
@@ -137,14 +151,14 @@ export function sortIntoWaves<Peer extends WavePeer>(order: WaveOrder, peers: re
 }
 
 /**
- * A rank is below 4, so its integer part needs 2 bits. A sort key adds 24 bits for the rank's fraction, and an array index below
- * `indexLimit`. The key then still fits into a safe integer.
+ * `sortByRank` packs each peer's rank and array index into one number. The rank is below 4, so its integer part needs 2 bits. Its fraction
+ * takes 24 bits (`rankSteps`), and the index takes 26 bits (`indexLimit`). These 52 bits fit into a safe integer.
  */
 const [rankSteps, indexLimit] = [2 ** 24, 2 ** 26]
 
 /**
- * Sorts peers by their roll-out position (`place`), and puts late peers last. For speed, it first presorts approximate numeric keys
- * natively, so that the exact sort needs only about one pass.
+ * Sorts peers by their position in the roll-out order (`place`), and puts late peers last. For speed, it first sorts rounded keys in a
+ * typed array. The final, exact sort then receives almost sorted input, and needs only about one pass.
  */
 function sortByRank<Peer extends WavePeer>(peers: readonly Peer[]): Peer[] {
   const keys = new Float64Array(peers.length)
@@ -160,11 +174,11 @@ function toRank({ status, place }: WavePeer): number {
 }
 
 /**
- * Returns why a peer must wait, or undefined if it may start. A wave starts when 80 % of the peers before it have passed, and a peer starts
- * only while the current wave is not full. The roll-out pauses if failures keep the next wave from ever starting, or if a peer of an
- * earlier wave is inconclusive.
- * @param self this peer. If `isPunctual` is set, no later peer can have overtaken this peer, so the progress that later peers announce is
- *   ignored
+ * Returns why a peer must wait, or undefined if it may start. A wave starts when 80 % of the peers in earlier waves have passed. A peer
+ * starts only while the current wave is not full. The roll-out pauses if so many peers have failed that 80 % cannot be reached. It also
+ * pauses if a peer of an earlier wave is inconclusive.
+ * @param self this peer. `isPunctual` means that it is too early for later peers to have overtaken this peer. The progress that they
+ *   announce is then ignored
  */
 export function computeWaveWait(
   order: WaveOrder,
@@ -177,8 +191,8 @@ export function computeWaveWait(
   for (const wave of waves) for (const each of wave) line.push(each)
   const ahead = line.slice(0, line.indexOf(own))
   const inEarlierWaves = ahead.slice(0, ahead.length - (waves.find(wave => wave.includes(own))?.indexOf(own) ?? 0))
-  // Collect the peers whose failure has paused the roll-out at some other peer. The failure and the pause must be announced by different
-  // peers, so that one dishonest peer cannot fake both.
+  // Collect the peers that another peer names as the cause of its paused roll-out. Ignore a peer that names itself, so that one dishonest
+  // peer cannot fake both the failure and its confirmation.
   const blamed = new Set<string>()
   for (const { peer, pausedBy } of others) if (pausedBy !== undefined && pausedBy !== peer) blamed.add(pausedBy)
   const isBlamed = (each: WavePeer): boolean => blamed.has(each.peer)
@@ -198,7 +212,10 @@ export function computeWaveWait(
   )
 }
 
-/** Copies the fields of a peer that determine its wave. All copies have the same object shape, which makes a decision several times faster. */
+/**
+ * Copies the fields of a peer that determine its wave. All copies have the same object shape (V8 hidden class), which makes evaluating a
+ * schedule several times faster.
+ */
 export function toWavePeer(
   { peer, place, labels, groups, pausedBy }: Omit<WavePeer, 'status'>,
   status: WaveStatus
@@ -209,8 +226,9 @@ export function toWavePeer(
 type OrderedPeers = readonly WavePeer[]
 
 /**
- * Moves the peers that have already started to the front, regardless of their position in the roll-out order. The caller also checks the
- * normal order. So a peer that falsely announces its start can only make this peer wait longer.
+ * Returns the peers ahead of this one in an alternative order, in which all peers that have already started come first. `computeWaveWait`
+ * applies both this order and the normal one, and waits if either says so. So a peer that lies about having started can delay this peer,
+ * but cannot make it start early.
  */
 function orderByProgress(
   line: OrderedPeers,
@@ -225,7 +243,7 @@ function orderByProgress(
   )
 }
 
-/** Whether a peer matches a stage. */
+/** Whether a peer belongs to a roll-out stage, which selects peers by percentage, by labels or by id. */
 export function isInStage(stage: RollOutStage, peer: Pick<WavePeer, 'peer' | 'place' | 'labels'>): boolean {
   if ('percent' in stage) return peer.place * 100 <= stage.percent
   return 'labels' in stage ? hasLabels(peer, stage.labels) : stage.peers.includes(peer.peer)
@@ -270,8 +288,8 @@ function splitBySize<Peer>(line: Peer[], sizeAt: (start: number) => number): Pee
 }
 
 /**
- * Splits peers into one wave for each stage, and a last wave for the peers that match no stage. If no peer matches the first stage, the
- * first peer of a later wave forms the first wave alone.
+ * Splits peers into one wave for each stage, and a last wave for the peers that match no stage. The first wave must not be empty. So if no
+ * peer matches the first stage, the earliest peer of the other waves is moved into the first wave.
  */
 function splitByStage<Peer extends WavePeer>(line: Peer[], stages: readonly RollOutStage[]): Peer[][] {
   const waves = Array.from({ length: stages.length + 1 }, (): Peer[] => [])
@@ -280,7 +298,10 @@ function splitByStage<Peer extends WavePeer>(line: Peer[], stages: readonly Roll
   return waves
 }
 
-/** Returns why a peer that comes after the peers `ahead` must wait, or undefined if it need not. Only the sizes of `waves` are used. */
+/**
+ * Returns why a peer must wait for the peers `ahead` of it in the roll-out order, or undefined if it need not wait. `waves` only supplies
+ * the size of each wave.
+ */
 function computeWaitBehind(ahead: readonly WavePeer[], waves: readonly WavePeer[][]): WaveWaitReason | undefined {
   let [end, passed] = [0, 0]
   let current: { readonly index: number; readonly end: number } | undefined
@@ -298,8 +319,8 @@ function computeWaitBehind(ahead: readonly WavePeer[], waves: readonly WavePeer[
 }
 
 /**
- * Returns the roll-out pause that these peers cause, or undefined if the list is empty. If some of them have failed, the reason names only
- * those, and not the inconclusive ones.
+ * Returns a reason to pause the roll-out because these peers have failed or are inconclusive. Returns undefined if the list is empty. If
+ * any peer has failed, the message names only the failed peers.
  */
 function createPauseWait(peers: readonly WavePeer[]): WaveWaitReason | undefined {
   const failed = peers.filter(hasFailed)
@@ -358,9 +379,9 @@ function selectBusyPeers(peers: readonly WavePeer[]): readonly WavePeer[] {
 }
 
 /**
- * Of two waits that apply to this peer, narrows `wait` to the peers that can act now: those that are busy, or that `other` also waits for.
- * The remaining peers are themselves blocked by `other`. If this peer kept waiting for them, the wait would time out, and this peer would
- * overtake them.
+ * Combines two reasons to wait that both apply to this peer. Returns `wait`, reduced to the peers that can make progress now: those in
+ * `busy`, and those that `other` also waits for. The removed peers cannot start, because `other` blocks them too. If this peer kept waiting
+ * for them, its wait would time out, and it would upgrade ahead of them.
  */
 function narrowAwaitedPeers(wait: WaveWaitReason, other: WaveWaitReason, busy: readonly WavePeer[]): WaveWaitReason {
   if (wait.waitsFor.every((peer, index) => peer === other.waitsFor[index])) return wait

@@ -1,6 +1,6 @@
-// The *coverage* of a release lists what a peer has tested before the switch, and what it has not. The peer announces only one letter for
-// each statement. The details contain names and numbers that reveal what the peer stores, so the peer shares them only if its setting
-// `shareOutput` is on.
+// The *coverage* of a release is a list of statements about what a peer has and has not tested before its upgrade, such as "counted the
+// data". In announcements, each statement is encoded as one letter. The full texts contain names and numbers that reveal what the peer
+// stores, so the peer shares them only if its setting `shareOutput` is on.
 
 import * as z from 'zod'
 import { formatCount } from '../format.js'
@@ -20,8 +20,8 @@ export const noReplayReasons = {
 const noReplay = 'replayed nothing, because'
 
 /**
- * All statements that a peer can make about its tests, in display order. Each text completes a sentence that begins with the name of a
- * peer. The letters are sent in announcements, so never reuse a letter.
+ * All statements that a peer can make about what it has tested before an upgrade, in display order. Each text completes a sentence that
+ * begins with the name of a peer. Announcements encode each statement as its `letter`, so never give a letter a new meaning.
  */
 export const coverageStatements = [
   { kind: 'reads', letter: 'r', result: 'tested', words: 'compared recent reads' },
@@ -48,15 +48,18 @@ const detailCharactersMax = 1000
 const shownMax = 5
 
 /**
- * The schema of a peer's coverage. `details` maps each kind of statement to its full text, with names and numbers. A later release may send
- * unknown kinds.
+ * The schema of a peer's report on what it has tested before an upgrade. The keys of `details` are kinds from `coverageStatements`, and the
+ * values are the full texts. Any key is accepted, because a later release of Instar may send new kinds.
  */
 export const rehearsalCoverageSchema = z.object({
   version: z.int().min(1),
   details: z.record(z.string().max(40), z.string().max(detailCharactersMax))
 })
 
-/** What a peer has tested before its switch to a version. In `details`, a statement maps to an empty text if there is nothing to add to it. */
+/**
+ * What a peer has tested before it upgrades to a version. `details` has one key for each statement that applies. The value is an empty
+ * string if the statement's standard text is enough.
+ */
 export type RehearsalCoverage = z.infer<typeof rehearsalCoverageSchema>
 
 type Details = Partial<Record<CoverageKind, string>>
@@ -68,7 +71,7 @@ interface RehearsalResults {
   readonly count: DataCount | undefined
 }
 
-/** Converts the results of a rehearsal to coverage statements. */
+/** Summarises the results of a rehearsal as statements about what was and was not tested; see `coverageStatements`. */
 export function buildRehearsalCoverage(
   version: number,
   { skipped, replay, count }: RehearsalResults
@@ -81,7 +84,7 @@ export function buildRehearsalCoverage(
   return { version, details: Object.fromEntries(bounded) }
 }
 
-/** Encodes a coverage for an announcement, as one letter for each statement. */
+/** Encodes the list of what a peer has tested as a compact string for announcements. Each statement in `coverageStatements` has one letter. */
 export function toCoverageLetters({ details }: RehearsalCoverage): string {
   return coverageStatements.map(each => (each.kind in details ? each.letter : '')).join('')
 }

@@ -25,7 +25,7 @@ export interface CrashCounts {
   loopCause: Reason | undefined
 }
 
-/** The part of a peer's state that the rules for crashes read. */
+/** The part of a peer's state that crash loop detection reads. */
 interface CrashTrackingState {
   readonly host: CrashCounts & {
     readonly status: string
@@ -52,7 +52,7 @@ export function recentCrashes({ host }: CrashTrackingState, monoMs: number): Cra
   return host.objectCrashes.filter(each => each.monoMs >= monoMs - crashLoopThreshold.withinMs)
 }
 
-/** Returns the crash loop if the host repeatedly fails to start, or exits outside of any call. Otherwise returns undefined. */
+/** Returns a `CrashLoop` if the host process keeps failing to start, or keeps exiting while no call is running. Otherwise returns undefined. */
 export function detectRestartLoop({ host, config }: CrashTrackingState, monoMs: number): CrashLoop | undefined {
   const { loopCrashes: crashes, lastError } = host
   if (crashes < restartLoopCrashesMin || isStableSinceLastCrash(host, config.timing.retryMaxMs, monoMs))

@@ -1,5 +1,6 @@
 // A rehearsal counts the data in its copy of the state, before and after the migration (docs/concepts/health.md#the-count). This file
-// defines the result. Names and numbers reveal what a peer stores, so other peers receive only the kind of a loss.
+// defines the result. Table names, file names and counts reveal what a peer stores. So other peers are told only what kind of data is lost,
+// such as "rows are missing".
 
 import * as z from 'zod'
 import type { Reason } from '../reason.js'
@@ -21,12 +22,15 @@ export type DataLossKind = keyof typeof lossTexts
 /** All kinds of losses, the worst first. */
 export const dataLossKinds = Object.keys(lossTexts) as DataLossKind[]
 
-/** Data that the rehearsal's copy had before the migration, and lacks after it. A loss has only names and counts, and no stored values. */
+/**
+ * Data that a test migration has lost: it existed in the copy of the state before the migration, and is missing afterwards. This record
+ * contains only names and counts, and no stored values.
+ */
 export interface DataLoss {
   readonly kind: DataLossKind
   /** The name under which the authors can declare the loss, such as `comments`, `users.email` or `data/uploads`. */
   readonly name: string
-  /** The number of entries, rows, files or filled cells. For a database, the number of bytes. */
+  /** The amount of data before the migration: a number of entries, rows, files or non-empty cells. If a whole database is lost, its size in bytes. */
   readonly before: number
   readonly after: number
   /** Set if the loss does not stop the release: the authors have declared it, or the operator has approved it. */
@@ -35,9 +39,9 @@ export interface DataLoss {
 
 /** The result of counting the data before and after a migration. */
 export interface DataCount {
-  /** What was counted before the migration, and compared after it. */
+  /** How many tables, rows, files and entries existed before the migration, and were compared with the result. */
   readonly counted: Readonly<Partial<Record<'tables' | 'rows' | 'files' | 'entries', number | undefined>>>
-  /** One clause for each part of the data that was not counted, with the cause. The clauses can contain names. */
+  /** One text for each part of the data that could not be counted. Each text gives the cause, and may name tables or files. */
   readonly gaps: readonly string[]
   readonly losses: readonly DataLoss[]
 }
@@ -48,21 +52,24 @@ export interface DataCountRequest {
   readonly declared: readonly string[]
 }
 
-/** The names of the data that a release drops on purpose. A lone `*` is refused, because it would accept losses that no person has seen. */
+/**
+ * The names of the data that a release drops on purpose. A name cannot be just `*`, because that would allow every loss, including ones
+ * that the author has never reviewed.
+ */
 export const declaredLossesSchema = z
   .array(z.string().regex(/^[^*\p{Cc}]{1,200}\*?$/u))
   .min(1)
   .max(200)
 
-/** Returns a clause that says what is wrong with an author's `drops`, or undefined if they are valid. */
+/** Validates `drops`, the list of data that an upgrade removes on purpose. Returns an error message, or undefined if the list is valid. */
 export function validateDeclaredLosses(drops: unknown): string | undefined {
   if (declaredLossesSchema.safeParse(drops).success) return undefined
   return 'give 1 to 200 names such as comments, users.email or data/uploads, with a * only after the beginning of a name'
 }
 
 /**
- * Whether one of the `declared` names covers a loss. A table covers its columns, a folder covers its subfolders, and a final `*` matches
- * any suffix.
+ * Whether the authors have declared that the data called `name` may be lost. Declaring a table includes its columns, and declaring a folder
+ * includes its subfolders. A final `*` in a declared name matches any suffix.
  */
 export function isDeclaredLoss(declared: readonly string[], name: string): boolean {
   const whole = name + (name.includes('/') ? '/' : '.')

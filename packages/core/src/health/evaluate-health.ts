@@ -7,40 +7,49 @@ import type { InconclusiveTrial, ResponseStats } from './inconclusive.js'
 import { appendProcessName, embedReasonInSentence, fullTextOf, type Reason, type ReasonOrText } from '../reason.js'
 import type { CallErrorCode } from '../call/call-error.js'
 
-// Evaluates the health of a version that is not committed yet (docs/concepts/health.md). The same rules apply to a simulation object before
-// the upgrade, and to the object on trial. They use crashes, probes, and the error rates of incoming and outgoing calls. Each signal is
-// compared with the previous version at this peer.
+// Evaluates the health of a version that is not committed yet (docs/concepts/health.md). The same rules apply before the upgrade, to the
+// version's simulation object, and afterwards, to the object on trial. The signals are crashes, probes, and the error rates of incoming and
+// outgoing calls. Each signal is compared with the same signal of the previous version at this peer.
 //
 // The evaluation ignores who has made a call, so it cannot tell a bad version from bad input.
 
-/** What a peer has observed of a version's calls in one direction. */
+/** The health measurements of either the incoming or the outgoing calls of a version. */
 export interface CallSignals<Call = unknown> {
   figures: CallStats | undefined
   lastError: Call | undefined
-  /** The results of the previous version. The error rate is evaluated only once this baseline is available. */
+  /** The call statistics of the previous version. The error rate is evaluated only once this baseline is available. */
   before: CallStats | undefined
-  /** Whether the error rate has been too high at any time in the current round of the trial. Unlike `figures`, this survives a restart. */
+  /**
+   * Whether the error rate has been too high at any time since the trial began, or since the operator last reset its health check. This
+   * flag survives a restart, whereas the call counts in `figures` do not.
+   */
   wasSuspect: boolean
 }
 
 const noCallSignals = { figures: undefined, lastError: undefined, before: undefined, wasSuspect: false }
 
-/** What a peer has observed of a new version, and of the version before it. The inherited fields describe the incoming calls. */
+/**
+ * The health measurements that a peer has taken of a new version, with the previous version's as a baseline. The fields inherited from
+ * `CallSignals` describe incoming calls.
+ */
 export interface HealthSignals extends CallSignals<FailedCall> {
   /** The number of crashes. A blocked event loop, running out of memory and a failed simulation object count as crashes too. */
   crashes: number
   lastCrash: { readonly cause: Reason; readonly call: FailedCall | undefined; readonly isFirstStart?: true } | undefined
-  /** How often the previous version had crashed recently. */
+  /** The number of recent crashes of the previous version. */
   crashesBefore: number
   readonly probes: ProbeCounts
-  /** Whether the previous version missed the probe too. */
+  /** Whether the previous version also failed to respond to the health probe. */
   missedBefore: boolean
   readonly outgoing: CallSignals<FailedOutgoingCall>
 }
 
 /** The health signals and the timing of the current trial. */
 export interface TrialMonitor extends HealthSignals {
-  /** When the trial began, on the monotonic clock. After a restart, this is the restart time minus the trial's duration so far. */
+  /**
+   * When the trial began, on the monotonic clock. After a restart, the value is recomputed as the time of the restart minus the time that
+   * the trial had already run.
+   */
   begunMonoMs: number
   /** The wall clock time at which the trial began, for display. */
   readonly beganAtMs: number
@@ -50,35 +59,44 @@ export interface TrialMonitor extends HealthSignals {
   answered: number
   /** Why the trial failed. Used if the peer keeps running the failed version instead of rolling back. */
   failure: Reason | undefined
-  /** Describes a state entry that the previous version cannot read. While this is set, the peer does not roll back automatically (§8). */
+  /**
+   * Set if the current state contains an entry that the previous version cannot read. The value describes that entry. While this field is
+   * set, the peer does not roll back automatically (§8).
+   */
   unreadable: Reason | undefined
-  /** Increases each time an operator restarts the trial's health check. Results from earlier rounds are ignored. */
+  /** A counter that increases each time an operator restarts the trial's health check. Results that carry an older number are ignored. */
   round: number
-  /** The response statistics of the last version that was not inconclusive. They are the baseline for this trial. */
+  /** The baseline for this trial: the response statistics of the most recent version whose trial was not inconclusive. */
   answersBefore: ResponseStats | undefined
   doubt: InconclusiveTrial | undefined
   /** How long the trial has been inconclusive in total, up to the monotonic time `countedMonoMs`. */
   doubtedMs: number
   countedMonoMs: number
   /**
-   * Whether the trial has at some time met all conditions for its commit, except that it was inconclusive. Once this is set, the trial can
-   * no longer time out.
+   * Whether the trial has ever reached a point at which only its inconclusive result prevented the commit. Once this flag is set, the trial
+   * can no longer time out.
    */
   wasInTime: boolean
-  /** Set while the peer checks whether a database outage explains a failure, and while it waits for that database. */
+  /**
+   * Set if the trial has failed, possibly because a database is down. The field stays set while the peer checks the database, and while it
+   * waits for the database to return.
+   */
   outage?: DatabaseOutage | undefined
-  /** Whether a failure has already been ignored because of a database outage. That happens only once for each trial. */
+  /**
+   * Whether the peer has already ignored one failure of this trial because a database was down. Only one failure per trial is ignored for
+   * that reason.
+   */
   hadOutage?: boolean
 }
 
-/** A failure of a program's trial that an outage of its database may explain. */
+/** Records that a program has failed its trial, possibly only because its database was down. */
 interface DatabaseOutage {
   readonly cause: Reason
-  /** Whether the trial has failed because the program does not start. */
+  /** Whether the trial's failure was that the program did not start. */
   readonly isUnstarted: boolean
   readonly sinceMonoMs: number
   step: 'asking' | 'stopping' | 'waiting'
-  /** The name of the database that does not respond. Set while the peer waits for that database. */
+  /** The name of the unreachable database. Set while the peer waits for the database to respond again. */
   silent?: string
   effect: number | undefined
   nextMonoMs: number
@@ -138,8 +156,9 @@ export function wasPreviousVersionInCrashLoop({ crashesBefore }: HealthSignals):
 
 function findCrashFailure(signals: HealthSignals): Reason | undefined {
   const { crashes, crashesBefore, lastCrash } = signals
-  // A single crash during the first start (while the service may be migrating its data) fails the version, even if the previous version has
-  // crashed too. A second start could skip the rest of a failed migration.
+  // During its first start after an upgrade, the service may be migrating its data. A single crash in that period fails the version, even
+  // if the previous version has crashed too. Restarting the service would be unsafe, because it might skip the rest of the interrupted
+  // migration.
   const excused = lastCrash?.isFirstStart ? 0 : Math.max(trialCrashesMax - 1, crashesBefore)
   if (crashes <= excused || wasPreviousVersionInCrashLoop(signals)) return undefined
   const words = lastCrash?.isFirstStart ? 'it ended during its first start' : `it crashed ${crashes} times`
@@ -187,19 +206,25 @@ function describeFailedOutgoingCall(call: FailedOutgoingCall | undefined): strin
   return call === undefined ? '' : `, last in ${call.method} at ${shortenPeerId(call.receiver)} with ${call.code}`
 }
 
-/** Whether the error rate is too high so far, even if the calls are too few for a verdict. */
+/**
+ * Whether the error rate has risen too much so far. This check ignores `minCalls`, so it can be true before there are enough calls to fail
+ * the version.
+ */
 export function hasElevatedErrorRate({ figures, before }: CallSignals, policy: HealthPolicy): boolean {
   return figures !== undefined && before !== undefined && hasErrorRateRisen(figures, before, policy)
 }
 
-/** Whether enough calls have succeeded for a good verdict, the error rates are normal, and the trial is not inconclusive. */
+/**
+ * Whether real traffic has shown the version to be healthy: at least `minCalls` calls have succeeded, the error rates are normal, and the
+ * trial is not inconclusive.
+ */
 export function hasPassedWithRealCalls(watch: TrialMonitor, policy: HealthPolicy): boolean {
   const looksBad =
     watch.doubt !== undefined || hasElevatedErrorRate(watch, policy) || hasElevatedErrorRate(watch.outgoing, policy)
   return watch.answered >= policy.minCalls && !looksBad
 }
 
-/** Begins a new round, in which the calls are counted from zero. The baseline stays. */
+/** Resets the trial's call counts to zero, and increments `round`. The previous version's statistics are kept as the baseline. */
 export function resetTrialCallCounts(watch: TrialMonitor): void {
   watch.round++
   watch.figures = watch.outgoing.figures = undefined
@@ -207,7 +232,10 @@ export function resetTrialCallCounts(watch: TrialMonitor): void {
   watch.answered = 0
 }
 
-/** Returns why a trial that has not failed cannot be committed yet, such as too few calls. The caller checks the trial's minimum duration. */
+/**
+ * Returns why a trial cannot be committed yet although it has not failed, for example because too few calls have succeeded. This function
+ * does not check the trial's minimum duration, so the caller must do that.
+ */
 export function findTrialCommitBlocker(
   watch: TrialMonitor,
   policy: HealthPolicy,
@@ -228,8 +256,8 @@ function findProbeBlocker({ probes, missedBefore }: TrialMonitor, { probe }: Hea
 }
 
 /**
- * With fewer than `errorsMin` errors, a trial waits at most this long for a verdict. One failed call at a peer with little traffic must not
- * stall the roll-out.
+ * How long a trial may delay its commit because of a raised error rate that is based on fewer than `errorsMin` errors. Without this limit,
+ * one failed call at a peer with little traffic could stall the roll-out.
  */
 const suspectMsMax = 10 * 60_000
 
@@ -239,14 +267,17 @@ function awaitsVerdict(signals: CallSignals, policy: HealthPolicy, elapsedMs: nu
   return looksBad && (errors >= errorsMin || elapsedMs < suspectMsMax)
 }
 
-/** Whether a trial has many errors, but too few calls for a verdict. It then waits without a time limit for more calls or for an approval. */
+/**
+ * Whether a trial has many errors, but too few calls to evaluate the error rate reliably. Such a trial waits, without a time limit, for
+ * more calls or for the operator's approval.
+ */
 export function hasErrorsWithoutVerdict(watch: TrialMonitor, policy: HealthPolicy): boolean {
   if (policy.off || watch.failure !== undefined) return false
   return [watch, watch.outgoing].some(signals => awaitsVerdict(signals, policy, Infinity))
 }
 
 function findCallsBlocker(watch: TrialMonitor, policy: HealthPolicy, elapsedMs: number): string | undefined {
-  // The text omits live call counts, because each change would trigger a new announcement.
+  // Do not put the current call counts into this text, because the peer sends a new announcement whenever the text changes.
   const tooFew = 'calls have failed, but too few for a verdict: waiting for more calls or `instar peer approve`'
   if (awaitsVerdict(watch, policy, elapsedMs)) return tooFew
   if (awaitsVerdict(watch.outgoing, policy, elapsedMs)) return `outgoing ${tooFew}`
@@ -257,7 +288,10 @@ function findCallsBlocker(watch: TrialMonitor, policy: HealthPolicy, elapsedMs: 
 /** How many other peers must fail before the health gate closes. A single failure must never stop the whole network. */
 const abortCountMin = 2
 
-/** Whether a version has failed at so many of the peers that tried it that no further peer may install it. */
+/**
+ * Whether the version's failure rate is high enough to abort its roll-out. The rate is the number of peers that `failed`, divided by the
+ * number that `tried` the version.
+ */
 export function hasReachedAbortThreshold(failed: number, tried: number, { abortPercent }: HealthPolicy): boolean {
   return failed >= abortCountMin && failed >= (abortPercent / 100) * tried
 }
@@ -270,7 +304,7 @@ export interface CallStats {
   readonly errors: number
 }
 
-/** The call during which the code has failed. Error messages name the caller, but the health verdict never depends on who the caller is. */
+/** The incoming call during which the code failed. `caller` is used only in error messages, and never affects the health evaluation. */
 export interface FailedCall {
   readonly caller: string
   readonly method: string
@@ -300,8 +334,8 @@ export const emptyCallStats: CallStats = { calls: 0, errors: 0 }
 const errorsMin = 5
 
 /**
- * The error rate must rise by this many standard deviations to count as significant. The usual two or three would give false alarms,
- * because the check runs after each error.
+ * The error rate must rise by this many standard deviations to count as significant. The test is repeated after every error, so the usual
+ * threshold of two or three would often be crossed by chance.
  */
 const deviationsMin = 4
 
@@ -313,11 +347,11 @@ function hasErrorRateRisen(now: CallStats, before: CallStats, { errorPercent }: 
   const usual = errorRate(before)
   if (100 * (errorRate(now) - usual) < errorPercent) return false
   if (usual === 0) return true
-  // This is a z-test for two proportions. It uses the smaller variance, because a baseline with few calls could otherwise make any error
-  // rate look normal.
+  // This is a z-test for two proportions. It uses the baseline's variance or the pooled variance, whichever is smaller. Otherwise, if the
+  // baseline had few calls, the variance could be so large that no error rate would be significant.
   const pooled = errorRate({ calls: now.calls + before.calls, errors: now.errors + before.errors })
   const variance = Math.min(usual * (1 - usual), pooled * (1 - pooled)) * (1 / now.calls + 1 / before.calls)
-  // Leave out the error that has triggered this check.
+  // Subtract the newest error. This check runs only right after an error, so counting that error would bias the rate upwards.
   return (now.errors - 1) / now.calls - usual > deviationsMin * Math.sqrt(variance)
 }
 
@@ -355,7 +389,7 @@ const peerErrorCodes: ReadonlySet<CallErrorCode> = new Set(['Upgrading', 'Busy',
  */
 const notComparableCodes: ReadonlySet<CallErrorCode> = new Set(['UnknownMethod', 'InvalidInput', 'Disallowed'])
 
-/** Whether the outcome of a probe says something about the version's health. */
+/** Whether the outcome of a probe counts towards the version's health. Errors that the version itself has not caused do not count. */
 export function isProbeConclusive(outcome: ProbeOutcome, isOnTrial: boolean): boolean {
   return outcome.ok || (!peerErrorCodes.has(outcome.code) && (isOnTrial || !notComparableCodes.has(outcome.code)))
 }

@@ -4,8 +4,8 @@ import { formatDuration } from '../format.js'
 // A check ends as passed, failed or inconclusive (docs/concepts/health.md). If it is inconclusive, the peer changes nothing and asks its
 // operator.
 //
-// Rejected calls, high latency and single failing routes cannot fail a trial, because any caller can cause them. They only delay its commit
-// and the later waves.
+// Rejected calls, high latency and single failing routes cannot fail a trial, because any caller can cause them. They only make the trial
+// inconclusive, which delays the commit and the later waves of the roll-out.
 
 /** Statistics on a version's responses to its recent calls. */
 export interface ResponseStats {
@@ -18,22 +18,28 @@ export interface ResponseStats {
 }
 
 /**
- * Why a trial is inconclusive. `evidence` holds the statistics from the moment when the trial became inconclusive. They are not updated, so
- * that announcements seldom change.
+ * Why a trial is inconclusive. `evidence` holds the statistics from the moment when the trial became inconclusive. It is not updated later,
+ * because each change would trigger a new announcement.
  */
 export interface InconclusiveTrial {
   readonly kind: 'refusals' | 'slowness' | 'failingRoute'
   readonly evidence: string
-  /** The route or method that fails. Only the operator and support members see it. */
+  /**
+   * The route or method that fails. Its name is shown only to the operator, and to peers that are allowed to read other peers' errors
+   * (support members).
+   */
   readonly route?: string
-  /** Set if the authors have signed a resume since the trial became inconclusive. The result then no longer blocks other peers. */
+  /**
+   * Set if the authors have resumed the roll-out with a signed `resume` since the trial became inconclusive. This trial then no longer
+   * blocks other peers.
+   */
   readonly isExcused?: true
 }
 
 /**
  * The cases in which a program may be correct although it did not become ready in a rehearsal:
  *
- * - `bothFail`: the running release also fails in the rehearsal's isolation.
+ * - `bothFail`: the running release also fails in the isolated environment of the rehearsal.
  * - `writesOutside`: the new release writes outside its data folder.
  * - `failsOnOverlay`: the new release could only be tested on an overlay file system.
  */
@@ -44,8 +50,8 @@ export type InconclusiveRehearsalKind = (typeof inconclusiveRehearsalKinds)[numb
 /** A median latency up to this value never makes a trial inconclusive. */
 export const acceptableMedianLatencyMs = 1000
 /**
- * After a trial has been inconclusive for this long, the peer no longer rolls back automatically if that would set the trial's writes
- * aside. Too many writes would leave the live state, so the operator must decide.
+ * Once a trial has been inconclusive for this long, the operator must decide on any rollback that would undo the trial's writes. By then,
+ * an automatic rollback would remove too many writes from the live state.
  */
 export const inconclusiveAutoRollbackLimitMs = 3_600_000
 
@@ -57,7 +63,10 @@ export function describeInconclusiveTrial({ kind, evidence, route }: Inconclusiv
   return { code: kind, words: evidence, ...(route !== undefined && { withOutput: describeFailingRoute(route) }) }
 }
 
-/** Returns an inconclusive result if any route is failing. Keeps the previous result `last` as long as its route still fails. */
+/**
+ * Returns an inconclusive result that names a failing route, or undefined if no route fails. If the route of the previous result `last`
+ * still fails, returns `last` unchanged.
+ */
 export function evaluateFailingRoutes(
   failing: readonly string[],
   last: InconclusiveTrial | undefined
@@ -73,16 +82,18 @@ function describeFailingRoute(route: string): string {
 }
 
 /**
- * Whether a program's HTTP status counts as an error. 501 and 505 count as rejections, because any caller can provoke them with an unknown
- * method or protocol.
+ * Whether a program's HTTP status indicates a fault of the server. That includes all 5xx statuses except 501 and 505, which any caller can
+ * provoke with an unknown method or protocol version.
  */
 export function isServerErrorStatus(status: number): boolean {
   return status >= 500 && status !== 501 && status !== 505
 }
 
 /**
- * Compares the responses of a trial with those of the previous version. Returns why the trial is inconclusive, or undefined if it is not.
- * @param last the previous inconclusive result. It is cleared only after `minCalls` good responses, because a restart resets the counts
+ * Compares the response statistics of a trial with those of the previous version. Returns why the trial is inconclusive, or undefined if it
+ * is not.
+ * @param last the inconclusive result of the previous evaluation, if any. It stays in effect until at least `minCalls` responses show no
+ *   problem. Otherwise a restart, which resets the counts, would clear it
  */
 export function evaluateResponseStats(
   now: ResponseStats,

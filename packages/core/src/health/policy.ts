@@ -21,7 +21,7 @@ const probeSchema = z.strictObject({
   args: jsonArray.optional(),
   /** The time between two probes. Default: 5 s. */
   everyMs: milliseconds.min(100).optional(),
-  /** The timeout of a probe. A later response counts as missed. Default: 2 s. */
+  /** The timeout of a probe. A probe that takes longer counts as missed. Default: 2 s. */
   timeoutMs: milliseconds.min(10).optional(),
   /** The trial fails after this many missed probes in a row. Default: 3. */
   missesMax: z.int().min(1).max(1000).optional()
@@ -36,8 +36,8 @@ export const healthPolicySchema = z.strictObject({
   /** The warm-up period of a trial. Errors are ignored while caches fill and callers reconnect. Default: 0. */
   waitMs: milliseconds.optional(),
   /**
-   * The trial fails if the version is not committed within this time. There is no timeout while the commit waits only because of expired
-   * trust metadata or failures at other peers. If omitted or 0, there is no limit.
+   * The trial fails if the version is not committed within this time. If omitted or 0, there is no limit. The trial does not time out while
+   * its commit is blocked only by expired trust metadata or by failures at other peers.
    */
   timeoutMs: milliseconds.optional(),
   /**
@@ -54,7 +54,7 @@ export const healthPolicySchema = z.strictObject({
   errorPercent: percent.optional(),
   /** After this time, a trial can commit with fewer than `minCalls` successful calls. Default: 0, so only `stableMs` must pass. */
   idleCommitMs: milliseconds.optional(),
-  /** The health probe. If omitted, a program gets its `ready` check, and a class gets no probes. */
+  /** The health probe. By default, a program is probed with its `ready` check, and a class is not probed. */
   probe: probeSchema.optional(),
   /**
    * The roll-out stops once this percentage of the peers that tried the version report a failure. At least two peers must report one (§1).
@@ -89,7 +89,10 @@ const defaults: HealthPolicy = Object.freeze({
 })
 const probeDefaults = Object.freeze({ args: '[]', everyMs: 5000, timeoutMs: 2000, missesMax: 3 })
 
-/** The `method` of the probe that runs a program's `ready` check instead of a query. The backticks set it apart from a query's name. */
+/**
+ * A pseudo method name for the probe that runs a program's `ready` check instead of a query. The name includes backticks, so that it cannot
+ * be mistaken for the name of a real query.
+ */
 export const readyProbeMethod = '`ready`'
 /** The timeout of one `ready` check. It is needed because a server may accept a connection, and then never respond. */
 export const readyCheckTimeoutMs = 5000

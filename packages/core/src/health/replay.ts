@@ -1,7 +1,9 @@
-// A rehearsal replays recent real reads against the running release and the new one (docs/concepts/health.md#the-replay). This file defines
-// the result. A route can reveal what a peer stores, so other peers receive only the kind of a difference.
+// A rehearsal replays recent real read requests against both the running release and the new one (docs/concepts/health.md#the-replay). This
+// file defines the result. The name of a route can reveal what a peer stores, so other peers are told only the kind of each difference,
+// such as "a route fails".
 //
-// The reads of a class are its queries. If the class keeps its state, the replay first passes stored entries to `readEntry`.
+// For a class, the read requests are calls to its query methods. If the upgrade leaves the state unchanged, the replay first tests that the
+// new class can read stored entries, by passing them to `readEntry`.
 
 import type { Reason } from '../reason.js'
 import { formatCount } from '../format.js'
@@ -35,8 +37,8 @@ export const replayDifferenceKinds = Object.keys(differenceTexts) as ReplayDiffe
 export interface ReplayDifference {
   readonly kind: ReplayDifferenceKind
   /**
-   * A pattern such as `GET /invoices/<n>`, or the name of a declared method. If the replay has read stored entries instead of queries, this
-   * field names `readEntry`.
+   * A URL pattern such as `GET /invoices/<n>`, or the name of a declared method. If the difference was found while reading stored entries,
+   * this field names the function `readEntry`.
    */
   readonly route: string
   /** The description of the difference. It continues a sentence that begins with the route. */
@@ -61,7 +63,7 @@ export type RouteOmissionCause = keyof typeof omissionTexts
 /** All causes for which a replay leaves out a route. */
 export const routeOmissionCauses = Object.keys(omissionTexts) as RouteOmissionCause[]
 
-/** The sampled routes that a replay has left out for one cause. */
+/** The routes that a replay has skipped for the same reason, although requests to them were recorded. */
 export interface OmittedRoutes {
   readonly cause: RouteOmissionCause
   readonly count: number
@@ -71,34 +73,40 @@ export interface OmittedRoutes {
 
 /** The result of a replay. */
 export interface ReplayResult {
-  /** Set if the replay of a class has run no queries. Each of the `reads` is then one stored entry that was passed to `readEntry`. */
-  readonly isOfEntries?: true | undefined
   /**
-   * The number of stored entries that the new class has read without finding a difference. A class reads these entries before its queries
-   * are replayed.
+   * Set if the replay has only tested that the new class can read stored entries, and has run no queries. `reads` then counts the entries
+   * that were passed to `readEntry`.
    */
+  readonly isOfEntries?: true | undefined
+  /** The number of stored entries that the new class has read without a problem. The replay performs this check before it replays queries. */
   readonly entries?: number | undefined
   /** The number of reads whose responses were compared. */
   readonly reads: number
   /** The routes of the compared reads. The peer does not store this list. */
   readonly routes?: readonly string[] | undefined
-  /** The number of sampled reads. A sampled read is not compared if it fails at the running release, or if time runs out. */
+  /**
+   * The number of read requests that were recorded for the replay. It can exceed `reads`, because a request is not compared if the running
+   * release fails to serve it, or if time runs out.
+   */
   readonly sampled?: number | undefined
-  /** The sampled routes that the replay has omitted, grouped by cause. Absent if at least one read of each sampled route was compared. */
+  /**
+   * The routes that the replay has skipped although requests to them were recorded, grouped by cause. Absent if the replay has compared at
+   * least one request of every recorded route.
+   */
   readonly leftOut?: readonly OmittedRoutes[] | undefined
   /** The reason why the replay has compared no reads at all. */
   readonly skipped?: string | undefined
   /** The differences, the worst first. Each route has at most one of each kind. */
   readonly differences: readonly ReplayDifference[]
-  /** Set once the operator has approved the differences, or the authors have resumed the version. */
+  /** Set once the differences no longer block the release, because the operator has approved them or the authors have signed a `resume`. */
   readonly isAccepted?: true | undefined
 }
 
 const shownMax = 3
 
 /**
- * Returns the differences that block a release after its replay. Returns undefined if there are none, or if an operator or the authors have
- * accepted them.
+ * Returns a description of the replay differences that block a release. Returns undefined if there are none, or if an operator or the
+ * authors have accepted them.
  */
 export function findReplayBlocker(replay: ReplayResult | undefined): Reason | undefined {
   if (replay === undefined || replay.isAccepted === true) return undefined

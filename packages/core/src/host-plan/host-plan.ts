@@ -5,11 +5,11 @@ import type { CodeRef, SimulationModel, stateKinds, transformKinds } from '../de
  * The versions and the code that a host process runs (§10). A running host never loads more code, so a change usually needs a new process
  * with a new plan.
  *
- * A plan identifies each contract by its *revision*: the version in which that contract first appeared (§6). The peer translates the
- * version of each call to a revision. So a version that does not change the class does not change the plan.
+ * A plan identifies each contract by its *revision*, which is the version that first defined the contract (§6). Before the peer passes a
+ * call to the host, it replaces the call's version with the revision. So a new version that leaves the class unchanged needs no new plan.
  */
 export interface HostPlan {
-  /** Set if the upgrade or its rollback skips a version that is bad for this peer (R4). */
+  /** Set if the upgrade or its rollback skips a version that does not work at this peer (R4). */
   readonly skips?: true
   readonly format: 1
   /** A sequence number that increases with each new plan of this peer. Logs and the journal use it to identify the host process. */
@@ -17,7 +17,10 @@ export interface HostPlan {
   /** The class of the object. Used only in messages. */
   readonly className: string
   readonly object: ObjectPlan
-  /** The simulation objects, nearest to the object first. So `past` has descending revisions, and `future` has ascending ones. */
+  /**
+   * The simulation objects, beginning with the one whose version is closest to the running object's. So `past` goes from newer to older
+   * contracts, and `future` from older to newer ones.
+   */
   readonly past: readonly SimulationPlan[]
   readonly future: readonly SimulationPlan[]
   /**
@@ -25,13 +28,19 @@ export interface HostPlan {
    * A step without a transform keeps the state unchanged.
    */
   readonly steps: readonly UpgradeStep[]
-  /** How the host rolls the state back when it starts. Set if the stored state was written by a newer version than this plan runs. */
+  /**
+   * The method by which the host process rolls the state back during its start. Set only if the stored state comes from a newer version
+   * than the one in this plan.
+   */
   readonly rollBack: Rollback['by'] | undefined
-  /** The contract ids of the extensions that an exact rollback undoes. The old class then takes over the object's state. */
+  /**
+   * Set if a lossless (`exact`) rollback undoes extensions, which are upgrades that only added to the contract. Lists the ids of their
+   * contracts. The old class continues with the current state.
+   */
   readonly undoneExtensions?: readonly string[]
   /**
-   * The rollback steps, newest first. Set only with `rollBack: 'transform'`. The host skips steps that are already undone in the stored
-   * state.
+   * The reverse transforms to run, newest version first. Set only with `rollBack: 'transform'`. The host skips each one that has already
+   * been applied to the stored state.
    */
   readonly reverse?: readonly ReverseStep[]
   /** How the object can still roll back from the last upgrade (§8). Absent if it cannot roll back. */
@@ -40,17 +49,20 @@ export interface HostPlan {
   readonly configChanges?: number
   readonly durability: 'os' | 'disk'
   readonly limits: HostLimits
-  /** What the switch waits for while the running program still serves. It applies only to the switch that changes the version. */
+  /** The conditions that must hold before the peer stops the running program. They apply only when the version changes, and not to other restarts. */
   readonly patience?: SwitchPreconditions
 }
 
-/** The conditions for which a prepared switch waits before it stops the running program. The program keeps serving meanwhile. */
+/**
+ * The conditions that must hold before the peer stops the running program for an upgrade. The program keeps serving while the peer waits
+ * for them.
+ */
 interface SwitchPreconditions {
   /** How long requests that are still transferring a body may delay the switch. */
   readonly transfersMs: number
   /**
-   * Whether the program's `settled` check must pass after the transfers have ended. If the check fails, the switch ends with the reason
-   * `unsettled`.
+   * Whether the program must also pass its `settled` check, which shows that it has no work in progress. The check runs after uploads and
+   * downloads have ended. If it fails, the switch is aborted with the reason `unsettled`.
    */
   readonly mustSettle: boolean
 }
@@ -58,33 +70,36 @@ interface SwitchPreconditions {
 /**
  * How an object can roll back.
  *
- * - `copy`: the host restores the saved state of version `to` (`StateMeta.before`).
- * - `exact`: the old class stays loaded and takes over without loss. After a twin upgrade, the old class has its own state. After a
- *   compatible upgrade or an extension, both classes share one state.
- * - `transform`: the host runs the reverse transform in the object's module.
+ * - `copy`: the host restores the state that it saved before the upgrade, which belongs to version `to` (`StateMeta.before`).
+ * - `exact`: the old class stays loaded, and resumes serving without data loss. After a twin upgrade, the old class has its own state. If
+ *   the upgrade kept the contract or only added to it, both classes share one state.
+ * - `transform`: the host converts the state back, by running the reverse transform in the object's module.
  */
 export type Rollback =
   | { readonly by: 'copy'; readonly to: number }
   | {
       readonly by: 'exact'
       readonly object: ObjectPlan
-      /** Set if a patch repairs the old code. The host does not load that code, because even its import may crash the process. */
+      /**
+       * Set if the new version is a patch that replaces a bad old version. The host then does not load the old code, because merely
+       * importing it may crash the process.
+       */
       readonly isRepaired?: true
       /**
-       * Set if the rollback undoes an extension. The old class then takes over the object's state, although the contract has grown in the
-       * meantime.
+       * Set if the rollback undoes an extension, which is an upgrade that only added to the contract. The old class then continues with the
+       * current state, even though its contract differs from the new one.
        */
       readonly isExtended?: true
     }
   | { readonly by: 'transform' }
 
-/** How the host routes outgoing calls and timers that use one contract (R2). */
+/** Identifies a contract that the code calls, so that the host can route the code's outgoing calls and timers to the right version (R2). */
 export interface CalledContract {
-  /** The id of the contract. The peer uses it to find a version with this contract at the receiver; see `contractIdOf`. */
+  /** The id of the contract. The calling peer uses the id to find a version in which the receiving peer serves this contract; see `contractIdOf`. */
   readonly contractId?: string | undefined
   /**
-   * The revision (the version in which the contract first appeared) under which this object serves the contract. The object's timers call
-   * that revision. Absent for the contract of another class.
+   * The version that first defined this contract. The object's timers address their calls to that version. Absent if the contract belongs
+   * to another class.
    */
   readonly revision?: number | undefined
 }
@@ -94,25 +109,31 @@ interface CallingCode extends CodeRef {
   /** The id of the contract that this code serves. */
   readonly contractId?: string
   /**
-   * Set if the contract that this code serves comes from an extension. The code may then use the earlier contracts that the extension
-   * builds on, without declaring them.
+   * Set if this code serves a contract that only adds to earlier contracts (an extension). The code may then call those earlier contracts
+   * without declaring them in `calls`.
    */
   readonly isExtension?: true
   /** One entry for each contract that the code declares in `calls`, in the same order. */
   readonly calls?: readonly CalledContract[]
 }
 
-/** The code of the object itself. */
+/** The code of the running object, as opposed to its simulation objects. */
 export interface ObjectPlan extends CallingCode {
   /** Present if the object is an external program. */
   readonly program?: ProgramPlan
-  /** The migration steps to record as already applied when the program starts with new or adopted data; see `StateMeta.steps`. */
+  /**
+   * The migration steps to record as already applied when the program starts with new data, or with an existing folder that the operator
+   * has adopted; see `StateMeta.steps`.
+   */
   readonly record?: readonly string[]
   /** The port on 127.0.0.1 at which a program serves its routes. The program's driver fills in this field for the host. */
   readonly port?: number
   /** The newest version that changed the code of this object. `StateMeta.current` stores the same value. */
   readonly version: number
-  /** A prefix of the hash of the version history up to `version`. It shows which fork the state belongs to (§6). */
+  /**
+   * A prefix of the hash of all versions up to `version`. If the version history has forked, this hash identifies the branch to which the
+   * state belongs (§6).
+   */
   readonly chainId: string
   /** The version in which this object's contract first appeared. */
   readonly revision: number
@@ -121,21 +142,21 @@ export interface ObjectPlan extends CallingCode {
 /** The code of one simulation object. */
 export interface SimulationPlan extends CallingCode {
   /**
-   * The class name under which an old version of a program is served. It overrides the class name in the module. The two names differ if
-   * the program had no contract at that version.
+   * The class name under which this simulation object serves the old version of a program. It overrides the name that the module declares.
+   * The two names differ if the old version had no contract of its own.
    */
   readonly className?: string
-  /** The version in which the contract that this simulation object serves first appeared. */
+  /** The version that first defined the contract that this simulation object serves. */
   readonly revision: number
   readonly model: SimulationModel
   /**
-   * The position of this simulation object's upgrade in the `simulations` list of the class that the module exports. Absent if the module
-   * exports the upgrade itself.
+   * Where the module keeps the code of this simulation object. If the module exports a class, this is an index into the class's
+   * `simulations` list. Absent if the module exports the upgrade directly.
    */
   readonly index?: number
   /**
-   * Set if the upgrade is an extension, whose simulation object the host derives from the two contracts. The module then supplies only the
-   * contract that the simulation object serves.
+   * Set if the upgrade only adds to the contract (an extension). The host then generates the simulation object from the old and the new
+   * contract. The module supplies only the contract to serve.
    */
   readonly isDerived?: true
 }
@@ -151,19 +172,22 @@ export interface UpgradeStep extends CodeRef {
   readonly transform: TransformKind
   /** The migration steps that have not been applied to the program's data, in order. They run after the transform. */
   readonly missing?: readonly MissingStep[]
-  /** The migration steps that are recorded as applied after this upgrade; see `StateMeta.steps`. */
+  /** The names of the migration steps to record as applied once this upgrade is done; see `StateMeta.steps`. */
   readonly record?: readonly string[]
   /** Set if version `to` only restores earlier code. The program's `onUpgrade` does not run then. */
   readonly isRevert?: true
-  /** The migrations from another channel that run before the transform, in order. Only releases that were built with Instar 0.3.0 have them. */
+  /**
+   * Migrations that this release has taken over from another release channel. They run in order, before the transform. Only releases that
+   * were built with Instar 0.3.0 have this field.
+   */
   readonly included?: readonly IncludedMigration[]
-  /** Set if the step runs only the `included` migrations, and has none of its own. */
+  /** Set if this step has no migration of its own, and runs only the migrations in `included`. */
   readonly isOnlyIncluded?: true
-  /** Set for a patch that a later step replaces. The host does not load its code, so the bundle may be missing. */
+  /** Set if this step is a patch whose code is replaced by a later step. The host does not load the patch, so its bundle need not be on the disk. */
   readonly isSkipped?: true
   /**
-   * The revisions of the contract (the versions in which it last changed) before and after the upgrade. They are equal if the upgrade does
-   * not change the contract.
+   * The contract's revision before and after the upgrade. A revision is the number of the version that last changed the contract. So the
+   * two are equal if the upgrade keeps the contract.
    */
   readonly fromRevision: number
   readonly toRevision: number
@@ -262,42 +286,46 @@ export interface StateMeta {
   readonly generation: number
   readonly spaces: StateKeyPrefixes
   /**
-   * The bundle of each future simulation object, keyed by the revision of its contract. The revision alone does not identify the code that
-   * has written a state, because a repair has a separate module for each version from which it can be installed (§4).
+   * The bundle of each future simulation object. The key is the version that introduced the simulation object's contract. That version
+   * alone does not identify the code that has written a state, because a repair has a separate module for each version from which it can be
+   * installed (§4).
    */
   readonly futureBundles?: Readonly<Record<string, string>>
-  /** Why each removed simulation object has failed (§7). The key is the revision of the simulation object's contract. */
+  /**
+   * For each simulation object that was removed after a failure, the cause of that failure (§7). The key is the version that introduced the
+   * simulation object's contract.
+   */
   readonly withdrawn?: {
     readonly past: Readonly<Record<string, string>>
     readonly future: Readonly<Record<string, string>>
   }
   /**
-   * The key prefixes of a new state that was built in advance, entry by entry, for the version that `chainId` identifies. The new state
-   * becomes stale as soon as a host serves another call (§8).
+   * The key prefixes of a new state that was built entry by entry before the switch. `chainId` identifies the version for which it was
+   * built. This state becomes stale as soon as a host serves another call (§8).
    */
   readonly prepared?: { readonly chainId: string; readonly object: string; readonly past: string }
   /**
-   * A checkpoint of an upgrade through several versions, written after each completed step (§14). The rest of this record describes the
-   * original state until the whole upgrade is done. The checkpoint is out of date as soon as a host serves another call.
+   * A checkpoint of a multi-version upgrade, written after each completed step (§14). Until the whole upgrade is done, the other fields of
+   * this record still describe the state from before the upgrade. The checkpoint becomes stale as soon as a host serves another call.
    */
   readonly walked?: { readonly className: string; readonly meta: Omit<StateMeta, 'walked'> }
-  /** The state before the upgrade, if the upgrade can roll back by `copy`. It is kept until the commit. */
+  /** The state from before the upgrade. Set only if a rollback would return to this copy (mode `copy`). It is kept until the commit. */
   readonly before?: VersionState
   /**
    * After a twin upgrade, the old class keeps running on its own state. For each such old state, this field records the version that wrote
-   * it. The key is the revision of the old class's contract.
+   * the state. The key is the version that introduced the old class's contract.
    */
   readonly outgrown?: Readonly<Record<string, { readonly current: number; readonly chainId: string }>>
   /** The states of earlier versions that the operator can restore, oldest first. The peer's policy limits how long they are kept. */
   readonly kept?: readonly RestorableState[]
   /**
-   * The states that hold the only copy of some acknowledged writes, each with the version that wrote them. When such a state is no longer
-   * used, the host sets it aside (saves it for the operator) instead of deleting it.
+   * The states that hold the only copy of some acknowledged writes. Each key is a state's key prefix, and each value is the version that
+   * made the writes. When such a state is no longer used, the host saves it for the operator instead of deleting it.
    */
   readonly unique?: Readonly<Record<string, number>>
   /**
-   * What the last lossless (`exact`) rollback has left behind, if the state has files. `added` lists some of the files that version `from`
-   * created, and that remain under version `to`.
+   * The files that the last lossless (`exact`) rollback has left behind. Set only if the state consists of files. `added` lists some of the
+   * files that version `from` created, and that still exist after the rollback to version `to`.
    */
   readonly traces?: { readonly from: number; readonly to: number; readonly added: readonly string[] }
 }
@@ -307,7 +335,7 @@ type VersionState = Pick<StateMeta, 'current' | 'chainId' | 'revision' | 'spaces
 
 /** A backup of the state of an earlier version, which the operator can restore. */
 export interface RestorableState extends VersionState {
-  /** The id of this backup. It is the `generation` number of the first `StateMeta` record that listed the backup. */
+  /** The id of this backup. It is the value that `StateMeta.generation` had when the backup was first listed. */
   readonly generation: number
   /** The wall clock time at which the object stopped using this state. The backup lacks all later changes. */
   readonly sinceMs: number
@@ -316,10 +344,7 @@ export interface RestorableState extends VersionState {
 /** The key prefixes under which the state database stores the state of the object, and of each simulation object that has a state. */
 export interface StateKeyPrefixes {
   readonly object: string
-  /**
-   * The key prefixes of the simulation objects. `past` and `future` are indexed by the revision of the contract, which is the version in
-   * which the contract first appeared.
-   */
+  /** The key prefixes of the simulation objects. In `past` and `future`, each key is the version that introduced the simulation object's contract. */
   readonly past: Readonly<Record<string, string>>
   readonly future: Readonly<Record<string, string>>
 }

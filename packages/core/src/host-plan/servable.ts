@@ -14,8 +14,8 @@ import { channelOf } from '../version-log/channels.js'
 // These functions determine which versions an object can serve besides its own (§7). Each contract change between the object's version and
 // a served version needs a simulation object that fits into the host's chain of simulation objects.
 //
-// A twin also reads and writes the stored entries of the adjacent version. So no transform may lie between the twin and that version, even
-// if the transform's upgrade keeps the contract.
+// A twin also reads and writes the stored entries of the adjacent version, so it depends on their format. Therefore no upgrade between the
+// twin and that version may have a transform, not even an upgrade that keeps the contract.
 
 type Side = 'past' | 'future'
 
@@ -71,21 +71,21 @@ export function lowestServableVersion(log: VersionLog, lineage: ClassLineage, ob
   return buildPastSimulationChain(log, lineage, object, lineage.since).endsAt ?? lineage.since
 }
 
-/** The module that holds a simulation object, and the version that has released it. */
+/** The module that contains a simulation object's code, and the version in which that module was released. */
 export interface SimulationCode extends CodeRef {
   readonly version: number
   /**
-   * The position of the replacement code in the `simulations` list of the module's class. Absent if the module itself is the upgrade. See
-   * `ClassUpgrade.simulations`.
+   * Set if a later version has replaced the simulation object's code. It is the index of the replacement in the `simulations` list of the
+   * module's class; see `ClassUpgrade.simulations`. Absent for the original code, whose module is the upgrade itself.
    */
   readonly index?: number | undefined
   readonly calls?: ClassUpgrade['calls']
 }
 
 /**
- * Returns the code of a past simulation object while the object runs version `object`. A later version can supply replacement code. The
- * result is the newest replacement, or the original code if there is none. A replacement no longer applies once a repair or a revert has
- * superseded the version that supplied it.
+ * Returns the code to use for a past simulation object while the object runs version `object`. A later version can replace the code of an
+ * earlier simulation object. The result is the newest such replacement, or the original code if there is none. Replacements from versions
+ * that a repair or a revert has superseded are ignored.
  */
 export function resolvePastSimulationCode(
   log: VersionLog,

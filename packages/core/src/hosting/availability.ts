@@ -14,8 +14,8 @@ import { currentAndPendingUpgrades } from './programs.js'
 import { detectCrashLoop } from '../health/crashes.js'
 
 /**
- * Returns this peer's groups, and what their members have announced about slots (permissions to go down). Returns undefined if the peer is
- * in no group.
+ * Returns this peer's groups, and each member's announced requests and grants of permission to go down. Returns undefined if the peer is in
+ * no group.
  */
 export function buildSlotView(state: Readonly<PeerState>, now: Now): SlotView | undefined {
   const { config, slots, roster, running } = state
@@ -33,7 +33,10 @@ export function buildSlotView(state: Readonly<PeerState>, now: Now): SlotView | 
   return { self: { peer: config.peer, running, slot }, groups, others }
 }
 
-/** Whether this peer is a replica that must wait until a signed group contains it (see `listDownLimitGroups`). */
+/**
+ * Whether this peer runs a replicated program, and may not go down until it is added to a signed group. That is the case if other replicas
+ * are in signed groups, but this peer is not (see `listDownLimitGroups`).
+ */
 export function isUngroupedReplica(state: Readonly<PeerState>, now: Now): boolean {
   return buildSlotView(state, now)?.groups.some(({ limit }) => limit === 0) === true
 }
@@ -51,8 +54,8 @@ function listReplicas(state: Readonly<PeerState>): readonly string[] {
 }
 
 /**
- * Whether a replica still counts as a member of the cluster. A wrong clock or a new admission key can make a replica's certificate invalid.
- * That must not remove the replica from the cluster.
+ * Whether a replica still counts as a member of the cluster. A replica that was admitted once still counts if its certificate only appears
+ * invalid, because of a wrong clock or a new admission key.
  */
 function staysInCluster({ slots }: Readonly<PeerState>, { admission, announcement }: RosterEntry): boolean {
   if (admission.by === 'certificate') return true
@@ -60,8 +63,8 @@ function staysInCluster({ slots }: Readonly<PeerState>, { admission, announcemen
 }
 
 /**
- * A program's checks count as flapping after this many relapses (changes to a different failing result). A normal recovery has fewer: the
- * program is first unready, then lags behind its cluster, and may fail once more after its first passed check.
+ * A program's checks count as flapping once their result has changed to a different failure this many times. A normal recovery causes fewer
+ * changes: the program is first unready, then lags behind its cluster, and may fail once more after its first passed check.
  */
 const flappingRelapsesMin = 6
 
@@ -76,15 +79,16 @@ function computeAvailability(state: Readonly<PeerState>, now: Now): AnnouncedSlo
   )
     return 'up'
   const { programSilenceMs } = state.config.timing
-  // A member whose checks keep flapping counts as `behind`. If the member stayed `recovering`, it could never install a repair.
+  // If the results of the program's checks keep flapping, report this member as `behind`. A member that stayed `recovering` could never
+  // install a repair.
   const { count = 0, firstMonoMs = 0, lastMonoMs = 0 } = slots.check.relapses ?? {}
   const isFlapping = count >= flappingRelapsesMin && lastMonoMs - firstMonoMs >= programSilenceMs
   return isFlapping || isCheckResultStableFor(slots.check.last, 'behind', programSilenceMs) ? 'behind' : 'recovering'
 }
 
 /**
- * Whether another member of the group lets this peer upgrade first. That happens when this peer is down or behind, which keeps the other
- * member from getting a slot (the group's permission to go down). If the other member did not yield, the two would deadlock.
+ * Whether another member of the group lets this peer upgrade first. While this peer is down or lags behind its cluster, the other member
+ * gets no permission to go down. So the other member must yield, or the two would wait for each other forever.
  */
 export function hasMemberYieldedUpgradeTurn(state: Readonly<PeerState>, version: number, now: Now): boolean {
   const view = buildSlotView(state, now)
@@ -93,16 +97,16 @@ export function hasMemberYieldedUpgradeTurn(state: Readonly<PeerState>, version:
 }
 
 /**
- * Whether this peer has restarted for an update of Instar, and has not yet committed it or rolled it back. The peer holds its slot (its
- * group's permission to go down) during that time.
+ * Whether an update of Instar is in progress: the peer has restarted for the update, and has neither committed it nor rolled it back.
+ * During that time, the peer's groups count the peer as down.
  */
 export function isUpdatingInstar({ update }: Readonly<PeerState>): boolean {
   return [...update.versions.values()].some(({ phase }) => isSwitchingOrOnTrial(phase))
 }
 
 /**
- * Whether this peer has begun an upgrade, and has not yet committed it or rolled it back. The peer holds its slot (its group's permission
- * to go down) during that time.
+ * Whether this peer has begun an upgrade of its class, and has neither committed it nor rolled it back. During that time, the peer's groups
+ * count the peer as down.
  */
 export function isChangingVersion({ versions, log, lineage }: Readonly<PeerState>): boolean {
   return [...versions.values()].some(

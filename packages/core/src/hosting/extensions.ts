@@ -1,5 +1,5 @@
-// An extension has no code for its simulation objects. The host derives them from two contracts (§7), so it also needs a module with the
-// old contract.
+// An extension is an upgrade that only adds to the contract. It has no code for its simulation objects, because the host derives them from
+// the old and the new contract (§7). So the host also needs a module that contains the old contract.
 
 import { isExtension, type ClassUpgrade } from '../descriptor/descriptor.js'
 import type { HostPlan } from '../host-plan/host-plan.js'
@@ -15,8 +15,8 @@ import {
 } from '../version-log/version-log.js'
 
 /**
- * Returns the module from which a host reads the contract that `version` extends. The function avoids modules that this peer skips or that
- * the extension repairs, because even the import of such code may crash the host.
+ * Returns the module from which a host reads the old contract that `version` extends. If possible, this is neither the module of a skipped
+ * version, nor the module that the extension repairs. Even importing such code may crash the host.
  */
 export function findExtensionBaseCode(
   state: Readonly<PeerState>,
@@ -31,8 +31,8 @@ export function findExtensionBaseCode(
     if (code.codeVersion === code.revision) return source.upgrade
     code = classAtVersion(log, lineage, previousVersionOnUpgradePath(log, lineage, code.codeVersion))
   }
-  // Use the earlier code only if its contract is the same. An equal revision does not guarantee that: a program that was first released as
-  // a plain folder can later declare routes without a new revision.
+  // Use the earlier code only if its contract is really the same. Comparing the revisions is not enough. A program that was first released
+  // as a plain folder can later declare routes, which changes its contract but not its revision.
   return code.upgrade.contract === source.upgrade.contract ? code.upgrade : source.upgrade
 }
 

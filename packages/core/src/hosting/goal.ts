@@ -64,8 +64,8 @@ export function computeHostGoal(state: PeerState): HostGoal | undefined {
     const { phase, missedProbation } = state.versions.get(version) ?? {}
     if (phase === 'superseded') continue
     if (phase === undefined || !isPhaseInHostPlan(phase)) break
-    // This version has missed its probation, so a host that switches to an earlier version must not load this version's code. The peer must
-    // first introduce this version again.
+    // Stop at a version that has missed its probation. The host must not load that version's code as part of a switch to an earlier
+    // version. The peer must first introduce the version again.
     if (missedProbation && !isSwitchingPhase(phase)) break
     if (isLeftOutAt(state, version)) break
     if (phase === 'introducing' && state.foreign.has(version)) break
@@ -79,9 +79,9 @@ export function computeHostGoal(state: PeerState): HostGoal | undefined {
 }
 
 /**
- * Returns the lowest version that the peer can serve after a rollback from the running version. A simulation object that was not served
- * during the trial has missed the trial's commands, so its state is stale. The peer can still use such a simulation object if the rollback
- * restores a copy of the old state, or if its model is `direct`.
+ * Returns the lowest version that the peer can serve after a rollback from the running version. A simulation object that was not loaded
+ * during the trial has missed the trial's commands, so its state is stale. It is usable again in only two cases: the rollback restores a
+ * copy of the old state, or its model is `direct`, which handles only calls to its own version.
  */
 export function lowestVersionAfterRollback(state: PeerState, lineage: ClassLineage): number {
   const { log, running } = state
@@ -92,7 +92,7 @@ export function lowestVersionAfterRollback(state: PeerState, lineage: ClassLinea
   return findClassUpgrade(log, lineage, revision)?.past === 'direct' ? lineage.since : revision
 }
 
-/** Returns the versions that a host serves while its object runs this version: this one, and as many older ones as possible. */
+/** Returns the range of versions that a host serves while its object runs version `object`. The range includes as many older versions as possible. */
 export function hostGoalForVersion(state: PeerState, object: number): HostGoal {
   const low =
     state.lineage === undefined
@@ -167,8 +167,8 @@ export function buildHostPlan(state: PeerState, goal: HostGoal, plan: number): H
   invariant(lineage !== undefined, 'a peer that has not joined has no plan')
   const object = classAtVersion(state.log, lineage, goal.object)
   const rollback = findAvailableRollback(state, lineage, object)
-  // During a first start (while a newly upgraded service may still be migrating its data), configuration changes and restarts are
-  // postponed. Rollbacks and repairs are not postponed (R25).
+  // While a newly upgraded service may still be migrating its data, postpone configuration changes and the restarts that they cause.
+  // Rollbacks and repairs are not postponed (R25).
   const keepsValues = goal.object === state.running && mayBeMigratingData(state)
   const configChanges = keepsValues ? state.host.plan?.configChanges : state.host.configChanges
   return {
@@ -233,8 +233,8 @@ function resolveContracts(
   { version, calls }: { readonly version: number } & Pick<ClassUpgrade, 'calls'>
 ): Pick<ObjectPlan, 'contractId' | 'isExtension' | 'calls'> {
   const { className } = classAtVersion(log, lineage, revision)
-  // A repair has one class upgrade for each source version (each version from which it can be installed). Check all these upgrades, so that
-  // the repair's code behaves the same whichever upgrade a peer has used.
+  // A repair has one class upgrade for each version from which it can be installed. Check all of them, so that the repair's code behaves
+  // the same at every peer, whichever version the peer came from.
   const upgrades = versionEntryOf(log, revision).descriptor.classes.filter(each => each.newClass === className)
   return omitUndefined({
     contractId: findContractIdAtVersion(log, lineage, revision),
@@ -288,7 +288,7 @@ function buildReverseStep(
   }
 }
 
-/** Returns how the object can roll back. Undefined unless it is on trial or the host is switching versions. */
+/** Returns how the object can roll back. There is a result only while the object's version is on trial, or while the host is switching versions. */
 function findAvailableRollback(state: PeerState, lineage: ClassLineage, object: ResolvedClass): Rollback | undefined {
   const phase = state.versions.get(object.codeVersion)?.phase
   if (phase === undefined || !isSwitchingOrOnTrial(phase)) return undefined
@@ -309,7 +309,10 @@ function buildRollback(
   return { by: 'exact', object: buildObjectPlan(state, lineage, before), ...omitUndefined({ isRepaired, isExtended }) }
 }
 
-/** Whether the version repairs the code that it replaces, and is a patch or an extension on this peer's upgrade path. */
+/**
+ * Whether the version supersedes the code that it replaces at this peer, and keeps the same state. So the version must be a patch or an
+ * extension.
+ */
 export function isRepairingPatch(state: PeerState, version: number): boolean {
   const { log, lineage } = state
   const upgrade = lineage && findClassUpgrade(log, lineage, version)
@@ -380,7 +383,8 @@ function buildUpgradeSteps(state: PeerState, lineage: ClassLineage, object: numb
       transform: upgrade.transform,
       ...(v < last && isSkippableInCatchUp(upgrade) && { isSkipped: true }),
       ...(included.length > 0 && { included, ...(!hasOwnMigration(upgrade, v) && { isOnlyIncluded: true }) }),
-      // If this peer has skipped the reverted version, the revert's code is newer than this peer's data. The revert then counts as a normal upgrade.
+      // Do not mark the step as a revert if this peer has skipped the reverted version. The revert's code is then newer than this peer's
+      // data, so the step is a normal upgrade.
       ...(versionEntryOf(state.log, v).descriptor.reverts &&
         serviceTraitsOf(upgrade).hasOwnRelease &&
         !skipsEarlierVersion(state, v) && { isRevert: true }),
@@ -389,7 +393,7 @@ function buildUpgradeSteps(state: PeerState, lineage: ClassLineage, object: numb
     })
     before = after
   }
-  // Steps to committed versions are left out, because they can never run again.
+  // Omit the steps that lead to versions which are already committed, because those steps can never run again.
   const current = classAtVersion(state.log, lineage, state.running).codeVersion
   return steps.filter(
     step => step.to > current || (state.host.stateVersion !== undefined && step.to > state.host.stateVersion)
@@ -429,7 +433,7 @@ export function listPlanBundles(plan: HostPlan): string[] {
 
 /** Whether a rehearsal must show that the old version can still read its files after the new version has opened them. */
 export function needsRoundTripTest(upgrade: ClassUpgrade): boolean {
-  // If the test fails, the peer rolls back to the snapshot instead. So the test is pointless for an upgrade that takes no snapshot.
+  // The test only decides between a lossless rollback and a rollback to the snapshot. So it is pointless for an upgrade that takes no snapshot.
   return upgrade.back === 'exact' && serviceTraitsOf(upgrade).takesSnapshot
 }
 
@@ -439,7 +443,7 @@ export function needsRoundTripTest(upgrade: ClassUpgrade): boolean {
  *
  * - `back` is `exact`, but a required rollback test has not passed.
  * - A revert to the snapshot has been approved.
- * - The peer has undone the version's first start, in which the service migrates its data.
+ * - The peer has decided to undo the version's first start, which may have left the data partly migrated.
  */
 export function effectiveRollbackMode(
   state: Readonly<PeerState>,
@@ -451,7 +455,7 @@ export function effectiveRollbackMode(
     for (const repair of versionsAbove(state, version))
       if (findSnapshotRevert(state, repair)?.isApproved === true) return 'copy'
   if (!needsRoundTripTest(upgrade) || state.lineage === undefined) return upgrade.back
-  // The authors have promised an exact rollback only to the preceding version, which this peer has skipped.
+  // Use the snapshot if this peer has skipped the preceding version. The authors have promised a lossless rollback only to that version.
   if (skipsEarlierVersion(state, version)) return 'copy'
   const passed = state.versions.get(version)?.rehearsal.passed
   const before = classAtVersion(state.log, state.lineage, rollbackTargetOf(state, version))

@@ -1,4 +1,4 @@
-// Determines which releases of Instar this peer must store, and each peer's progress with the updates to them.
+// Determines which releases of Instar this peer must store, and how far each peer has got with an update of Instar.
 
 import type { Announcement, AnnouncementContent } from '../announcement/announcement.js'
 import type { InstarUpdate } from '../descriptor/descriptor.js'
@@ -7,12 +7,15 @@ import type { PeerState } from '../state/state.js'
 import { findInstarUpdateStop } from '../state/stop.js'
 import { findInstarUpdate, type VersionLog } from '../version-log/version-log.js'
 
-/** An update of Instar with its version. */
+/** An update of Instar, together with the version number under which it was published. */
 export type PublishedUpdate = InstarUpdate & { readonly version: number }
 
 type AnnouncedVersion = Announcement['versions'][number]
 
-/** Peers retain at least this many release series (minor versions), even if no member needs them. New peers may start from an old installation. */
+/**
+ * Peers keep the bundles of at least this many minor versions of Instar, even if no member needs them. A new peer may need them, because it
+ * may start from an old installation.
+ */
 const retainedSeriesMin = 3
 
 /** A cache of each log's updates. The rules need them in every step, and a log is immutable. */
@@ -29,17 +32,26 @@ export function listPublishedUpdates(log: VersionLog): readonly PublishedUpdate[
   return updates
 }
 
-/** Returns the release of Instar that this peer runs. During the trial of an update, it returns the previous release. */
+/**
+ * Returns the release of Instar that this peer has committed. That is normally the running release, but during the trial of an update it is
+ * the previous release.
+ */
 export function committedInstarRelease({ update, config }: Readonly<PeerState>): string {
   return update.launch.trial?.previous ?? config.instar
 }
 
-/** Returns the updates that are newer than the committed release. So publishing an older Instar again cannot downgrade a peer. */
+/**
+ * Returns the updates that deliver a newer Instar than this peer has committed. Older releases are left out, so that publishing one again
+ * cannot downgrade a peer.
+ */
 export function listPendingUpdates(state: Readonly<PeerState>): readonly PublishedUpdate[] {
   return listPublishedUpdates(state.log).filter(({ release }) => isLaterRelease(release, committedInstarRelease(state)))
 }
 
-/** Returns the bundles of the Instar releases that this peer may start, and of those that other peers need to catch up. */
+/**
+ * Returns the bundles of Instar itself that this peer must keep. They are the releases that this peer may start, and the releases that
+ * other peers still need for their own updates.
+ */
 export function listNeededInstarBundles(state: Readonly<PeerState>): readonly string[] {
   const usable = listPublishedUpdates(state.log).filter(
     ({ version }) => findInstarUpdateStop(state, version) === undefined
@@ -64,8 +76,8 @@ export function listNeededInstarBundles(state: Readonly<PeerState>): readonly st
 }
 
 /**
- * Returns the version whose code serves a peer's calls. The result is lower than `running` if the version `running` is an update of Instar
- * that the peer has not installed.
+ * Returns the version whose code serves a peer's calls. That is normally `running`. But if `running` is an update of Instar that the peer
+ * has not installed, the result is the version before that update.
  */
 export function versionInUse(log: VersionLog, running: number, instar: string): number {
   const update = findInstarUpdate(log, running)

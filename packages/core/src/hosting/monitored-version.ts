@@ -12,8 +12,8 @@ import { describeInconclusiveTrial } from '../health/inconclusive.js'
 import { explainReplayOrCountFailure } from '../state/rehearsal-summary.js'
 
 /**
- * Returns the committed version whose calls this peer still monitors. The monitoring lasts while that version's code runs here, or while a
- * rollback would return to it. A later version that does not change the class does not end the monitoring.
+ * Returns the committed version whose calls this peer still monitors. The monitoring lasts as long as this peer runs that version's code,
+ * or could still roll back to that code. So the monitoring continues after an upgrade that does not change the class.
  */
 export function findPostCommitMonitoring(state: Readonly<PeerState>): PostCommitMonitoring | undefined {
   const { afterCommit, log, lineage } = state
@@ -24,9 +24,11 @@ export function findPostCommitMonitoring(state: Readonly<PeerState>): PostCommit
 }
 
 /**
- * Returns the monitored version and the current round of its health check. A `health` event about the running code must carry both values.
- * Returns undefined if no version is monitored now. The caller resets its counts whenever the version or the round changes. `failingRoute`
- * is the route that made the trial inconclusive; this value survives a restart.
+ * Returns the version whose health is being monitored, or undefined if there is none.
+ *
+ * - `round` increases each time the health check is restarted. The caller must reset its call counts when `version` or `round` changes, and
+ *   must include both in each `health` event about the running code.
+ * - `failingRoute` is the route whose failures made the trial inconclusive. It survives a restart.
  */
 export function findMonitoredVersion(
   state: Readonly<PeerState>
@@ -38,7 +40,10 @@ export function findMonitoredVersion(
   return watch && { version, round: watch.round, ...omitUndefined({ failingRoute: watch.doubt?.route }) }
 }
 
-/** Returns the committed version that has had too few calls for a verdict here, if there is one. */
+/**
+ * Returns the committed version that has not yet handled enough calls at this peer to count as healthy or unhealthy. Returns undefined if
+ * there is none.
+ */
 export function findCommittedUntestedVersion(state: Readonly<PeerState>): number | undefined {
   const monitored = findPostCommitMonitoring(state)
   return monitored?.watch.failure === undefined ? monitored?.version : undefined
@@ -67,19 +72,19 @@ export function findInconclusiveReason(progress: VersionProgress): ReasonOrText 
     : undefined
 }
 
-/** Whether the rehearsal has found that a version responds much worse (the replay) or loses data (the count). */
+/** Whether the rehearsal has found that a version responds much worse to replayed requests, or loses data. */
 export function isCaughtByRehearsal(progress: VersionProgress): boolean {
   return reasonCodeOf(findInconclusiveReason(progress)) === 'replay' || hasRehearsalDataLoss(progress)
 }
 
-/** Whether the rehearsal's data count has found that a version loses data (R28). */
+/** Whether the rehearsal has counted the data before and after the migration, and found that the version loses some of it (R28). */
 export function hasRehearsalDataLoss(progress: VersionProgress): boolean {
   return reasonCodeOf(findInconclusiveReason(progress)) === 'loss'
 }
 
 /**
- * Whether to announce that the rehearsal's replay or data count has found a problem. Other peers then treat the problem like an
- * inconclusive trial. After a signed resume, the problem is no longer announced this way, so a data loss stops only this peer.
+ * Whether to announce that the rehearsal has found much worse responses or a loss of data. Other peers react to this announcement as they
+ * do to an inconclusive trial. Returns false after a signed resume, so that a loss of data then stops only this peer.
  */
 export function shouldAnnounceCaughtByRehearsal({ resumed }: Readonly<PeerState>, progress: VersionProgress): boolean {
   return isCaughtByRehearsal(progress) && !resumed.has(progress.version)

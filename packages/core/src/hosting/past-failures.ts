@@ -1,6 +1,6 @@
-// A past simulation object can fail in a call after its upgrade is committed. That call has no effect, and the old version stays in service
-// (R8). The peer records the failure, so that the status can report it. The record also keeps a repeat of the failure from counting against
-// the trial of a repair.
+// After an upgrade is committed, the simulation object for an old version can still fail during a call. The failed call has no effect, and
+// the peer keeps serving the old version (R8). The peer records the failure for two reasons. The status reports it. And if the simulation
+// object fails again while a repair is on trial, the peer knows that the repair is not to blame.
 
 import type { Now } from '../now.js'
 import { lowestRunnableVersion } from '../state/history.js'
@@ -15,8 +15,8 @@ import { classAtVersion } from '../version-log/version-log.js'
 const faultRetentionMs = 86_400_000
 
 /**
- * Returns the last failure of an old version's simulation object. Returns undefined if that failure has expired, or if corrected code is
- * committed.
+ * Returns the last failure of an old version's simulation object. Returns undefined if the failure has expired, or if the peer has since
+ * committed a version that replaces the failed code.
  */
 export function findSimulationFault(
   state: Readonly<PeerState>,
@@ -33,7 +33,7 @@ export function findSimulationFault(
     : fault
 }
 
-/** Returns the failure that caused a version to be retired, until the operator has acknowledged it. */
+/** Returns the failure that caused a version to be retired. Returns undefined once the operator has acknowledged that failure. */
 export function findRetirementFault({ versions }: Readonly<PeerState>, version: number) {
   const { phase, cause } = versions.get(version) ?? {}
   return phase === 'retired' && cause?.code === 'retiredAfterFailure' ? cause : undefined

@@ -24,10 +24,10 @@ export function failIntroduction(turn: StepContext, version: number, cause: Reas
 }
 
 /**
- * Counts a crash against a version that a simulation object serves, and restarts the version's probation period.
+ * Counts a crash against a new version that is served by a simulation object, and restarts the version's probation period.
  *
- * @param isDropped whether the host must unload the simulation object for now, because it would keep calls to the running version from
- *   getting their responses (P2)
+ * @param isDropped whether the host must unload the simulation object for now, because it would otherwise make calls to the running version
+ *   fail (P2)
  */
 export function handleSimulationCrash(
   turn: StepContext,
@@ -45,18 +45,21 @@ export function handleSimulationCrash(
   progress.watchedMonoMs = turn.now.monoMs
   evaluateSimulation(turn, progress)
   if (!isIntroducingOrAwaitingUpgrade(progress.phase)) return
-  // The health evaluation has ignored these crashes, for example because of `--health off`. Unload the simulation object anyway, so that it
-  // stops disturbing the running version.
+  // The version has not failed despite these crashes, for example because of `--health off`. Unload the simulation object anyway, so that
+  // it stops disturbing the running version.
   if (probation.crashes >= trialCrashesMax) progress.leftOut = 'untilUpgrade'
   else if (isDropped) progress.leftOut = 'briefly'
 }
 
-/** Loads a simulation object again after its first failure. Its state is rebuilt, because it has missed calls. */
+/**
+ * Reloads a simulation object that was unloaded after its first failure. The host rebuilds the simulation object's state, because that
+ * state has missed the calls in between.
+ */
 export function maybeReloadSimulation(turn: StepContext, progress: VersionProgress): void {
   const { version, phase } = progress
   if (isSwitchingPhase(phase)) return
   if (!isIntroducingOrAwaitingUpgrade(phase)) progress.leftOut = undefined
-  // The host must first run without the simulation object, so that it drops the stale state.
+  // Wait until the host has run without the simulation object. Only then does the host drop the simulation object's stale state.
   const { goal, switching } = turn.state.host
   if (progress.leftOut !== 'briefly' || switching !== undefined || (goal?.high ?? 0) >= version) return
   progress.leftOut = undefined

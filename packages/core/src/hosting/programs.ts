@@ -87,7 +87,10 @@ export function resolveUpgradeStepCode(
   return { ...code, program: { ...code.program, ...(isNamed && { previous }), ...(setsOwners && { setsOwners }) } }
 }
 
-/** Returns the migration steps that the upgrade from the code `older` to a version must run, as fields of a host plan. */
+/**
+ * Returns the host plan's fields for the migration steps that the upgrade to `version` must run. `older` is the class upgrade that runs
+ * before this upgrade.
+ */
 export function planPendingMigrationSteps(
   state: Readonly<PeerState>,
   version: number,
@@ -108,14 +111,14 @@ export function planPendingMigrationSteps(
 }
 
 /**
- * Returns the class upgrade at a version. A repair has several class upgrades, and only some of them may have a migration in the format of
- * Instar 0.3.0. The function prefers a class upgrade that has such a migration.
+ * Returns the class upgrade of a version. A repair can have several class upgrades. If one of them has a migration in the format of Instar
+ * 0.3.0, that one is returned.
  */
 function upgradeWithMigrationAt(log: VersionLog, lineage: ClassLineage, version: number): ClassUpgrade {
   return findMigrationIntroducedByVersion(log, lineage, version) ?? classAtVersion(log, lineage, version).upgrade
 }
 
-/** Returns the earlier releases whose migrations a class upgrade runs at this peer. */
+/** Returns the class upgrades of earlier releases whose migrations this peer must run as part of `upgrade`. */
 function listEarlierMigrationUpgrades(state: Readonly<PeerState>, upgrade: ClassUpgrade): ClassUpgrade[] {
   const { log, lineage } = state
   const version = log.findLast(each => each.descriptor.classes.includes(upgrade))?.version
@@ -129,7 +132,10 @@ function listEarlierMigrationUpgrades(state: Readonly<PeerState>, upgrade: Class
     .map(each => upgradeWithMigrationAt(log, lineage, each))
 }
 
-/** Returns the bundle with the old contract, if the class upgrade is an extension that this peer has yet to install. */
+/**
+ * Returns the bundle that contains the old contract, which the host needs for an extension. The list is empty if `upgrade` is no extension,
+ * or is already installed.
+ */
 function findExtendedBundle(state: Readonly<PeerState>, upgrade: ClassUpgrade): string[] {
   const { log, lineage, running } = state
   if (lineage === undefined || !isExtension(upgrade)) return []
@@ -146,14 +152,14 @@ export function listRequiredBundles(state: Readonly<PeerState>, upgrade: ClassUp
   return [...bundles, ...findExtendedBundle(state, upgrade)]
 }
 
-/** Returns a bundle of a class upgrade that this peer has failed to fetch, if there is one. */
+/** Returns a bundle that a class upgrade needs, and that this peer has tried and failed to fetch. Returns undefined if there is none. */
 export function findUnavailableBundle(state: Readonly<PeerState>, upgrade: ClassUpgrade): string | undefined {
   return listRequiredBundles(state, upgrade).find(id => (state.bundles.get(id)?.attempt ?? 0) > 0)
 }
 
 /**
- * Returns why the migration steps that were applied to this peer's data conflict with a version. The check is skipped if the peer must
- * first roll back, because the rollback changes the applied steps.
+ * Returns why a version is incompatible with the migration steps that have already run on this peer's data. Returns undefined if the peer
+ * must roll back before it installs the version, because the rollback changes which steps count as applied.
  */
 function findStepBlocker(state: Readonly<PeerState>, lineage: ClassLineage, version: number): string | undefined {
   const { log, running } = state
@@ -167,8 +173,8 @@ function findStepBlocker(state: Readonly<PeerState>, lineage: ClassLineage, vers
 }
 
 /**
- * Returns why this peer cannot run a version, or undefined if it can. The version may need a removed feature, or its program may not fit
- * this machine or its data.
+ * Returns why this peer cannot run a version, or undefined if it can. For example, the version may need a feature that Instar has removed.
+ * Or the version's program may be incompatible with this machine, or with this peer's data.
  */
 export function findRunBlocker(state: Readonly<PeerState>, version: number): string | undefined {
   const { config, log, lineage, running } = state

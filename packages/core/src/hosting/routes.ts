@@ -20,14 +20,14 @@ export interface VersionRoute {
   readonly chainId: string
   readonly className: string
   readonly state: 'served' | 'notYet' | 'retired' | 'superseded' | 'forked' | 'halted'
-  /**
-   * The revision of the contract (the version in which the contract first appeared) with which this peer serves the calls. Set only if the
-   * version is `served`.
-   */
+  /** Identifies the contract with which this peer serves the calls, by the version that introduced that contract. Set only if `state` is `served`. */
   readonly revision?: number
   /**
-   * Set if other code may serve this version soon. That is the case while the peer is switching, is on trial or runs superseded code, and
-   * before the peer has upgraded to this contract.
+   * Set if different code may soon serve this version. That is so in each of these cases:
+   *
+   * - The peer is switching versions, or is on trial.
+   * - The peer runs superseded code.
+   * - The peer has not yet upgraded to this version's contract.
    */
   readonly isProvisional?: true
   /** The version that superseded this one. Set only if `state` is `superseded`. */
@@ -75,8 +75,8 @@ export function buildRoutingTable(state: PeerState): RoutingTable {
   const newest = newestKnownVersion(state)
   const diverged = findDivergedVersion(state)
   if (lineage === undefined) return { entries: [], served: undefined, newest }
-  // If the running code is superseded, its responses count as provisional, because the code may never have passed a trial. A repair can end
-  // the trial early, and can then be rolled back itself.
+  // If the running code is superseded, mark its responses as provisional, because that code may never have passed a trial. This happens if
+  // a repair ends the trial early, and the repair is then rolled back.
   const awaitsRepair =
     state.running < log.length &&
     (findSupersedingVersionInOwnChannel(state, classAtVersion(log, lineage, state.running).codeVersion) ?? 0) >
@@ -89,8 +89,8 @@ export function buildRoutingTable(state: PeerState): RoutingTable {
       const base = { version, chainId: chainIdPrefixOf(log, version) ?? '', className: at.className }
       const phase = state.versions.get(version)?.phase
       if (version > state.running && phase === 'forked') return { ...base, state: 'forked' }
-      // A caller may have learnt this version number from a peer of another channel. If that version has the same contract as the running
-      // version, the running version serves the call.
+      // The version belongs to another channel, so the caller may have learnt its number from a peer of that channel. Serve the call with
+      // the running version, provided that both versions have the same contract.
       if (
         isVersionOfOtherChannel(state, version) &&
         findContractIdAtVersion(log, lineage, version) === findContractIdAtVersion(log, lineage, state.running)

@@ -25,9 +25,9 @@ export function isInRestartLoop({ state, now }: StepContext): boolean {
 }
 
 /**
- * Whether a new version does not start, and the old version no longer starts either. The machine may be at fault, so the peer keeps trying
- * both versions. The new version may also be at fault, so the peer reports a failure meanwhile. The report pauses the roll-out, and lets a
- * repair supersede the new version.
+ * Whether a new version fails to start, and the old version no longer starts either. The cause can be the machine or the new version. In
+ * case it is the machine, the peer keeps trying both versions. In case it is the new version, the peer also announces a failure. That
+ * announcement pauses the roll-out, and lets a repair supersede the new version.
  */
 export function areBothVersionsDown({ host, versions }: Readonly<PeerState>, version: number): boolean {
   return host.downSince === version && !isStoppedPhase(versions.get(version)?.phase ?? 'superseded')
@@ -41,7 +41,10 @@ export function currentHostGoal(turn: StepContext): HostGoal | undefined {
     : { ...goal, high: Math.max(goal.object, turn.state.running) }
 }
 
-/** Counts a crash or a failed start of the host towards a crash loop. Nothing is counted during a trial, because the peer can roll back. */
+/**
+ * Counts a crash or a failed start of the host towards a crash loop. Crashes during a trial are not counted, because a rollback can still
+ * end them.
+ */
 export function recordHostCrash(turn: StepContext, cause: Reason): void {
   const { state } = turn
   const { host } = state
@@ -65,7 +68,7 @@ function isObjectCommitted({ versions, running }: PeerState): boolean {
   return phase === undefined || (phase !== 'trial' && !isSwitchingPhase(phase))
 }
 
-/** Whether the peer keeps running a version whose trial or rollback has failed. The peer then cannot stop the crashes by rolling back. */
+/** Whether the peer keeps running a version whose trial or rollback has failed. If such a version crashes, no rollback will end the crashes. */
 function isHeldOnTrial({ versions, running }: PeerState): boolean {
   const { phase, attempt = 0, trial } = versions.get(running) ?? {}
   return trial?.failure !== undefined || (phase === 'rollingBack' && attempt > 0)

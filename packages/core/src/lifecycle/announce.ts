@@ -63,7 +63,7 @@ export function maybeAnnounce(turn: StepContext): void {
 
 function buildAnnouncementContent(state: PeerState, now: Now, format: ReasonFormatter): AnnouncementContent {
   const { log, lineage } = state
-  // A member without a service claims the newest version, because each announcement must name one, and the member needs no older code.
+  // Every announcement must name a running version. A member without a service names the newest one, because it needs no older code.
   const running = lineage === undefined ? log.length : state.running
   const served = servedVersionRange(state)
   const coverage = findRunningVersionTestCoverage(state)
@@ -152,8 +152,8 @@ function withFailureAfterCommit(state: PeerState, listed: Versions, format: Reas
 }
 
 /**
- * Marks the running version in the announced list if its host process keeps crashing. If the version is committed, this adds an entry,
- * because a healthy peer does not list committed versions.
+ * Marks the running version as crashing in the announced list of versions, if its host process keeps crashing. A committed version is
+ * normally not in that list, so an entry is added for it.
  */
 function withCrashLoop(state: PeerState, monoMs: number, listed: Versions, format: ReasonFormatter): Versions {
   const loop = detectCrashLoop(state, monoMs)
@@ -177,8 +177,9 @@ function withCrashLoop(state: PeerState, monoMs: number, listed: Versions, forma
 }
 
 /**
- * Returns an announcement entry for a superseded version at or below the floor (the lowest version that this peer can still run). Other
- * peers assume that unlisted versions up to the floor are committed, but the superseded version may never have passed a trial (§14).
+ * Returns an announcement entry for a superseded version that other peers would otherwise count as committed (§14). They assume that an
+ * unlisted version is committed if it is not above this peer's `floor`, the lowest version that this peer can still run. But a superseded
+ * version may never have passed a trial.
  */
 function listSupersededUpToFloor(state: PeerState): Versions {
   const { log } = state
@@ -190,8 +191,8 @@ function listSupersededUpToFloor(state: PeerState): Versions {
 }
 
 /**
- * Applies to a diverged peer, which has committed versions that the root key holders later rejected. Returns the first version that one of
- * those rejected versions has superseded.
+ * Returns the first version that this peer has skipped because of a repair that the root key holders later rejected. Returns undefined if
+ * the peer has committed no rejected version.
  */
 function findSkippedByRejectedRepair(state: PeerState): number | undefined {
   const { log } = state
@@ -202,8 +203,9 @@ function findSkippedByRejectedRepair(state: PeerState): number | undefined {
 }
 
 /**
- * Lists the skipped versions as `halted` and blocked, until they are retired. If a skipped version were not listed, other peers would count
- * it as committed. If it were listed as `superseded`, they would assume that a repair exists.
+ * Returns the announcement entries for the versions that this peer has skipped and not yet retired. Each version is listed as `halted` and
+ * blocked. If it were not listed, other peers would count it as committed. If it were listed as `superseded`, they would assume that a
+ * repair exists.
  */
 function listSkippedVersions({ versions, lowest, log }: PeerState, format: ReasonFormatter): Versions {
   return [...versions.values()].flatMap(({ version, skippedFor }) => {
@@ -217,8 +219,8 @@ function buildPastFailuresField(state: PeerState): Pick<AnnouncementContent, 'pa
   const failures = [...state.versions.values()].flatMap(({ version, pastFailure, skippedFor, rehearsal }) => {
     if (skippedFor === undefined)
       return pastFailure === undefined || isVersionOfOtherChannel(state, version) ? [] : [{ version, ...pastFailure }]
-    // Other peers may still install a version that this peer has skipped. So announce that the version or its rehearsal has failed here.
-    // The announcement pauses the other peers until the version is resumed.
+    // This peer has skipped the version, but other peers may still install it. So if the version or its rehearsal had failed here, keep
+    // announcing that failure. The other peers then pause until the version is resumed.
     const phase = pastFailure?.phase ?? (explainReplayOrCountFailure(rehearsal.passed) && 'failed')
     return phase === undefined ? [] : [{ version, phase, ...buildResumeAnnouncementFields(state, version) }]
   })
@@ -231,8 +233,8 @@ function listPendingVersions(state: PeerState, now: Now, format: ReasonFormatter
   return (
     [...state.versions.values()]
       .filter(({ version, phase }) => version >= state.lowest && !(isFinalPhase(phase) && version <= state.running))
-      // Omit the versions of other channels once their phase is `superseded`. Just after the channel has changed, the peer can still be
-      // switching to such a version, and must then list it.
+      // Omit a version of another channel, but only once its phase is `superseded`. Just after a change of the channel, the peer may still
+      // be switching to such a version, and must then announce it.
       .filter(({ version, phase }) => phase !== 'superseded' || !isVersionOfOtherChannel(state, version))
       .filter(({ skippedFor }) => skippedFor === undefined)
       // During an upgrade through several versions, the peer announces only the target version.
@@ -249,7 +251,7 @@ function listPendingVersions(state: PeerState, now: Now, format: ReasonFormatter
           (reportsFailure({ phase, hasFailed })
             ? cause
             : cause && embedReasonInSentence(cause, clause => `an attempt failed: ${clause}`))
-        // A peer that waits for a slot (its group's permission to go down) in order to restart cannot load a version meanwhile.
+        // This peer also counts as blocked while it waits for its group's permission to restart, because it cannot load a version in the meantime.
         const isBlocked =
           isUpgradeBlockedLocally(state, version, now) ||
           (phase === 'introducing' && state.slots.purpose === 'restart') ||

@@ -30,8 +30,8 @@ export function handleHostExit(turn: StepContext, fact: HostExitedEvent): void {
   if (host.plan?.plan !== plan || host.switching !== undefined) return
   if (fact.isFirstStart === true) endFirstStart(turn, 'interrupted')
   if (host.status === 'down' && cause.process !== undefined) {
-    // One fault can terminate several processes of a program, so do not count another crash. Shorten the restart delay, though, so that the
-    // process that has just exited does not wait out the longer backoff of another process.
+    // The host is already down, and one fault can terminate several processes of a program. So do not count another crash. But shorten the
+    // restart delay, because it may be the long backoff of a different process.
     host.retryMonoMs = Math.min(host.retryMonoMs, now.monoMs + state.config.timing.retryMinMs)
     return
   }
@@ -45,8 +45,8 @@ export function handleHostExit(turn: StepContext, fact: HostExitedEvent): void {
     host.loopCrashes = 0
   }
   host.failures++
-  // If a single method or call has crashed the host, a new host can probably serve all other calls. So the restart delay stays short, and
-  // does not back off.
+  // If the crash was traced to one method or call, a new host can probably serve all other calls. So keep the restart delay short, without
+  // exponential backoff.
   const isKnown = (suspect !== undefined || by !== undefined) && !isBackgroundProcessExit(host.plan, cause)
   const pauses = isKnown ? Math.min(host.failures - 1, 1) : host.failures - 1
   host.retryMonoMs = now.monoMs + (pauses === 0 ? 0 : computeBackoffMs(state.config.timing, pauses))
@@ -63,8 +63,8 @@ export function handleHostExit(turn: StepContext, fact: HostExitedEvent): void {
     handleSimulationCrash(turn, blamed, fact, by !== undefined && by.revision < blamed)
     const progress = state.versions.get(blamed)
     if (progress?.phase === 'introduceFailed') progress.isSuspected = suspect === undefined
-    // If the running code has crashed before, it may have caused this crash too. So count the crash towards the crash loop. Otherwise each
-    // newly loaded repair would take the blame, and hide the crash loop.
+    // If the running code has crashed before, it may have caused this crash too. So also count the crash towards the running version's
+    // crash loop. Otherwise each newly loaded repair would be blamed instead, and the peer would never detect the crash loop.
     if ((suspect ?? by) === undefined && host.loopCrashes > 0) recordHostCrash(turn, cause)
     return
   }
@@ -73,7 +73,7 @@ export function handleHostExit(turn: StepContext, fact: HostExitedEvent): void {
   recordTrialCrash(turn, cause, by, fact.isFirstStart)
 }
 
-/** Whether the process that exited is one that has no endpoint, so that no callers wait for it. */
+/** Whether the exited process is a background process, which listens at no endpoint and therefore has no callers. */
 function isBackgroundProcessExit({ object: { program } }: HostPlan, cause: Reason): boolean {
   const process = program && listProgramProcesses(program).find(each => each.name === cause.process)
   return (
@@ -99,7 +99,7 @@ export function handleSimulationFailure(
   if (lineage === undefined || plan === undefined) return
   if (revision > plan.object.revision) handleFutureFailure(turn, fact)
   else if (revision === plan.object.revision) return
-  // If the host's report names a call (`by`), only that call has failed. Otherwise the host has already stopped serving the old version.
+  // If `by` is set, the simulation object has failed only in that one call. If not, the host has already stopped serving the old version.
   else if (by !== undefined) handlePastFailureInCall(turn, lineage, plan, fact)
   else handlePastFailure(turn, lineage, revision, cause)
 }
@@ -112,16 +112,18 @@ function handlePastFailureInCall(
 ): void {
   const { state, now } = turn
   const { log, running } = state
-  // Patches keep the contract's revision, so one simulation object serves several versions. It stays loaded until the newest of those
-  // versions is retired.
+  // One simulation object serves all versions that share a contract, such as a version and its patches. Attribute the failure to the newest
+  // of these versions, because the simulation object stays loaded until that version is retired.
   const version = listUpgradePathToVersion(log, lineage, running).findLast(
     each => each >= state.lowest && classAtVersion(log, lineage, each).revision === revision
   )
   const bundle = plan.past.find(each => each.revision === revision)?.bundle
   if (version === undefined || bundle === undefined || version === running) return
   if (state.versions.get(running)?.phase === 'rollingBack') return
-  // Do not count the failure against the trial if the simulation object had failed before the trial, because a rollback would not fix it.
-  // Do not count it against the trial of a repair either, because a rollback would restore bad code (promise B).
+  // The failure does not count against the current trial in two cases:
+  //
+  // - The simulation object had already failed before the trial, so a rollback would not fix it.
+  // - The version on trial is a repair, so a rollback would restore bad code (promise B of docs/internals/rules.md).
   const isExcused =
     version < lowestRunnableVersion(state) &&
     (findSimulationFault(state, version, now) !== undefined || listVersionsSupersededBy(state, running).length > 0)
@@ -151,7 +153,8 @@ function handlePastCrash(turn: StepContext, revision: number, { cause, by }: Hos
   if (lineage === undefined) return
   recordTrialCrash(turn, cause, by)
   if (isOnTrialWithRollback(state, lineage)) return
-  // Retiring a version is irreversible. So a crash during a call to the old version itself must not cause the retirement.
+  // If the host crashed during a call to the old version itself, count an ordinary crash. Do not retire the old version for such a crash,
+  // because a retirement cannot be undone.
   if (by !== undefined && by.revision <= revision) return recordObjectCrash(turn.state.host, turn.now.monoMs, cause)
   const times = host.suspect?.revision === revision && host.failures > 1 ? host.suspect.times + 1 : 1
   host.suspect = { revision, times }
@@ -159,8 +162,8 @@ function handlePastCrash(turn: StepContext, revision: number, { cause, by }: Hos
 }
 
 /**
- * Handles a twin (a simulation object with a full state) that lacked the resources to build its state, such as disk space. The version is
- * not at fault (§1). The peer runs without the twin, and retries after a delay once the machine has enough resources.
+ * Handles a twin that could not build its state because the machine lacked resources, such as disk space. The version is not at fault (§1).
+ * The peer runs without the twin, and retries after a delay once the machine has enough resources.
  */
 function postponeTwinBuild(turn: StepContext, version: number, cause: Reason): void {
   const { state, now } = turn

@@ -1,5 +1,6 @@
-// A large stored roster (the list of known peers) takes seconds to load. No lifecycle rule runs meanwhile, so that no gate makes a decision
-// from an incomplete roster (§11). During that time, the peer may only start the service as it ran before, because that needs no decision.
+// A large roster (the stored list of known peers) takes seconds to load. No lifecycle rule runs during that time, because a gate could
+// decide wrongly from an incomplete roster (§11). The peer can still start its service early, exactly as it ran before, because that needs
+// no decision.
 
 import type { HostPlan } from '../host-plan/host-plan.js'
 import { buildHostPlan, computeHostGoal, listPlanBundles } from '../hosting/goal.js'
@@ -10,7 +11,10 @@ import { findVersionStop } from '../state/stop.js'
 import type { StepContext } from '../state/step-context.js'
 import { reconcileHost } from './upgrade/switch-host.js'
 
-/** Returns the plan with which the service can start before the roster is loaded. Undefined if the rules must decide first. */
+/**
+ * Returns the host plan with which the service can start while the list of known peers is still loading. Returns undefined if the start
+ * must wait for a decision of the lifecycle rules.
+ */
 export function findEarlyStartPlan(state: Readonly<PeerState>): HostPlan | undefined {
   const { host, versions, running } = state
   if (!host.began || state.damage !== undefined || findHistoryConflict(state) !== undefined) return undefined
@@ -19,8 +23,8 @@ export function findEarlyStartPlan(state: Readonly<PeerState>): HostPlan | undef
   if (goal === undefined) return undefined
   for (let version = running + 1; version <= goal.high; version++) {
     const phase = versions.get(version)?.phase
-    // Do not start early, because the lifecycle rules must decide first. An introduction needs the health gate, and a halt may have been
-    // imported while the peer was stopped (P1).
+    // In these two cases, the lifecycle rules must decide before the host starts (P1). A version that is being loaded must pass the health
+    // gate. And a version may have been halted while the peer was stopped.
     if (phase === 'introducing' || (phase !== 'superseded' && findVersionStop(state, version) !== undefined))
       return undefined
   }

@@ -41,8 +41,8 @@ export function maybeJoinNetwork(turn: StepContext): void {
   const lineage = lineageToJoin(state)
   if (lineage === undefined) return
   const { committed, served } = findVersionsInUse(state, lineage, turn.now)
-  // Do not join while members run a version that this peer does not know. A non-member may have sent outdated trust documents. The network
-  // may since have halted and skipped the newest version in those documents.
+  // Do not join while members run a version that this peer does not know. This peer's trust documents are then outdated, possibly because
+  // they came from a non-member. The newest version in them may since have been halted and skipped.
   if (committed > newestKnownVersion(state)) return
   const version = newestAllowedVersion(state, lineage.since, committed)
   if (
@@ -84,9 +84,9 @@ function lineageToJoin({ config, log }: Readonly<PeerState>): ClassLineage | und
 /**
  * Returns the newest version that most admitted peers of the channel have committed, and the oldest version that is still served.
  *
- * Peers of other classes do not test this class's code, because a peer commits a version at once if the version does not change its class.
- * So most peers of this class must have committed the version too. If all peers of this class are silent, their last announcements are
- * used, but can only lower the result.
+ * Most peers of this peer's own class must have committed the version too. Peers of other classes prove nothing about this class's code,
+ * because a peer commits a version untested if the version does not change its class. If no peer of this class is reachable, their last
+ * announcements are used, but only to lower the result.
  */
 function findVersionsInUse(
   state: Readonly<PeerState>,
@@ -109,7 +109,8 @@ function findVersionsInUse(
   const served = lowestServedVersion(all)
   if (ofClass.length === 0)
     return { committed, served: Math.min(served, lowestCalledVersion(state.log, lineage, committed)) }
-  // Use the lowest announced version instead of a majority vote. Otherwise dishonest peers could outvote an honest peer that reports a lower version.
+  // Use the lowest announced version, and not a majority vote. In a vote, dishonest peers could outvote an honest peer that has committed
+  // only a lower version.
   const floor = ofClass.reduce((lowest, { announcement }) => Math.min(lowest, announcement.floor), Infinity)
   return {
     committed: Math.min(committed, floor),
@@ -118,8 +119,8 @@ function findVersionsInUse(
 }
 
 /**
- * Returns the initial version of a peer that finds only peers of other channels: the newest version of its own channel. Returns 0 if no
- * peer is live.
+ * Returns the initial version for a new peer that finds only peers of other channels. That is the newest version of the new peer's own
+ * channel. Returns 0 if no other peer is reachable.
  */
 function versionForFirstInChannel(state: Readonly<PeerState>, now: Now): number {
   const others = listReachableMembers(state, now)
@@ -131,8 +132,8 @@ function versionForFirstInChannel(state: Readonly<PeerState>, now: Now): number 
 }
 
 /**
- * Returns the lowest version that the first peer of a class must serve. That version is the oldest one whose contract some class still
- * calls at version `committed`.
+ * Returns the lowest version that the first peer of a class must serve, so that the calls of all classes keep working. It is the oldest
+ * version whose contract is still called by any class of version `committed`.
  */
 function lowestCalledVersion(log: VersionLog, lineage: ClassLineage, committed: number): number {
   const version = Math.min(committed, log.length)
@@ -146,9 +147,10 @@ function lowestCalledVersion(log: VersionLog, lineage: ClassLineage, committed: 
 }
 
 /**
- * Returns the newest version that has been committed by a live peer that the ticket names, or Infinity if there is no such peer. The result
- * caps the majority vote on the initial version. That vote uses announcements that the ticket's peer has relayed. While the ticket's peer
- * is itself new, dishonest peers can distort those announcements, but they cannot fake the version that it has committed.
+ * Returns the newest version that one of the reachable peers named in the ticket has committed. Returns Infinity if there is no such peer.
+ *
+ * A new peer never starts above this version, even if a majority announces a newer one. The new peer gets those announcements from the
+ * ticket's peer. If the ticket's peer is itself new, dishonest peers can distort what it relays. But they cannot fake its own announcement.
  */
 function ticketPeerCommittedVersion({ config }: Readonly<PeerState>, peers: readonly RosterEntry[]): number {
   const named = peers.filter(({ announcement }) => config.namedPeers.has(announcement.peer))
@@ -156,8 +158,8 @@ function ticketPeerCommittedVersion({ config }: Readonly<PeerState>, peers: read
 }
 
 /**
- * Returns the newest version that a peer has committed. The result is capped below any version that the root key holders have rejected, or
- * that the peer has skipped (§6).
+ * Returns the newest version that a peer has committed, according to its announcement. If that peer has skipped a version, or has committed
+ * one that the root key holders later rejected, the result stays below that version (§6).
  */
 function acceptedFloor({ announcement: { floor, versions } }: RosterEntry): number {
   const unproven = versions.filter(({ phase }) => phase === 'diverged' || phase === 'superseded')
@@ -178,9 +180,9 @@ function majorityCommittedVersion(state: Readonly<PeerState>, peers: readonly Ro
 }
 
 /**
- * Returns the oldest version that enough of these peers serve. With one or two peers, one is enough. With more, at least two peers and
- * `blockingPeerShare` of all must serve the version. Otherwise a single dishonest peer could make this peer wait forever for the code of a
- * retired version.
+ * Returns the oldest version that enough of these peers serve. If there are at most two peers, one of them is enough. Otherwise at least
+ * two peers must serve the version, and they must make up at least the fraction `blockingPeerShare`. Without this quorum, a single
+ * dishonest peer could make this peer wait forever for the code of a retired version.
  */
 function lowestServedVersion(peers: readonly RosterEntry[]): number {
   const lows = peers.flatMap(({ announcement }) => announcement.served?.[0] ?? [])
@@ -202,9 +204,9 @@ function reachableMemberIds(state: Readonly<PeerState>, now: Now): SortedList<st
 }
 
 /**
- * Whether this peer has synced with an admitted neighbour (see {@link listReachableMembers}). A sync should deliver every announcement that the neighbour
- * knows. A stranger could send only the announcements of the few peers that have already upgraded. This peer would then start
- * at a version that most peers have not committed.
+ * Whether this peer has synced with a neighbour that is a member (see {@link listReachableMembers}). A sync with a non-member does not
+ * count. A non-member could send only the announcements of the few peers that have already upgraded. This peer would then start at a
+ * version that most peers have not committed.
  */
 export function hasSyncedWithMember(state: Readonly<PeerState>, now: Now): boolean {
   const ids = reachableMemberIds(state, now)
@@ -257,8 +259,8 @@ export function discardCommandsBeforeJoin({ versions, running }: PeerState): voi
  * Returns the newest version up to `committed` at which this peer can begin, or undefined if there is none. Halted, forked and superseded
  * versions are never allowed (P1, §4).
  *
- * The result is lower than every version that the operator has stopped. If the operator has put all versions on hold, the peer may still
- * begin at the first version of its class, or at a version that it had reached before it was reset.
+ * The result is also lower than every version that the operator has put on hold. A hold on all versions has two exceptions: the first
+ * version of the peer's class, and any version that the peer had reached before it was reset.
  */
 function newestAllowedVersion(state: Readonly<PeerState>, since: number, committed: number): number | undefined {
   const isStopped = (version: number): boolean => {
@@ -276,13 +278,13 @@ function newestAllowedVersion(state: Readonly<PeerState>, since: number, committ
 }
 
 /**
- * Returns the version at which a peer would rejoin the network after a reset, if its policy `ask` requires an approval that the operator
- * has not given yet.
+ * Returns the version that the operator must approve before a peer that was reset can rejoin the network. Returns undefined if no approval
+ * is missing. Only a peer with the policy `ask` needs such an approval.
  */
 export function findUnapprovedFirstVersion(state: Readonly<PeerState>, now: Now): number | undefined {
   const lineage = state.isReset && !hasJoined(state) ? lineageToJoin(state) : undefined
   let version = lineage && newestAllowedVersion(state, lineage.since, findVersionsInUse(state, lineage, now).committed)
-  // An update of Instar does not change the service. So the operator must approve the last service version before the update.
+  // Step back over updates of Instar, because they do not change the service. The operator must approve the last version of the service instead.
   while (version !== undefined && findInstarUpdate(state.log, version) !== undefined) version--
   return version !== undefined && needsOperatorConsent(state, version) ? version : undefined
 }

@@ -1,5 +1,5 @@
-// A file on disk can be damaged at any time. The peer fetches its bundle again. Without the code of the running version, the peer can
-// neither rehearse an upgrade nor roll it back. So all later versions wait until that code is back.
+// A stored bundle can be damaged or deleted at any time. The peer then fetches the bundle again. Without the code of the running version,
+// the peer can neither rehearse an upgrade nor roll one back. So all later versions wait until that code is back.
 
 import { listVersionBundles } from '../descriptor/descriptor.js'
 import { buildHostPlan, computeHostGoal, listPlanBundles } from '../hosting/goal.js'
@@ -29,7 +29,8 @@ export function recoverLostCode(turn: StepContext): void {
   const needed = [...served, ...upgrades.flatMap(each => listRequiredBundles(state, each.upgrade))]
   for (const bundle of missing) if (needed.includes(bundle)) ensureBundle(turn, bundle)
   const bundle = missing.find(each => served.includes(each))
-  // After a crash loop or a failed rollback, only an upgrade can help, and that may not need the lost code.
+  // Do not make later versions wait after a crash loop or a failed rollback. Only an upgrade can help then, and the upgrade may not need
+  // the lost code.
   if (bundle === undefined || isInRestartLoop(turn) || isStuckRollingBack(state)) return
   const { version = state.running } = state.log.find(each => listVersionBundles(each.descriptor).includes(bundle)) ?? {}
   const reason = `the code of version ${version} is damaged or missing, and the peer tries to fetch it`
@@ -46,7 +47,10 @@ export function recoverLostCode(turn: StepContext): void {
   }
 }
 
-/** A first attempt to fetch a bundle does not count, because every start of a peer and every join makes one. */
+/**
+ * Whether a bundle is known to be damaged or missing, or a fetch of it has failed. A first fetch that is still running does not count,
+ * because a peer makes one at every start and when it joins.
+ */
 function isLost({ status, attempt, wasLost }: BundleDownloadState): boolean {
   return status !== 'ready' && (wasLost === true || attempt > 0)
 }

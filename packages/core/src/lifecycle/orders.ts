@@ -84,7 +84,7 @@ function skipVersion(turn: StepContext, progress: VersionProgress, skippedFor: n
   cancelRehearsalAndSchedule(turn, progress)
   const reason = createSkipReason(skippedFor)
   setPhase(turn, progress.version, 'superseded', { reason, skippedFor, ...failureToKeep(state, progress) })
-  // Discard an earlier `instar peer rehearse` of the later version, because it tested the upgrade path through the skipped version.
+  // Discard the result of any `instar peer rehearse` for the later version. That rehearsal included the version that is now skipped.
   const later = progressOf(state, skippedFor)
   if (later.rehearsal.passed === undefined) return
   cancelRehearsalAndSchedule(turn, later)
@@ -94,8 +94,8 @@ function skipVersion(turn: StepContext, progress: VersionProgress, skippedFor: n
 function stopOrResumeVersion(turn: StepContext, progress: VersionProgress): void {
   const { version, phase, cause, pastFailure } = progress
   const stop = findVersionStop(turn.state, version)
-  // The version is no longer superseded, because the root key holders have rejected its repair, or because this peer no longer skips it.
-  // The version had failed here before, so restore its failure phase.
+  // The version had failed here before it was superseded. Restore that failure if the version is no longer superseded. This happens if the
+  // root key holders reject the repair, or if this peer stops skipping the version.
   if (pastFailure !== undefined && stop?.phase !== 'superseded')
     return setPhase(turn, version, pastFailure.phase, omitUndefined({ cause, reason: cause }))
   if (stop === undefined) {
@@ -121,8 +121,8 @@ function stopChangesPhase(state: PeerState, { version, phase }: VersionProgress,
   if (stop.phase === 'superseded') return true
   // A version leaves a failure phase only when it is resumed (§4). A halt does not change that phase.
   if (isFailurePhase(phase)) return false
-  // A halt without `unload` lets the peer keep serving a version that it has already loaded. The upgrade still cannot begin, because the
-  // halt closes the trust gate.
+  // If the peer has already loaded the version, it keeps serving the version during a halt, unless the halt has the flag `unload`. The
+  // upgrade cannot begin in either case, because the halt closes the trust gate.
   const isIntroduced = phase === 'introduced' || phase === 'waiting'
   const unloads =
     state.halted.get(version)?.unload === true ||
@@ -160,9 +160,13 @@ function markDiverged(turn: StepContext): void {
 }
 
 /**
- * Applies signed resume orders (§4). The peer retries a failed version, repeats the health checks of a failed trial that was not rolled
- * back, and ignores earlier failures at other peers (§1). The peer sees all orders again at every start, so this function skips the orders
- * that it has already applied.
+ * Applies the signed orders to resume a version (§4). A resume has three effects:
+ *
+ * - The peer retries the version if it has failed.
+ * - The peer repeats the health checks of a failed trial that was not rolled back.
+ * - The peer ignores earlier failures at other peers (§1).
+ *
+ * The peer sees all orders again at every start, so this function skips the orders that it has already applied.
  */
 export function applyResumeOrders(turn: StepContext): void {
   const { state } = turn
@@ -182,8 +186,8 @@ function recordResume(turn: StepContext, version: number, order?: string): void 
   applyResumeEntry(state, entry, now)
   const progress = findInstallationProgress(state, version)
   if (progress === undefined) return
-  // The resume hides the failed peers from the schedule, so the schedule's inputs have changed. Resetting `waited` also invalidates the
-  // cached list of members.
+  // After a resume, the schedule no longer sees the peers that had failed, so it must be evaluated again. Resetting `waited` also
+  // invalidates the cached list of members.
   state.rosterRevision++
   progress.waited = createPeerWaitTimes()
   if (order !== undefined) {
@@ -198,8 +202,8 @@ function recordResume(turn: StepContext, version: number, order?: string): void 
 }
 
 /**
- * Returns the phase to which a resume applies. For a skipped version, this is the phase in which the version had failed before it was
- * skipped. Once the switch to the later version has begun, it is the current phase again.
+ * Returns the phase by which a resume decides whether to retry a version. That is normally the current phase. If this peer skips the
+ * version after a failure, it is the phase of that failure, but only until the switch to the later version begins.
  */
 function phaseToResume(state: PeerState, { phase, skippedFor, pastFailure }: VersionProgress): Phase {
   return skippedFor === undefined || areVersionSkipsFrozen(state) ? phase : (pastFailure?.phase ?? phase)
@@ -230,9 +234,9 @@ function hasFailedHere({ state, now }: StepContext, version: number): boolean {
 }
 
 /**
- * Rolls back the running version if the repair that supersedes it has no upgrade from it (§4). The peer then installs the repair from the
- * previous version. A committed version rolls back only if the authors have signed a revert. Such a rollback keeps the current data, unless
- * the operator agrees to return to the snapshot.
+ * Rolls back the running version if a repair supersedes it, but cannot be installed on top of it (§4). The peer then installs the repair
+ * from the previous version. If the running version is already committed, the peer rolls back only for a signed revert. That rollback keeps
+ * the current data, unless the operator agrees to return to the snapshot.
  */
 function maybeRollBackForRepair(turn: StepContext): void {
   const { state, now } = turn
@@ -284,7 +288,8 @@ function maybeRevert(turn: StepContext, repair: number): void {
     // the snapshot.
     if (!toSnapshot.isApproved || !(toSnapshot.hasSnapshot ?? detectCrashLoop(state, now.monoMs) !== undefined)) return
   } else if (upgrade === undefined || !isRevertibleToVersion(log, upgrade, running, base)) return
-  // After a twin upgrade, the peer cannot roll back to a retired version, because that version's state has missed the commands since its retirement.
+  // After a twin upgrade, the old version has a state of its own. That state receives no more commands once the old version is retired, so
+  // the peer can no longer roll back to it.
   if (upgrade?.past === 'twin' && target < state.lowest) return
   const limit = requestSlot(turn, 'restart')
   if (!limit.open) {
@@ -295,8 +300,8 @@ function maybeRevert(turn: StepContext, repair: number): void {
     return
   }
   const cause: Reason = { code: 'replaced', words: `version ${repair} reverts it` }
-  // The commit has deleted the states of the simulation objects for all versions that the running version cannot serve. Those versions must
-  // be retired before the rollback.
+  // First retire the old versions that the running version cannot serve. The rollback cannot bring them back, because the commit has
+  // deleted the states of their simulation objects.
   const lowestIntact = Math.min(target, lowestServableVersion(log, lineage, running))
   retireVersionsBelow(turn, lowestIntact, {
     code: 'missedCommands',
@@ -349,8 +354,8 @@ export function applyOperatorCommand(turn: StepContext, word: OperatorCommand, v
 function executeCommand(turn: StepContext, progress: VersionProgress, word: OperatorCommand, wasHeld: boolean): void {
   const { state } = turn
   const { version, phase } = progress
-  // An approval overrides a paused roll-out or an inconclusive result only if the pause or the result already exists. The operator cannot
-  // have meant to approve a problem that appears later.
+  // An approval overrides only a pause of the roll-out or an inconclusive result that already exists. The operator cannot have meant to
+  // approve a problem that appears later.
   const isApproval = word === 'approve' || word === 'goNow'
   const isInconclusive = isApproval && findInconclusiveReason(progress) !== undefined
   if (isInconclusive && isCaughtByRehearsal(progress)) {
@@ -368,7 +373,8 @@ function executeCommand(turn: StepContext, progress: VersionProgress, word: Oper
   if (word === 'approve' || isInconclusive) approveTrial(turn, progress)
   if (word === 'rollBack') beginRollback(turn, version, operatorRollbackReason)
   if (word !== 'resume' || endsOnlyHold) return
-  // During a rollback, `resume` only retries that rollback. So put the version back on hold, which keeps the peer from installing it again.
+  // The `resume` has just ended the hold. But during a rollback, `resume` is only meant to retry the rollback. So put the version back on
+  // hold, or the peer would install it again.
   if (wasHeld && phase === 'rollingBack') applyOperatorCommand(turn, 'hold', version)
   restartTrialChecks(turn, progress)
   progress.attempt = 0
@@ -388,7 +394,8 @@ export function storeOperatorCommand(
   word: OperatorCommand,
   wallMs: number
 ): void {
-  // Holds and resumes are stored in `PeerState.holds` instead, which also covers versions that the peer has moved past.
+  // Do not store `hold` and `resume` here. They are stored in `PeerState.holds`, because they can also apply to versions that this peer has
+  // already passed.
   if (word === 'hold' || word === 'resume') return
   const progress = versions.get(version) ?? createVersionProgress(version, 'known', wallMs)
   versions.set(version, progress)
@@ -397,7 +404,7 @@ export function storeOperatorCommand(
 
 function recordApproval(progress: VersionProgress, word: OperatorCommand): void {
   if (word !== 'hold' && word !== 'resume' && word !== 'rollBack') progress.approval.add(word)
-  // Rehearse once more after the approval, because the operator may have fixed the cause. Without a new rehearsal, a successful switch
-  // would wrongly suggest that the rehearsal's isolation had caused the failure.
+  // After the operator approves an inconclusive rehearsal, rehearse once more, because the operator may have fixed the cause. Otherwise the
+  // switch would succeed thanks to that fix, and the peer would wrongly conclude that the rehearsal was a false alarm.
   if (word === 'passDoubt') Object.assign(progress.rehearsal, { doubt: undefined, retryMonoMs: 0 })
 }

@@ -15,8 +15,9 @@ export function receiveAnnouncement(
   const before = state.roster.get(announcement.peer)
   const isNamed = state.config.namedPeers.has(announcement.peer)
   const heardMonoMs = now.monoMs - fact.ageMs
-  // A resume clears the failures that this peer knew of before the resume. So date a failure by the arrival of its announcement, and not by
-  // its reported age. The exception is an announcement that is restored from disk at startup, because it arrived in an earlier run.
+  // Date a failure by the arrival of its announcement, and not by the age that is reported with it. The date matters because a resume
+  // clears only the failures that this peer already knew. The exception is an announcement that is restored from disk at startup, because
+  // it really arrived in an earlier run.
   const isRestored = !canRunLifecycleRules(state) && before === undefined
   // A restored announcement proves that its peer was once admitted, because only the announcements of admitted peers are stored.
   if (announcement.slot !== undefined && (isRestored || admission.by === 'certificate'))
@@ -31,9 +32,9 @@ export function receiveAnnouncement(
 }
 
 /**
- * Returns the time since which a peer counts as silent, given its new announcement. The neighbour that relays the announcement also reports
- * how long the peer has been silent, and may lie. So the neighbour's report can neither make a live peer silent, nor lengthen a known
- * silence.
+ * Returns since when a peer counts as silent (unreachable), given its new announcement. The neighbour that relays the announcement also
+ * reports for how long the peer has been silent. That neighbour may lie. So its report can neither turn a live peer into a silent one, nor
+ * lengthen a silence that this peer already knows of.
  */
 function computeSilentSince(
   before: RosterEntry | undefined,

@@ -1,5 +1,6 @@
-// Applies the rules of roster/slots.ts to this peer (§3). A slot is a group's permission for one member to go down. This file checks the
-// peer's program, and updates the peer's own slot request and its grants to other members.
+// Limits how many members of a group are down at once (§3). Before a member goes down, it needs a permission from its group, called a slot.
+// This file applies the rules of roster/slots.ts to this peer. It checks the health of the peer's program, requests slots for this peer,
+// and grants slots to other members.
 
 import { serviceTraitsOf } from '../service-traits.js'
 import { sha256Hex } from '../codec/hash.js'
@@ -20,8 +21,8 @@ import { nextProgramCheckMonoMs, updateLastProgramCheck } from '../state/program
 import { allocateEffectId, wakeAtMonotonicTime, type StepContext } from '../state/step-context.js'
 
 /**
- * A slot request (for permission to go down) stays active for this long after a gate closes, because gates can close briefly. The schedule
- * gate, for example, closes while the schedule is evaluated again.
+ * How long a request for permission to go down stays active after a gate has closed. The request is not withdrawn at once, because gates
+ * can close briefly. For example, the schedule gate closes each time the schedule is re-evaluated.
  */
 const requestLingerMs = 2000
 /** A slot request that is not granted is renewed after this time, in case an announcement was lost. */
@@ -36,7 +37,7 @@ export function reconcileSlots(turn: StepContext): void {
   const { slots } = state
   slots.unwantedMonoMs = slots.isWanted ? Infinity : Math.min(slots.unwantedMonoMs, now.monoMs)
   slots.isWanted = false
-  // A slot request (for permission to go down) is valid for only one restart, so drop it once the service restarts.
+  // A permission to go down covers only one restart, so drop the request for it once the service restarts.
   if (isServiceRestarting(state)) Object.assign(slots, { check: {}, unwantedMonoMs: -Infinity })
   const view = buildSlotView(state, now)
   if (view === undefined) {
@@ -67,8 +68,8 @@ export function reconcileSlots(turn: StepContext): void {
 }
 
 /**
- * Returns the version for which this peer lets another member of its group upgrade first. It yields to a member that waits for the same
- * version and is down or behind. Such a member keeps this peer from getting a slot (the group's permission to go down).
+ * Returns the version for which this peer lets another member of its group upgrade first. This peer yields to a member that waits for the
+ * same version, and is down or lags behind its cluster. Until that member recovers, this peer gets no permission to go down anyway.
  */
 function findYieldedVersion({ state: { slots, roster } }: StepContext, view: SlotView): number | undefined {
   return findGroupAtDownLimit(view)
@@ -84,8 +85,11 @@ function withoutExpiredRequest({ state, now }: StepContext, view: SlotView): Slo
 }
 
 /**
- * Runs the program's `caughtUp` check before this member grants a slot (permission to go down) to another member. The check also runs
- * regularly while this member is not up, or while any member waits to upgrade. Otherwise no checks run.
+ * Runs the program's `caughtUp` check when its result is needed:
+ *
+ * - before this member gives another member permission to go down
+ * - regularly while this member does not count as up
+ * - regularly while any member waits to upgrade
  */
 function maybeCheckProgram(turn: StepContext, view: SlotView, wantsSlot: boolean): void {
   const { state, now } = turn
@@ -121,16 +125,16 @@ export function recordCaughtUpCheck(
 }
 
 /**
- * Discards the result of the last `caughtUp` check if that check had passed. This member then no longer counts as up, and checks its
- * program again, even if no member of its group is upgrading.
+ * Discards the result of the program's last `caughtUp` check, if that check had passed. This member then no longer counts as up. So it
+ * checks its program again, even if no member of its group is upgrading.
  */
 export function invalidateCaughtUpCheck({ state: { slots } }: StepContext): void {
   if (slots.check.last?.result === 'passed') delete slots.check.last
 }
 
 /**
- * Measures the soak time of a group's last member: for how long this peer has been the only member on the old version while all other
- * members were up.
+ * Measures for how long this peer has been the last member of its group on the old version, with all other members up. A schedule can
+ * require this soak time before the last member upgrades.
  */
 function trackLastMemberSoak(turn: StepContext, view: SlotView): void {
   const { state, now } = turn

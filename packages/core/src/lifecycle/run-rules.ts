@@ -9,11 +9,11 @@ const repetitionsMax = 100
 
 /**
  * Runs the rules in order, and starts again with the first one after each change. A change is a new journal entry, or an increase of
- * `StepContext.changesCount`. An idle step runs each rule once. Returns whether the rules have reached a stable state.
+ * `StepContext.changesCount`. If nothing changes, each rule runs once. Returns whether the rules have reached a stable state.
  *
- * Reaching the limit on repetitions is not an error. It happens if a peer passes dozens of versions that leave its class unchanged. Two
- * rules that undo each other would reach it too, and must not take the service down. So the last pass runs to its end, and the peer
- * continues after a delay.
+ * The number of passes is limited, but reaching the limit is not an error. The last pass then runs all rules, and the peer continues after
+ * a delay. The limit is reached if a peer advances through dozens of versions that leave its class unchanged. It would also be reached if
+ * two rules undid each other's changes, and such a bug must not take the service down.
  */
 export function runLifecycleRules(
   turn: StepContext,

@@ -83,8 +83,8 @@ export function restoreStateAtStart(turn: StepContext, boot: Extract<CoreEvent, 
     if (belongsToHistory(state.log, entry)) applyJournalEntry(state, entry, turn.now)
     else if (entry.type === 'phase') {
       state.foreign.add(entry.version)
-      // This entry belongs to another version history, which the peer has followed in the meantime. So the earlier entries for this version
-      // are outdated.
+      // The peer wrote this entry while it followed another fork of the version history. Discard the progress that earlier entries have
+      // recorded for this version number, because it is outdated.
       if (entry.version > state.running) state.versions.delete(entry.version)
     }
   }
@@ -144,8 +144,8 @@ function applyJournalEntry(
       const progress = state.versions.get(entry.version) ?? createVersionProgress(entry.version, entry.phase, wallMs)
       progress.phase = entry.phase
       const cause = fromStoredReason(entry.cause, entry.reason)
-      // In the phase `rollingBack`, the field `attempt` means that a rollback has failed. Rely on that field, because the entry may state
-      // only the cause that led to the rollback, or may have been written by Instar 0.2.0.
+      // In the phase `rollingBack`, the field `attempt` is set only if a rollback attempt has failed. Use that field, and not the stored
+      // cause. The cause may only say why the rollback began, or may have been written by Instar 0.2.0.
       const isStuck = entry.phase === 'rollingBack' && entry.attempt !== undefined && cause?.code !== 'rollbackFailed'
       progress.cause =
         cause && isStuck ? { ...cause, code: 'rollbackFailed', words: `${cause.words}; the rollback failed` } : cause
@@ -348,7 +348,8 @@ export function buildCompactedJournal(state: Readonly<PeerState>, now: Now): rea
     })
   }
   for (const [version, quiet] of state.quiet) {
-    // Copy only the idle time that the old journal already records. The next periodic journal entry adds any idle time since then.
+    // Keep only the idle time that the old journal had already recorded. The peer writes any more recent idle time with its next periodic
+    // journal entry.
     if (quiet.writtenMs > quiet.writtenFromMs || quiet.fault !== undefined)
       entries.push(toUnusedTimeEntry(state, version, quiet))
   }

@@ -91,7 +91,7 @@ export function step(state: PeerState, input: Input): StepResult {
   return { state, effects: [...persist, ...turn.effects, ...wake], isSettled }
 }
 
-/** A peer that knows more peers than this batches announcements for `announcementBatchMs`, and then runs its rules once. */
+/** If a peer knows more peers than this, it collects announcements for `announcementBatchMs`, and then runs its rules once for the whole batch. */
 const batchAbovePeers = 1000
 const announcementBatchMs = 250
 

@@ -1,4 +1,7 @@
-/** Returns a function that returns true at most once per `spanMs` for each key. The throttle resets if it holds too many keys. */
+/**
+ * Creates a throttle: a function that returns true at most once per `spanMs` for each key. If the throttle holds `keysMax` keys, it forgets
+ * them all.
+ */
 export function createThrottle<K>(init: { spanMs: number; now: () => number; keysMax?: number }): (key: K) => boolean {
   const { spanMs, now, keysMax = 1024 } = init
   const last = new Map<K, number>()

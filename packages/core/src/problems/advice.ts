@@ -24,8 +24,8 @@ interface ProblemDetails {
   /** Set while the peer's own retries may still solve the problem, so that no person needs to act yet. */
   readonly endsByItself?: boolean
   /**
-   * The details of the problem, such as an error message. The field is omitted if another status message already shows these details. The
-   * status then shows no message for this problem.
+   * The details of the problem, such as an error message. Omit this field if another status message already shows the details. Without the
+   * field, the status shows no separate message for this problem.
    */
   readonly cause?: ReasonOrText | undefined
   readonly phase?: Phase
@@ -43,8 +43,8 @@ export interface AdviceContext {
   /** Set if the authors have stopped the version. */
   readonly stop?: 'halted' | 'reverted' | undefined
   /**
-   * Whether the peer would accept the command of a remedy. Only the peer itself can check that. If this function is absent, the advice is
-   * written for the authors instead of the operator.
+   * Tests whether the peer would accept a suggested command. Only the affected peer can provide this function. If it is absent, the advice
+   * is addressed to the authors instead of the peer's operator.
    */
   readonly accepts?: (remedy: Remedy) => boolean
 }
@@ -131,7 +131,7 @@ const waitDefinitions = {
   config: {
     blocks: true,
     says: it => `${it.name} waits for its configuration: ${it.why}`,
-    // The problem's cause already shows the full command, including the name of the missing value.
+    // The advice does not repeat the command, because the problem's cause already shows it with the name of the missing value.
     remedy: it => [
       [suggestCommand('the peer then continues by itself', 'service config --set <name>')],
       [suggestGrantList(it, '% shows the requested grants')]
@@ -150,7 +150,7 @@ const waitDefinitions = {
       [suggestCommand(`if no peer has it, run % with the code of version ${it.version}`, 'peer add-bundle <path>')]
     ]
   },
-  // The cause names the version whose code is lost, which is not the version that waits.
+  // The problem's cause names the version whose code is lost. That is a different version from the one that has to wait.
   lostCode: {
     blocks: true,
     remedy: () => [[suggestCommand('if no peer has that code, give it to the peer with %', 'peer add-bundle <path>')]]
@@ -412,8 +412,8 @@ export function buildProblemAdvice(problem: Problem, context: AdviceContext): Ad
 }
 
 /**
- * Builds the advice that tells the authors how to get a peer past a bad version. It is for cases in which the next release would not
- * supersede that version by default.
+ * Builds the advice that tells the authors how to get a peer past a bad version. This advice is needed when their next release would not
+ * supersede the bad version by default.
  * @param canSkip whether the peer can skip the version even if no release supersedes it
  */
 export function buildSkipAdvice(problem: Problem, context: AdviceContext, canSkip: boolean): Advice {
@@ -428,8 +428,8 @@ export function buildSkipAdvice(problem: Problem, context: AdviceContext, canSki
     running < version
       ? it.supersede(`${toSkip}, release again with %`)
       : it.supersede(`${toSkip}, release again with %, if your code reads the data of that version`, { reads: running })
-  // The new version stays in a phase before `trial` if neither it nor the old version starts. The peer then retries by itself, so the
-  // advice does not suggest a retry.
+  // If neither the new nor the old version starts, the new version stays in a phase before `trial`. The peer then retries by itself, so do
+  // not suggest a retry.
   const isRetrying = comparePhases(problem.phase ?? 'failed', 'trial') < 0
   const goOn = isInconclusiveCode(problem.code)
     ? it.approve('if the version is sound, run % there')
@@ -486,8 +486,8 @@ export interface Remedy {
   readonly order?: OperatorCommandKind | undefined
   readonly version?: number | undefined
   /**
-   * The versions to pass to the options `--supersedes`, `--reads` and `--from` of `instar release`. If the release supersedes the version
-   * in `--from`, that option must also name a module.
+   * The values for the options `--supersedes`, `--reads` and `--from` of `instar release`. If the release supersedes the version that
+   * `--from` names, `--from` also needs a module: `--from <version>=<module>`.
    */
   readonly supersedes?: number | undefined
   readonly reads?: number | undefined
@@ -524,8 +524,8 @@ function createCommandSuggestions(log: VersionLog, version: number, channel: str
     resume: (words = 'go on with %') => suggestCommand(words, `resume ${version}`, { version }),
     repair: (words = 'release a repair') => suggestCommand(isUpdate ? 'release another update' : words, release),
     /**
-     * Suggests a release with `--supersedes`. Without that option, a new release would queue behind a version that is waiting but has not
-     * failed. Here `%` stands for the options, not for the whole command.
+     * Suggests a release with `--supersedes`. If the bad version is only waiting and has not failed, a release without that option would be
+     * queued behind it. In `words`, the placeholder `%` stands for the options only, and not for the whole command.
      */
     supersede(words = 'release a repair with %', more: Pick<Remedy, 'supersedes' | 'reads' | 'from'> = {}) {
       if (isUpdate) return suggestCommand('release another update', release)
@@ -536,8 +536,8 @@ function createCommandSuggestions(log: VersionLog, version: number, channel: str
       return suggestCommand(words.replace('%', `\`${options}\``), `${release} ${options}`, fields)
     },
     /**
-     * Suggests `instar revert`. A version that is itself a revert cannot be reverted, but the authors can repeat it with the other value of
-     * `--on` (`snapshot` or `current`).
+     * Suggests `instar revert`. If the version is itself a revert, it cannot be reverted again. In that case, suggests repeating the revert
+     * with the other value of `--on` (`snapshot` or `current`).
      */
     revert(words = 'run %') {
       if (reverts === undefined) return !isUpdate && version > 1 && suggestCommand(words, `revert${option}`)

@@ -137,8 +137,8 @@ export function findApprovalBlocker(state: State, version: number): string | und
 }
 
 /**
- * `approve --now` fails while a local problem, such as a full disk, blocks the upgrade. If the version is waiting at a closed gate, the
- * command is still accepted, because the command opens that gate.
+ * Returns why `approve --now` would have no effect. A local problem, such as a full disk, blocks the command. A closed gate does not block
+ * it, because the command opens that gate.
  */
 function findGoNowBlocker(state: State, version: number): string | undefined {
   const { announcedWithOutput: own } = state
@@ -185,8 +185,8 @@ function findRollbackBlocker(state: State, version: number): string | undefined 
 }
 
 /**
- * Returns why a `resume` would have no effect. A `resume` has an effect if it ends the operator's hold on this version, or retries the
- * version after a failure. That is true even if the version stays stopped for another reason.
+ * Returns why a `resume` would have no effect, or undefined if it would have one. Ending the operator's hold on the version counts as an
+ * effect, and so does retrying the version after a failure. Both count even if the version then stays stopped for another reason.
  */
 function findResumeBlocker(state: State, version: number): string | undefined {
   const { phase = 'known', attempt = 0 } = findProgress(state, version) ?? {}

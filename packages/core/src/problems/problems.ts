@@ -63,7 +63,7 @@ export function listLocalProblems(state: PeerState, now: Now): Problem[] {
   ]
 }
 
-/** Returns the problem code of the first reason for which a version waits until a person acts. The peer announces this code in the field `needs`. */
+/** Returns the code of the first problem that blocks a version until a person acts. The peer announces this code in the field `needs`. */
 export function findWaitRequiringIntervention(
   state: PeerState,
   progress: VersionProgress,
@@ -72,7 +72,7 @@ export function findWaitRequiringIntervention(
   return listWaits(state, progress, now).find(each => each !== undefined && !each.endsByItself)?.code
 }
 
-/** Reads the problems of a version from a peer's announcement. A failure comes before an inconclusive result, and an inconclusive result before a wait. */
+/** Returns the problems that a peer has announced for a version, in this order: a failure, an inconclusive result, a wait. */
 export function listAnnouncedProblems(
   announced: Omit<Announcement['versions'][number], 'chainId' | 'wait'>
 ): Problem[] {
@@ -98,12 +98,12 @@ export function isUpgradeBlockedLocally(state: PeerState, version: number, now: 
     if (findReasonNotToLoadCode(state, each.version) !== undefined || each.isBuildSlow) return true
     const wait = findMachineWait(state, each, now)
     if (wait !== undefined && isLocalBlockerCode(wait.code)) return true
-    // If the rehearsal has caught this version responding much worse or losing data, the peer does not count as blocked. Peers later in the
-    // roll-out then keep waiting for this peer, as they do for an inconclusive trial.
+    // Do not report this peer as blocked if its rehearsal has found much worse responses or a loss of data in this version. Other peers do
+    // not wait for a blocked peer, but here they should wait, as they do for an inconclusive trial.
     if (findInconclusiveReason(each) !== undefined)
       return !shouldAnnounceCaughtByRehearsal(state, each) || each.version < version
-    // A hold (the operator's stop) counts as blocking only after this peer has introduced the version, that is, begun to serve its calls. A
-    // held peer still introduces the version, and other peers must wait for that.
+    // The operator's hold blocks only the switch, so the peer counts as blocked only once it is ready to switch. Before that, a peer on
+    // hold still loads and serves the version, and other peers must wait for that.
     return each.version === version && isReadyToUpgrade(each) && isSwitchBlockedLocally(state, each, now)
   })
 }
@@ -125,7 +125,7 @@ function classifyInconclusive(
   return marks.phase === 'trial' ? 'inconclusiveTrial' : 'inconclusiveRehearsal'
 }
 
-/** Whether the peer has introduced a version (begun to serve its calls), and has not yet begun the upgrade to it. */
+/** Whether the peer is ready for a version, and has not yet begun to upgrade to it. */
 export function isReadyToUpgrade({ phase }: VersionProgress): boolean {
   return phase === 'introduced' || phase === 'waiting'
 }
@@ -181,8 +181,8 @@ function listWaits(state: PeerState, progress: VersionProgress, now: Now): Optio
     return isUpdate ? [] : [findNetworkWait(state, progress, now), findTrialWait(state, progress, now)]
   if (!isNotYetInstalled(state, progress) || isStoppedPhase(phase) || isFailurePhase(phase) || isSwitchingPhase(phase))
     return []
-  // Report no waits for a halted version, because the version would stay stopped even if they were resolved. Also report none for a version
-  // that is not in the log yet. Such a version has a progress record if the journal contains an operator's command for it.
+  // Report no waits for a halted version, because resolving them would not let the version continue. Also report none for a version that is
+  // not in the log yet. Such a version can get here because the journal contains an operator's command for it.
   if (state.halted.has(version) || version > state.log.length) return []
   const machine = isUpdate ? findUpdateWait(state, progress, now) : findMachineWait(state, progress, now)
   if (isUpdate ? phase !== 'waiting' : version !== nextUpgradeVersion(state)) return [machine]
@@ -244,8 +244,8 @@ function findCannotRunWait(state: PeerState, version: number): OptionalProblem {
 }
 
 /**
- * Returns the problem if a version waits for a local cause, such as missing resources or a failing download. After a single failed attempt
- * no person needs to act, because the peer retries.
+ * Returns the local problem that makes a version wait, such as missing resources or a failing download. A single failed attempt needs no
+ * action from a person, because the peer retries.
  */
 function findMachineWait(state: PeerState, progress: VersionProgress, now: Now): OptionalProblem {
   const { version, phase, attempt, rehearsal, lack, neededConfig, reason, cause } = progress
@@ -254,7 +254,8 @@ function findMachineWait(state: PeerState, progress: VersionProgress, now: Now):
     return { code: 'lostCode', endsByItself: !isDownloadStalled(state, lost, now) }
   const upgrade = state.lineage && findClassUpgrade(state.log, state.lineage, version)
   const isUnavailable = upgrade !== undefined && findUnavailableBundle(state, upgrade) !== undefined
-  // The check of the machine also finds a missing bundle, but its remedy would not help.
+  // Test for a stalled download first. A missing bundle also appears as a shortage of the machine below, but the advice for a shortage
+  // would not help.
   if (isUnavailable && listRequiredBundles(state, upgrade).some(id => isDownloadStalled(state, id, now)))
     return { code: 'download', endsByItself: false }
   if (lack !== undefined) return { code: 'machine', cause: lack.words }

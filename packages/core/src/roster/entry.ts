@@ -16,7 +16,7 @@ export interface RosterEntry {
    */
   readonly silentMonoMs?: number | undefined
   readonly admission: PeerAdmission
-  /** Maps each version that failed or is inconclusive at the other peer to the monotonic time at which this peer first received that report (§1). */
+  /** For each version that the other peer reports as failed or inconclusive, the monotonic time at which this peer first received the report (§1). */
   readonly troubleMonoMs: ReadonlyMap<number, number>
   /** The peer's cached position in the most recently evaluated roll-out. The cache avoids computing a hash for each announcement. */
   placed?: PositionedPeer | undefined
@@ -86,8 +86,8 @@ export function listAdmittedPeers(
 }
 
 /**
- * Returns the member with the lowest `floor`. A peer's `floor` is the oldest version that the peer can still run. Silent members and
- * members with an expired certificate count too. The lowest peer id breaks a tie.
+ * Returns the member with the lowest `floor`, which is the oldest version that a peer can still run. Members that are unreachable or have
+ * an expired certificate are included. The lowest peer id breaks a tie.
  */
 export function findMemberFurthestBehind(state: {
   readonly roster: { values(): Iterable<RosterEntry> }
@@ -115,9 +115,11 @@ export function findAnnouncedProgress(
 }
 
 /**
- * Returns a version's phase at another peer, or undefined if that peer has not announced one. Unlisted versions up to `floor` count as
- * committed. By default, `floor` is the lowest version that the other peer can still run, which may not have passed its trial. So if the
- * result can start an upgrade, pass `AdmittedPeerSnapshot.committed` instead.
+ * Returns a version's phase at another peer, or undefined if that peer has not announced one. A version that the announcement does not list
+ * is treated as committed if it is at most `floor`.
+ *
+ * By default, `floor` is the lowest version that the other peer can still run. But that version may never have passed its trial. So if the
+ * result can cause this peer to upgrade, pass `AdmittedPeerSnapshot.committed` as `floor`.
  */
 export function findAnnouncedPhase(
   announcement: Announcement,
@@ -130,9 +132,9 @@ export function findAnnouncedPhase(
 }
 
 /**
- * Whether a peer announces that its host process keeps crashing. If the running version is committed, the peer signals a crash loop by
- * listing that version with the phase `committed`, which healthy peers never do. If the running version is not committed, its entry has the
- * flag `keepsCrashing` instead.
+ * Whether a peer announces that its host process keeps crashing. A peer signals this in one of two ways:
+ * - If its running version is committed, it lists that version with the phase `committed`. Healthy peers never do so.
+ * - Otherwise, it sets the flag `keepsCrashing` on the entry of its running version.
  */
 export function announcesCrashLoop({ running, versions }: Announcement): boolean {
   return versions.some(
@@ -159,7 +161,7 @@ export function announcesBlockedUpgrade({ versions }: Announcement, version: num
 
 /** Whether a peer's announcements affect decisions, and why (R21). The calling code derives this from the signed admission documents. */
 export type PeerAdmission =
-  /** The peer has a valid certificate, and is admitted from `fromMs` to `untilMs` (wall clock), even while it is silent (§14). */
+  /** The peer has a valid certificate. It is admitted from `fromMs` to `untilMs` (wall clock), even while it is stopped or unreachable (§14). */
   | {
       readonly by: 'certificate'
       readonly fromMs: number
@@ -172,8 +174,8 @@ export type PeerAdmission =
       /** The serial number of the invitation with which the peer obtained its certificate. */
       readonly invitation?: string
       /**
-       * The peer that has confirmed that the invitation was used before it expired. Without a witness, the certificate expires with the
-       * invitation.
+       * The peer that has confirmed that the invitation was used before its expiry. Without such a witness, the certificate expires when
+       * the invitation does.
        */
       readonly witness?: string
       /** The duration of the membership, if it is limited. */
@@ -182,7 +184,10 @@ export type PeerAdmission =
   /** The peer is not admitted. It can connect and sync, but cannot call, and its announcements have no effect on decisions. */
   | { readonly by: 'nothing'; readonly code: string; readonly reason: string }
 
-/** The class of a member without a service. No release may define it, so the member is in the waves of no class. */
+/**
+ * The class name of a member that runs no service. No release may define a class with this name, so such a member takes no part in the
+ * waves of any class.
+ */
 export const noServiceClassName = 'none'
 
 /** Whether a peer runs a service, according to its announcement, its status or its certificate. */
@@ -211,8 +216,8 @@ export function validateCertificateForPeer(
 }
 
 /**
- * Whether two class names can refer to the same class. Also true if a name is unknown, because it may come from a version that this peer
- * has not received yet.
+ * Whether the class that a peer announces can be the class that its certificate names, perhaps after a rename. Also true if a name is
+ * unknown, because the name may come from a version that this peer has not received yet.
  */
 export function matchesCertifiedClass(
   log: VersionLog,

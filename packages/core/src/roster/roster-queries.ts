@@ -7,7 +7,10 @@ import { toPositionedPeer, type PositionedPeer } from './roll-out-position.js'
 import type { PeerConfig } from '../config.js'
 import { type ClassLineage, findClassLineage, type VersionLog } from '../version-log/version-log.js'
 
-/** The part of this peer's state that is needed to classify other peers. It seldom changes, but each change forces a recount of all peers. */
+/**
+ * The part of this peer's state that roster queries need to classify other peers. It seldom changes. After each change, the queries must
+ * scan all peers again.
+ */
 export interface RosterQueryContext {
   readonly config: PeerConfig
   readonly log: VersionLog
@@ -22,28 +25,28 @@ export interface AdmittedPeerSnapshot {
   readonly announcement: Announcement
   /**
    * The newest version that the other peer has committed. The value is 0 in two cases:
-   * - The other peer runs a version that the local peer does not know. That version may have replaced a bad one, which the other peer has
-   *   skipped or abandoned instead of committing it.
+   * - The other peer runs a version that the local peer does not know. The unknown version may supersede earlier ones, so the local peer
+   *   cannot tell which versions the other peer has committed.
    * - The other peer has committed a version on the other side of a fork.
    */
   readonly committed: number
-  /** The first version at which the peer follows another history (§6), or Infinity. */
+  /** The first version at which the other peer's version history differs from this peer's (§6), or Infinity if they agree. */
   readonly differsFrom: number
   /** The class that the peer announces. Undefined if no trusted version has this class. */
   readonly lineage: ClassLineage | undefined
   /** Whether the other peer runs the same class as the local peer, even if an upgrade has renamed the class. */
   readonly isOwnClass: boolean
   /**
-   * The class in which the peer's failure reports and delays are counted, or undefined if unknown. The class in the peer's certificate
-   * takes priority over the announced class. Otherwise a malicious peer could claim to belong to a tiny class, where a few reports are
-   * enough to stop an upgrade.
+   * The class to which this peer attributes the other peer's failure reports and delays, or undefined if unknown. The class in the other
+   * peer's certificate takes priority over the class that it announces. Otherwise a malicious peer could claim to belong to a tiny class,
+   * where a few reports are enough to stop an upgrade.
    */
   readonly objectsAs: ClassLineage | undefined
-  /** The map key of the class in which the peer's failure reports and delays are counted (`objectsAs`); see `classKey`. */
+  /** `objectsAs` as a string, for use as a map key; see `classKey`. */
   readonly objectsIn: string | undefined
   /** Whether the peer is live, or has been silent for at most `unreachableAfterMs`. */
   readonly isReachable: boolean
-  /** Whether the peer is live, or has been silent (stopped or unreachable) for no longer than the grace period `introduceGraceMs`. */
+  /** Whether the peer is live, or has been stopped or unreachable for at most the grace period `introduceGraceMs`. */
   readonly isInGrace: boolean
 }
 
@@ -75,13 +78,16 @@ function toAdmittedPeerSnapshot(
 
 function findCommittedVersion(log: VersionLog, { floor, running, versions }: Announcement): number {
   if (Math.max(floor, running.version) > log.length) return 0
-  // A repair can cut short the trial of the version that it supersedes. That version then becomes the peer's `floor` (the lowest version
-  // that the peer can still run) without having passed its trial, so it must not count as committed.
+  // `floor` is the lowest version that the peer can still run, and is normally committed. But a superseding version can replace a version
+  // during its trial. The replaced version then becomes the `floor` without having passed its trial, so do not treat it as committed.
   const isSuperseded = versions.some(({ version, phase }) => version === floor && phase === 'superseded')
   return isSuperseded ? floor - 1 : floor
 }
 
-/** Returns the timeouts at which a silent peer's attributes (see `toAdmittedPeerSnapshot`) can change. */
+/**
+ * Returns the timeouts for silent peers. When a peer has been silent for one of these durations, its attributes can change; see
+ * `toAdmittedPeerSnapshot`.
+ */
 export function listSilenceTimeoutsMs({ config: { timing } }: RosterQueryContext): readonly number[] {
   return [timing.introduceGraceMs, timing.unreachableAfterMs]
 }
@@ -104,8 +110,8 @@ export function isSameRosterQueryContext(a: RosterQueryContext, b: RosterQueryCo
 /**
  * Returns the first version at which another peer follows a different history (§6), or Infinity if no difference is known.
  *
- * An announcement contains the chain ids (history hashes) of only a few versions. If a chain id differs, the histories are assumed to split
- * at the first known fork after the last matching version.
+ * An announcement contains the chain ids of only a few versions, so it may not show exactly where the histories split. This function
+ * assumes that they split at the first known fork after the last version whose chain id matches.
  */
 export function findFirstDivergingVersion(
   log: VersionLog,
@@ -151,8 +157,8 @@ export interface RosterResultListFormat<Item> {
   itemOf(peer: AdmittedPeerSnapshot): Item | undefined
   readonly isBefore: (a: Item, b: Item) => boolean
   /**
-   * Set this if an item depends on more than its peer's id. The item is then rebuilt after each announcement. Rebuilding must not change
-   * the item's position in the sort order.
+   * Set this if a list item contains more than the peer's id, and so can change. The item is then rebuilt after each announcement of that
+   * peer. Rebuilding must not change the item's position in the sort order.
    */
   readonly isVolatile?: boolean
 }
@@ -186,7 +192,10 @@ class CachedQueryResult<Item> {
     return isDeleted || isAdded
   }
 
-  /** Rebuilds the item of a peer that stays in the same list, if the query is marked `isVolatile`. Returns whether the item has changed. */
+  /**
+   * Updates the list item of a peer that has changed but stays in the same list. Does nothing unless the query is marked `isVolatile`.
+   * Returns whether the item has changed.
+   */
   #refresh(key: string, peer: AdmittedPeerSnapshot): boolean {
     const { listing } = this.question
     const item = listing.isVolatile === true ? listing.itemOf(peer) : undefined
@@ -210,8 +219,8 @@ class CachedQueryResult<Item> {
 }
 
 /**
- * A cached query result is dropped if it is not read for this long. Rebuilding a result scans all peers. With a shorter period, other peers
- * could force frequent rebuilds.
+ * A cached query result is dropped if it is not read for this long. The period is long because rebuilding a result scans all peers, and
+ * other peers must not be able to force frequent rebuilds.
  */
 const cacheIdleMsMax = 15 * 60_000
 

@@ -17,11 +17,11 @@ import {
 } from './roster-queries.js'
 import { SortedList } from './sorted-list.js'
 
-// The roster holds this peer's records of all other peers. Lifecycle rules do not scan it. They run queries (peer-queries.ts), whose results the
-// roster caches and updates incrementally (decision 17). Three things can change a result:
+// The roster holds this peer's records of all other peers. Lifecycle rules do not scan it. They run queries (peer-queries.ts), whose
+// results the roster caches and updates incrementally (decision 17). Three things can change a result:
 //
-// - A peer's entry changes. The roster recounts only that peer.
-// - Time passes. The roster recounts the peers that have gone silent, or whose certificate has become valid or expired.
+// - A peer's entry changes. The roster reevaluates only that peer.
+// - Time passes. The roster reevaluates the peers that have gone silent, or whose certificate has become valid or expired.
 // - This peer's `RosterQueryContext` changes, for example when a new version arrives. The roster drops all cached results.
 
 /** The maximum number of unadmitted peers whose announcements the roster keeps. Those announcements are for display only. */
@@ -188,7 +188,7 @@ export class Roster {
     return this.#queryCache
   }
 
-  /** Forces the next step to run the rules and recount all peers. Tests use the full recount as their baseline. */
+  /** Forces the next step to run the rules and to recompute all queries from scratch. Tests compare the cached results with these recomputed ones. */
   clearQueryCache(): void {
     this.#queryCache = undefined
   }

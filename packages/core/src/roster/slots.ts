@@ -1,12 +1,15 @@
-// The protocol by which the members of a group agree on which of them may go down (§3). It is Raymond's k-mutual exclusion algorithm, with
-// announcements as its messages.
+// The protocol by which the members of a group agree on which of them may go down (§3). The permission to go down is called a slot. The
+// protocol is Raymond's k-mutual exclusion algorithm, and its messages are announcements.
 //
-// A member announces a request. Each other member that is up announces a grant of that request. The member has a slot when fewer than
-// `limit` grants are missing. A member that is down, disconnected or slow grants nothing, and so counts against the limit.
+// A member announces a request. Each other member that is up announces that it grants the request. The requesting member has a slot when
+// fewer than `limit` grants are missing. A member that is down, disconnected or slow grants nothing, and so counts against the limit.
 //
-// A member that grants a request replaces its own request with a new one. So a member goes down only with a request that is newer than all
-// requests that it has granted. Now suppose that `limit` + 1 members are down. The member with the newest request got no grant from the
-// `limit` others, so it cannot have had a slot. This proof relies on no clock, no stored data and no order of messages.
+// A member that grants a request replaces its own request with a new one. So a member that goes down has a newer request than any that it
+// has granted.
+//
+// This keeps the limit. Suppose that `limit` + 1 members were down, and consider the one with the newest request. None of the other `limit`
+// members can have granted that request, so the member cannot have had a slot. This proof relies on no clock, no stored data and no order
+// of messages.
 
 import { groupsPerPeerMax, slotGrantsMax, type AnnouncedSlot } from '../announcement/announcement.js'
 import { sha256Hex } from '../codec/hash.js'
@@ -21,9 +24,11 @@ export interface DownLimitGroup {
 }
 
 /**
- * Returns the signed groups, plus a default group for those peers of a replicated program (`replicas`) that are in no signed group. One
- * member of the default group may be down at a time. But if other replicas are in signed groups, no member may. The signed groups may
- * belong to the same cluster, and would not notice that a member of the default group is down.
+ * Returns the signed groups, plus a default group. The default group contains the peers of a replicated program (`replicas`) that are in no
+ * signed group.
+ *
+ * If the default group contains all replicas, one of its members may be down at a time. If some replicas are in signed groups, no member of
+ * the default group may go down. The signed groups would not notice that outage, although they may belong to the same cluster.
  */
 export function listDownLimitGroups(
   signed: readonly DownLimitGroup[],
@@ -46,8 +51,8 @@ export function computeGroupHash({ limit, members }: DownLimitGroup): string {
 }
 
 /**
- * A group member, as its newest announcement describes it: its running version, and its state in the slot protocol, which decides who may
- * go down.
+ * The state of a group member, according to its newest announcement. `slot` contains the member's availability, its request to go down, and
+ * the requests that it grants.
  */
 export interface SlotMember {
   readonly peer: string
@@ -55,7 +60,7 @@ export interface SlotMember {
   readonly slot: AnnouncedSlot
 }
 
-/** One member's view of its groups. The slot protocol uses this view to decide whether the member may go down. */
+/** One member's view of its groups, from which it decides whether it may go down. */
 export interface SlotView {
   readonly self: SlotMember
   /** The groups of this member. */
@@ -66,24 +71,27 @@ export interface SlotView {
 
 /**
  * Why another member counts against the group's limit on unavailable members. `silent` means that the other member has not granted this
- * member's request to go down. That is the only blocker that making a request can remove.
+ * member's request to go down. Making a request can remove the blocker `silent`, but none of the others.
  */
 export type SlotBlocker = Exclude<AnnouncedSlot['standing'], 'up'> | 'ahead' | 'otherList' | 'silent'
 
-/** A group in which a member has no slot (permission to go down). `obstacles` lists the other members that count against the group's limit. */
+/**
+ * A group that does not permit a member to go down. `obstacles` lists the other members that count against the group's limit on unavailable
+ * members.
+ */
 export interface GroupWithoutSlot {
   readonly group: DownLimitGroup
   readonly obstacles: ReadonlyArray<{ readonly peer: string; readonly obstacle: SlotBlocker }>
 }
 
-/** Returns a group in which this member has no slot (permission to go down). If there is no such group, the member may go down. */
+/** Returns a group that does not permit this member to go down. If there is no such group, the member may go down. */
 export function findGroupWithoutSlot(view: SlotView): GroupWithoutSlot | undefined {
   return findGroupAtDownLimit(view) ?? findBlockedGroup(view, () => true)
 }
 
 /**
- * Returns a group in which the announcements already show that no further member may go down. Requesting a slot (permission to go down) is
- * pointless while there is such a group.
+ * Returns a group that has reached its limit: the announcements already show that no further member may go down. While there is such a
+ * group, a request to go down is pointless.
  */
 export function findGroupAtDownLimit(view: SlotView): GroupWithoutSlot | undefined {
   return findBlockedGroup(view, obstacle => obstacle !== 'silent')
@@ -109,27 +117,24 @@ export function findSlotBlocker({ self, others }: SlotView, list: string, peer: 
   const other = others.get(peer)
   if (other === undefined) return 'silent'
   const { standing, lists, request, grants } = other.slot
-  // Members with the status `behind` have long been failing their checks, but may still permit each other to go down. Otherwise, a
-  // `caughtUp` check that fails at all members would block the repair that fixes the check.
+  // A member has the status `behind` if it has been failing its checks for a long time. Two such members may still permit each other to go
+  // down. Otherwise, if the `caughtUp` check failed at all members, none could install the release that fixes the check.
   if (standing !== 'up' && !(standing === 'behind' && self.slot.standing === 'behind')) return standing
-  // The other member defines the group differently, so its grant is not safe to use. It may also grant the requests of peers that are
-  // missing from this member's definition of the group.
+  // The other member defines the group differently, so its grant is not safe to use. The other member may also be granting the requests of
+  // peers that this member does not count as part of the group.
   if (!lists.includes(list)) return 'otherList'
   if (self.slot.request !== undefined && grants.includes(self.slot.request)) return undefined
   return request !== undefined && compareRequestPriority(other, self) < 0 ? 'ahead' : 'silent'
 }
 
-/**
- * Orders competing requests for a slot (permission to go down). The member with the older version goes first, so that the members' versions
- * stay close together.
- */
+/** Orders competing requests to go down. The member with the older version goes first, so that the members' versions stay close together. */
 function compareRequestPriority(a: SlotMember, b: SlotMember): number {
   return a.running - b.running || (a.peer < b.peer ? -1 : 1)
 }
 
 /**
- * Returns the requests for a slot (permission to go down) that this member is willing to grant. While this member requests a slot itself,
- * it grants only requests with a higher priority than its own.
+ * Returns the other members' requests to go down that this member is willing to grant. While this member wants to go down itself, it grants
+ * only requests with a higher priority than its own.
  */
 export function selectSlotRequestsToGrant({ self, others }: SlotView, isRequesting: boolean): readonly string[] {
   return [...others.values()]
@@ -139,10 +144,7 @@ export function selectSlotRequestsToGrant({ self, others }: SlotView, isRequesti
     .slice(0, slotGrantsMax)
 }
 
-/**
- * The local inputs from which a member computes its next request for a slot (permission to go down), and which requests of other members it
- * grants.
- */
+/** The local inputs from which a member decides whether it requests to go down, and which requests of other members it grants. */
 export interface SlotDecisionInputs {
   readonly wantsSlot: boolean
   /** Whether this member has checked the health of its own service since it first saw the other member's request. */
@@ -151,7 +153,10 @@ export interface SlotDecisionInputs {
   readonly newRequest: () => string
 }
 
-/** Returns the slot state that this member announces next. `view.self` contains the member's current status, and its previous request and grants. */
+/**
+ * Returns what this member announces to its groups next: its status, its request to go down, and the requests that it grants. `view.self`
+ * contains the member's current status, and its previous request and grants.
+ */
 export function computeNextSlotAnnouncement(
   view: SlotView,
   { wantsSlot, isChecked, newRequest }: SlotDecisionInputs
@@ -164,7 +169,8 @@ export function computeNextSlotAnnouncement(
     ? selectSlotRequestsToGrant(view, isRequesting).filter(each => grants.includes(each) || isChecked(each))
     : []
   const isNewGrant = due.some(each => !grants.includes(each))
-  // Keep the old list of grants unless it must change. A grant for a request that has ended does no harm, and removing it would cost an announcement.
+  // Keep the old list of grants unless it must change. A grant for a request that has ended does no harm, and removing it would require a
+  // new announcement.
   const slot = { standing, lists, grants: isNewGrant || !mayGrant ? due : grants }
   return isRequesting ? { ...slot, request: isNewGrant || request === undefined ? newRequest() : request } : slot
 }

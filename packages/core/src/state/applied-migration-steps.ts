@@ -33,7 +33,7 @@ export function listAppliedMigrationSteps({
 
 /**
  * Returns the migration steps that the upgrade to a version runs, assuming that all earlier upgrades have run. Returns undefined if the
- * data has already reached the version, or needs no record of steps yet.
+ * data has already reached the version, or if the peer does not need to track migration steps yet.
  * @param isSkipped selects the versions to treat as skipped, by default those that the peer skips. No step is taken from the files of a
  *   skipped version
  */
@@ -62,8 +62,8 @@ export function planPeerMigrationSteps(
 }
 
 /**
- * Encodes the field `accepted` of this peer's announcement. The field has one digit for each optional migration step, that is, a step that
- * the running version tolerates but does not require. The digit is 1 if the step has run here, and otherwise 0.
+ * Encodes the field `accepted` of this peer's announcement. The running version can have optional migration steps, which it tolerates but
+ * does not require. The field has one digit for each such step: 1 if the step has run here, and otherwise 0.
  */
 export function encodeAppliedOptionalSteps(state: Readonly<PeerState>): string | undefined {
   const { log, lineage, running } = state
@@ -73,8 +73,8 @@ export function encodeAppliedOptionalSteps(state: Readonly<PeerState>): string |
 }
 
 /**
- * Returns the optional migration steps that have run on a member's data. These are steps that the member's version tolerates but does not
- * require. Returns undefined if the member announces none.
+ * Returns the optional migration steps that have run on a member's data. A step is optional if the member's version tolerates it but does
+ * not require it. Returns undefined if the member announces no such steps.
  */
 export function listAppliedOptionalSteps(
   log: VersionLog,

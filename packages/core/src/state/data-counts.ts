@@ -1,6 +1,6 @@
 // A rehearsal counts the data before and after a migration. This file decides which data losses stop a release at this peer (R28). A loss
-// is accepted only if the authors have declared it by name, or if the operator has seen and approved it. A resume accepts no loss, because
-// each peer may lose different data.
+// is accepted only if the authors have declared it by name, or if the operator has seen and approved it. Resuming the version does not
+// accept a loss, because each peer may lose different data.
 
 import {
   listUnacceptedLosses,
@@ -35,8 +35,8 @@ export function buildDataCountRequest(
 }
 
 /**
- * Lists the intended data losses (`drops`) that the authors have declared in any release that an upgrade includes. Releases of other
- * channels count too. Superseded and reverted releases are ignored.
+ * Lists the data losses that the authors have declared as intended (`drops`) for the upgrade from `from` to `to`. Searches all releases
+ * whose changes the upgrade contains, even those of other channels. Superseded and reverted releases are ignored.
  */
 export function listDeclaredDataLosses(log: VersionLog, lineage: ClassLineage, from: number, to: number): string[] {
   const had = new Set(listVersionsWithAncestors(log, [from]))
@@ -60,8 +60,8 @@ export function mergeWithPreviousDataCount(
   const losses = markDeclaredLosses(count, order.declared).losses.map((loss): DataLoss =>
     earlier.some(each => isCoveredByApproval(each, loss)) ? { acceptedBy: 'operator', ...loss } : loss
   )
-  // The new count may have failed to inspect some data that the previous count inspected. If it therefore misses a known loss, keep that
-  // loss and the previous figures.
+  // The new rehearsal may have skipped a table or folder in which the previous rehearsal found a loss. In that case, keep the earlier loss
+  // and the earlier totals, so that the loss is not forgotten.
   const isNarrower = count.gaps.some(each => last?.gaps.includes(each) === false)
   const missed = isNarrower ? earlier.filter(each => !losses.some(loss => isSameData(each, loss))) : []
   return { ...count, ...(missed.length > 0 && last), losses: [...losses, ...missed] }

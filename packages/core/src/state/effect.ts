@@ -11,9 +11,9 @@ import type { RollbackTestPlans } from './rehearsal-summary.js'
 import type { InstarUpdateTask } from './update.js'
 
 /**
- * The actions that the core asks the calling code to run. The calling code first writes `persist` to disk (§11), then starts the other
- * effects in order without awaiting them. If an effect has an id, its result returns as a `done` event. Every effect except `persist` is
- * idempotent.
+ * The actions that the core asks the calling code to run. The calling code first runs the `persist` effect, which writes the journal to
+ * disk (§11). It then starts the other effects in order without awaiting them. If an effect has an id, its result returns as a `done`
+ * event. Every effect except `persist` is idempotent.
  */
 export type Effect =
   | { readonly effect: 'persist'; readonly entries: readonly JournalEntry[] }
@@ -34,7 +34,7 @@ export type Effect =
     }
   /** Stop the switch to a new host process at its next safe point. The switch still reports its result with a `done` event. */
   | { readonly effect: 'cancelSwitch'; readonly id: number }
-  /** Run the transform to this version on a copy of the real state, while the host continues to serve (R13). */
+  /** Run this version's transform on a copy of the real state, while the host continues to serve (R13). */
   | {
       readonly effect: 'rehearseState'
       readonly id: number
@@ -49,7 +49,7 @@ export type Effect =
       readonly counts?: DataCountRequest
       /** Set if the rehearsal only replays samples of stored entries and of recent queries. */
       readonly isSample?: true
-      /** Set if a rehearsal with `isSample` replays only queries, and no stored entries. */
+      /** Set if the rehearsal replays only queries, and no stored entries. Applies only if `isSample` is set. */
       readonly skipsEntries?: true
     }
   /** Stop a `rehearse` or `rehearseState` whose result is no longer needed. */
@@ -72,7 +72,7 @@ export type Effect =
       readonly timeoutMs: number
     }
   /**
-   * Remove left-over files in the background, and all bundles and old states except those listed here. Keep anything that a later effect
+   * In the background, remove left-over files, and all bundles and old states that are not listed here. Keep anything that a later effect
    * needs. Report `done` even if something could not be removed.
    */
   | {
@@ -98,7 +98,7 @@ export type Effect =
     }
   | { readonly effect: 'updateInstar'; readonly id: number; readonly task: InstarUpdateTask }
   | { readonly effect: 'announce'; readonly content: AnnouncementContent }
-  /** These peers have departed (§14). Delete their stored announcements. */
+  /** These peers are not members and have been silent for a long time (§14). Delete their stored announcements. */
   | { readonly effect: 'forgetPeers'; readonly peers: readonly string[] }
   /** Send a `tick` event after this delay. This effect replaces the previous `wake`. */
   | { readonly effect: 'wake'; readonly afterMs: number }

@@ -130,8 +130,8 @@ export function adoptTrustedHistory(turn: StepContext): void {
       lowerRunningVersion(turn, lineage, at - 1)
     if (!hasUnloadedVersionsFrom(state, at)) return
     cancelMultiVersionUpgrade(turn, at)
-    // Reset the rejected versions to `known` in the journal. If the root key holders later accept them after all, a restart must not
-    // continue from their old phases.
+    // Reset the rejected versions to the phase `known` in the journal. The root key holders may still accept these versions later. Without
+    // the reset, a restarted peer would then continue from their old phases.
     for (const { version } of state.versions.values()) if (version >= at) setPhase(turn, version, 'known')
   }
   // Delete the progress of the rejected versions, including any approvals that the operator gave before this peer joined. Otherwise an
@@ -165,7 +165,8 @@ function cancelMultiVersionUpgrade({ state, effects }: StepContext, at: number):
 
 /**
  * Whether the host has unloaded the code of version `at` and of all later versions. Only then may the peer switch to another version
- * history. A simulation object's state is labelled only with a version number, so code from the new history could open the wrong state.
+ * history. Otherwise code from the new history could open the state of an old simulation object, because that state is labelled only with a
+ * version number.
  */
 function hasUnloadedVersionsFrom({ running, host }: PeerState, at: number): boolean {
   return running < at && (host.goal?.high ?? 0) < at && (host.switching?.goal.high ?? 0) < at
@@ -225,8 +226,9 @@ function rebuildLogUpTo(trusted: VersionLog, others: readonly Descriptor[], tip:
 }
 
 /**
- * Updates `lineage.channel` and `lineage.ran`. `lineage.ran` lists the superseded versions that this object has run (§4). A version that
- * this peer has skipped by its own decision also counts as run, because such a version stays on the upgrade path.
+ * Updates `lineage.channel` and `lineage.ran`. `lineage.ran` lists the superseded versions that this object has run (§4), which stay on its
+ * upgrade path. A version that this peer has skipped by its own decision also stays on the path, so it is treated as if the object had run
+ * it.
  */
 export function refreshPeerLineage(state: PeerState): void {
   const { lineage, log, versions, joinedAt, running } = state
@@ -271,7 +273,8 @@ export function resetVersionProgress(turn: StepContext, progress: VersionProgres
 }
 
 /**
- * Returns a feature that was removed from Instar, if this peer needs it to run a version, to upgrade to it, or to roll back from its trial.
+ * Finds a feature that this peer needs for a version, but that has been removed from Instar. The peer may need the feature to run the
+ * version, to upgrade to it, or to roll back from its trial.
  * @param from the version from which the peer upgrades, or to which it rolls back
  */
 export function findRemovedFeatureNeededByVersion(

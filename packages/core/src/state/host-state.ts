@@ -3,8 +3,8 @@ import type { HostPlan, SwitchStage } from '../host-plan/host-plan.js'
 import type { Reason } from '../reason.js'
 
 /**
- * The versions that the host must serve. `object` is the version that its object runs, and `low` and `high` are the lowest and highest
- * version that it serves. `buildHostPlan` creates the host plan from this goal.
+ * The versions that the host process must serve. `object` is the version that the service's object runs. `low` and `high` are the lowest
+ * and highest version that callers can use. `buildHostPlan` creates the host plan from these versions.
  */
 export interface HostGoal {
   readonly object: number
@@ -13,7 +13,7 @@ export interface HostGoal {
   readonly rollBack: boolean
 }
 
-/** The reason for replacing the host. */
+/** The reason for replacing the host process. */
 export type SwitchPurpose = 'start' | 'introduce' | 'withdraw' | 'upgrade' | 'rollBack' | 'commit' | 'retire' | 'renew'
 
 /** What the core knows about the host process. */
@@ -25,8 +25,8 @@ export interface HostState extends CrashCounts {
   goal: HostGoal | undefined
   plan: HostPlan | undefined
   /**
-   * The twins whose state is still being built. A twin is a simulation object with its own complete state. Each is identified by its
-   * contract revision, the version that introduced its interface.
+   * The simulation objects that are still building their own copy of the state, as in a twin upgrade. Each is identified by the version
+   * that introduced its contract.
    */
   building: Set<number>
   /** The last known version of the stored state. Undefined if there is no state yet. */
@@ -41,8 +41,8 @@ export interface HostState extends CrashCounts {
   /** How many times the service's configuration has changed. The next host plan copies this value. */
   configChanges: number | undefined
   /**
-   * The contract revisions (the versions of the interface) that the object's timers will call. The list is complete only after a host has
-   * started.
+   * The contracts that the object's timers will call, each identified by the version that introduced it. The list is complete only after a
+   * host has started.
    */
   timerRevisions: readonly number[]
   /** The sequence number of the newest host plan. */
@@ -64,8 +64,8 @@ export interface HostState extends CrashCounts {
   /** The number of consecutive crashes and failed starts, which determines the restart backoff. */
   failures: number
   /**
-   * The code that caused the last crash, identified by its contract revision (the version that introduced its interface). `times` counts
-   * the consecutive crashes that this code has caused.
+   * The code that caused the last crash. `revision` is the version that introduced the contract that this code serves. `times` counts the
+   * consecutive crashes that this code has caused.
    */
   suspect: { readonly revision: number; readonly times: number } | undefined
   /** When the host last started, on the monotonic clock. */
@@ -75,7 +75,10 @@ export interface HostState extends CrashCounts {
    * the version as faulty. Undefined once the program has started; see `isStillStarting`.
    */
   startingMonoMs: number | undefined
-  /** The new version that failed to start, if the old version then failed to start too. Cleared when any version has started. */
+  /**
+   * Set if a new version failed to start, and the old version then failed to start too. The value is the new version. Cleared when any
+   * version has started.
+   */
   downSince: number | undefined
   /** Crashes since the start of the peer. */
   crashes: number
@@ -155,8 +158,8 @@ export interface OldStateBackup {
   /** The approximate size on disk. */
   readonly bytes: number
   /**
-   * Set if the operator has replaced this state by restoring another backup. This backup is then the only copy of the state's last writes,
-   * so a clean-up moves it aside instead of deleting it.
+   * Set if this state was in use until the operator restored another backup. The state's last writes then exist nowhere else, so a clean-up
+   * moves this backup to a separate folder instead of deleting it.
    */
   readonly isUnique?: true
 }

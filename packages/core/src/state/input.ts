@@ -15,8 +15,8 @@ import type { LauncherReport } from './update.js'
 import type { Reason } from '../reason.js'
 
 /**
- * The version of the stored state, from its `meta` record (§10). After an interrupted upgrade through several versions, `walkedTo` is the
- * last version for which the state was fully converted (§14).
+ * The version of the stored state, from its `meta` record (§10). `walkedTo` is set if an upgrade through several versions was interrupted.
+ * It is the last version to which the state was fully converted (§14).
  */
 export type StoredStateVersion = VersionRef & { readonly walkedTo?: number } & Pick<StateMeta, 'steps'>
 
@@ -37,7 +37,10 @@ export type CoreEvent =
        */
       readonly others?: readonly Descriptor[]
       readonly launch?: LauncherReport
-      /** Whether the stored announcements are sent after this input. If so, no lifecycle rule runs until the event `rosterLoaded`. */
+      /**
+       * Whether the calling code will send the stored announcements after this input. If so, no lifecycle rule runs until the event
+       * `rosterLoaded`.
+       */
       readonly isLoadingRoster?: boolean
     }
   /** The service does not use the member list, so it may start while the roster is still being loaded. */
@@ -71,7 +74,10 @@ export type CoreEvent =
       readonly fact: 'announcement'
       readonly announcement: Announcement
       readonly ageMs: number
-      /** How long the peer has been silent, according to the source of the announcement. Undefined if it is live. */
+      /**
+       * How long the announcing peer has been silent, according to the neighbour that relayed the announcement. Undefined if the announcing
+       * peer is live.
+       */
       readonly silentMs?: number | undefined
       readonly admission: PeerAdmission
     }
@@ -80,11 +86,11 @@ export type CoreEvent =
   /** The admission status of these peers has changed. Only admitted peers affect decisions (R21). */
   | { readonly fact: 'admissions'; readonly admissions: ReadonlyMap<string, PeerAdmission> }
   /**
-   * This peer has completed a sync with this neighbour. `isNewcomer` is true if the neighbour is listed in the ticket from which this peer
-   * got its first addresses, and had not joined the network itself at the time of the sync.
+   * This peer has completed a sync with the neighbour `peer`. `isNewcomer` is true if two conditions hold: the neighbour is listed in this
+   * peer's ticket, and the neighbour had not yet joined the network at the time of the sync.
    */
   | { readonly fact: 'synced'; readonly peer: string; readonly isNewcomer?: boolean }
-  /** All signed groups of the network. Sent before the start, and whenever they change. */
+  /** All groups that the network's signed documents define. Sent before the start, and whenever they change. */
   | { readonly fact: 'groups'; readonly groups: readonly DownLimitGroup[] }
   /** This peer's certificate expires at this time. The time is 0 if a rotation of keys has made the certificate invalid. */
   | { readonly fact: 'membership'; readonly lapsesAtMs: number }
@@ -105,8 +111,8 @@ export type CoreEvent =
   /** Whether any command of `instar exec` is running. Sent when the first such command begins, and when the last one ends. */
   | { readonly fact: 'exec'; readonly isRunning: boolean }
   /**
-   * The first start of a program, during which it may migrate its data, has ended (R25). This event follows a switch result with
-   * `isMigrating`. `stopped` means that the peer is shutting down and cannot wait for the migration any longer.
+   * A program has ended its first start with a new version, during which it may migrate its data (R25). This event follows a switch result
+   * in which `isMigrating` was set. `stopped` means that the peer is shutting down and cannot wait for the migration any longer.
    */
   | {
       readonly fact: 'firstStartEnded'
@@ -118,8 +124,8 @@ export type CoreEvent =
   /** The program has failed its regular `ready` check. */
   | { readonly fact: 'programUnready' }
   /**
-   * The contract revisions (the versions of the interface) that the object's pending timers will call. A new host process reports the list
-   * while it starts, and again after each change.
+   * The contracts that the object's pending timers will call, each identified by the version that introduced it. A new host process reports
+   * the list while it starts, and again after each change.
    */
   | { readonly fact: 'timers'; readonly revisions: readonly number[] }
   /** This peer has just run a call at this version. */
@@ -128,7 +134,7 @@ export type CoreEvent =
   | { readonly fact: 'bundleLost'; readonly bundle: string }
   /**
    * The running host exited unexpectedly.
-   * - `suspect` identifies the code that caused the exit, if known, by its contract revision (the version that introduced its interface).
+   * - `suspect` identifies the code that caused the exit, if known. The value is the version that introduced that code's contract.
    * - `crash` means that the process crashed, as opposed to being killed externally or ending on a full disk.
    * - `isFirstStart` means that the process may have been migrating its data. A second start could skip the rest of that migration.
    * - `by` is the call that was running, if there was one and it is known.
@@ -143,8 +149,8 @@ export type CoreEvent =
       readonly by?: FailedCall
     }
   /**
-   * A simulation object of the running host failed (§7). The host has already removed the simulation object, with one exception: it keeps a
-   * simulation object for an older version if `by` names the call that failed. This event can arrive more than once.
+   * A simulation object of the running host failed (§7). Normally, the host has already removed the simulation object. But if the
+   * simulation object serves an older version and `by` names the failed call, the host keeps it. This event can arrive more than once.
    *
    * - `revision` identifies the simulation object's contract.
    * - `transient` means that the simulation object's state could not be built because the disk is full or failing. The code is not at
@@ -160,10 +166,11 @@ export type CoreEvent =
     }
   /** The version on trial has written a state entry that the previous version would be unable to read after a rollback (§8). */
   | { readonly fact: 'unreadable'; readonly plan: number; readonly cause: Reason }
-  /** A simulation object with its own complete state (a twin) has finished building that state, so its version can be served (§8). */
+  /** A simulation object of a twin upgrade has finished building its own copy of the state, so its version can be served (§8). */
   | { readonly fact: 'simulationBuilt'; readonly plan: number; readonly revision: number }
   /**
-   * Call statistics for a simulation object, or for the version that `findMonitoredVersion` names. They are sent about once a second while they change.
+   * Call statistics for a simulation object, or for the version whose health the peer is monitoring (see `findMonitoredVersion`). The
+   * statistics are sent about once a second while they change.
    *
    * `round` increases when an operator restarts the health checks, so that stale statistics can be ignored.
    */
@@ -185,7 +192,10 @@ export type CoreEvent =
     })
   /** A call or probe has failed while the disk was full. The failure was not counted against the version. */
   | { readonly fact: 'machineFault' }
-  /** The host switch has reached a new stage. `awaitsTransfers` is set if it now waits for requests whose bodies are still being transferred. */
+  /**
+   * The replacement of the host process has reached a new stage. `awaitsTransfers` is set if the peer now waits for requests whose bodies
+   * are still being transferred.
+   */
   | { readonly fact: 'switchStage'; readonly id: number; readonly stage: SwitchStage; readonly awaitsTransfers?: true }
   /** The result of a rehearsal that an operator requested. It runs the transform on a copy of the state. */
   | { readonly fact: 'stateRehearsed'; readonly version: number; readonly outcome: RehearsalOutcome }
@@ -245,8 +255,8 @@ interface PreflightOutcome {
 
 export type SwitchOutcome =
   /**
-   * A successful switch. `building` lists the twins (simulation objects with their own state) that are still building their state. Each
-   * twin is identified by its contract revision.
+   * A successful switch. `building` lists the simulation objects that are still building their own copy of the state, as in a twin upgrade.
+   * Each is identified by the version that introduced its contract.
    */
   | {
       readonly of: 'switchHost'

@@ -9,14 +9,15 @@ import type { Reason, StoredReason } from '../reason.js'
 
 /**
  * An entry of the journal. The peer writes each entry to disk before acting on it (§11), and rebuilds its state from the entries after a
- * restart. A fork can give two versions the same number, so some entries also contain the version's history hash (`chainId`, R1).
+ * restart. A fork can give two versions the same number, so some entries also contain `chainId`, a hash of the version and all earlier ones
+ * (R1).
  */
 export type JournalEntry =
   /** The peer has joined the network. Its object begins at `version` and has never run a lower version. */
   | { readonly type: 'joined'; readonly lineage: ClassLineage; readonly version: number; readonly chainId: string }
   /** The object now has a stored state. If the state directory is empty later, the state was lost. */
   | { readonly type: 'began' }
-  /** Records which kind of inconclusive rehearsal is a known false alarm at this peer (`PeerState.isolationCauses`). */
+  /** Records which kind of rehearsal failure is a known false alarm at this peer; see `PeerState.isolationCauses`. */
   | { readonly type: 'isolation'; readonly causes?: InconclusiveRehearsalKind }
   /** The lowest version that this peer serves. */
   | { readonly type: 'served'; readonly low: number }
@@ -26,8 +27,8 @@ export type JournalEntry =
    * - `attempt` counts the failed attempts of the current transition.
    * - `readyMs` is when the peer became ready to upgrade.
    * - `pastFailure` says how a superseded version had failed, and `skippedFor` marks a version that this peer skips by its own decision.
-   * - `missedProbation` marks a version that counts as introduced, although the host did not run its code for the whole probation (the
-   *   observation period of a new simulation object).
+   * - `missedProbation` marks a version that counts as introduced, although its simulation object did not run for the whole observation
+   *   period.
    * - `hasReadEntry` marks code that can validate stored entries.
    */
   | {
@@ -65,14 +66,20 @@ export type JournalEntry =
       readonly crashesBefore?: number
       readonly missedBefore?: true
       readonly before?: CallStats
-      /** Whether too many calls have failed during the trial. If so, the rule that an idle service commits without enough calls no longer applies. */
+      /**
+       * Whether too many calls have failed at some point in the trial. Normally, an idle service commits even if it has received too few
+       * calls for a verdict. If this is set, the trial waits for more calls instead.
+       */
       readonly wasSuspect?: boolean
       /**
-       * The same data for the service's outgoing calls: the statistics of the previous version (`before`), and whether too many calls have
-       * failed in the trial (`wasSuspect`).
+       * The trial data for the service's outgoing calls. `before` has the statistics of the previous version. `wasSuspect` says whether too
+       * many outgoing calls have failed in the trial.
        */
       readonly outgoing?: { readonly before?: CallStats; readonly wasSuspect?: boolean }
-      /** Why the trial failed. Used if the peer keeps the failed version instead of rolling back. An empty string clears the failure. */
+      /**
+       * Why the trial failed. The peer needs this if it keeps running the failed version instead of rolling back. An empty string clears
+       * the failure.
+       */
       readonly failure?: string
       /** The code and the public text of the trial's failure. `failure` has the full text. */
       readonly reason?: StoredReason
@@ -81,8 +88,8 @@ export type JournalEntry =
       /** An operator has approved the version. */
       readonly approved?: true
       /**
-       * Why the trial is inconclusive. `false` means that the trial is no longer inconclusive. This field and the next three store the
-       * fields of the same names in `TrialMonitor`.
+       * Why the trial is inconclusive. `false` means that the trial is no longer inconclusive. `doubt`, `answersBefore`, `doubtedMs` and
+       * `wasInTime` are copied from `TrialMonitor`.
        */
       readonly doubt?: InconclusiveTrial | false
       readonly answersBefore?: ResponseStats
@@ -91,8 +98,8 @@ export type JournalEntry =
       /** The trial was restarted after a database outage. */
       readonly hadOutage?: true
       /**
-       * The state of the program's first start, the period in which it may migrate its data. The fields are those of `VersionProgress`, and
-       * they stay valid after the trial has ended.
+       * The status of the program's first start with this version, during which the program may migrate its data. The fields are copied
+       * from `VersionProgress`. They stay valid after the trial has ended.
        */
       readonly firstStart?: {
         readonly state?: 'running' | 'interrupted' | 'undone'
@@ -105,8 +112,8 @@ export type JournalEntry =
   /** The object now runs this version, after an upgrade or after a rollback. */
   | { readonly type: 'running'; readonly version: number; readonly chainId: string }
   /**
-   * The peer begins to upgrade from `from` to `version` in a single host switch. A rollback returns to `from` (§14). This entry is written
-   * before the `preparing` phase.
+   * The peer begins to upgrade from `from` to `version` in one step, although other versions lie between them. A rollback returns to `from`
+   * (§14). This entry is written before the `preparing` phase.
    */
   | { readonly type: 'walk'; readonly from: number; readonly version: number; readonly chainId: string }
   /** An operator's command for one version, such as `approve` or `hold`. */
@@ -126,8 +133,8 @@ export type JournalEntry =
       readonly fault?: SimulationFault
     }
   /**
-   * An operator is restoring the state of this version from a backup. The entry is written before the state changes. It tells the next
-   * start to check whether the restore succeeded. The next `running` entry marks the end of the restore.
+   * An operator is restoring the state of this version from a backup. The entry is written before the state changes. When the peer next
+   * starts, this entry makes it check whether the restore succeeded. The next `running` entry marks the end of the restore.
    */
   | { readonly type: 'restore'; readonly version: number; readonly chainId: string; readonly atMs: number }
   /** The progress of an update of Instar. The entry replaces the previous one for its version. */

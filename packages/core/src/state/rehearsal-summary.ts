@@ -17,8 +17,8 @@ export interface StateRehearsalSummary {
   /** The estimated time in milliseconds for which calls must wait during the upgrade. */
   readonly pauseMs: number
   /**
-   * The part of `pauseMs` in which the peer waits for the port of a service that has no readiness check. Under plain Docker, callers would
-   * get errors during that time.
+   * The part of `pauseMs` that the peer spends waiting for the service to open its port. This applies to a service that has no readiness
+   * check. Under plain Docker, callers would get errors during that time.
    */
   readonly portWaitMs?: number
   /** The duration of the transform in milliseconds. An entry-by-entry transform does part of its work before calls are paused. */
@@ -34,32 +34,37 @@ export interface StateRehearsalSummary {
   readonly bytesAfter: number
   readonly diskBytes: number
   /**
-   * Why the rehearsal only copied the files, and tested neither the program nor its migration. `pauseMs` then omits the time for the
-   * migration and for the program's start.
+   * Set if the rehearsal only copied the files, and tested neither the program nor its migration. The value is the reason. `pauseMs` then
+   * omits the time for the migration and for the program's start.
    */
   readonly skipped?: string
-  /** Set if the new program did not start in the rehearsal; `skipped` then has the details. The core decides whether the upgrade may continue. */
+  /**
+   * Set if the new program did not start in the rehearsal. The field `skipped` then has the details. The core decides whether the upgrade
+   * may continue.
+   */
   readonly doubt?: InconclusiveRehearsalKind
   readonly roundTrip?: RollbackTestResult
   /** The result of replaying recent reads. Absent if the core did not request a replay, or if the rehearsal was skipped. */
   readonly replay?: ReplayResult
   /**
    * The amount of data before and after the migration. Absent if the core did not request a count, or if a class keeps its state unchanged.
-   * The field can be present even if the rehearsal was skipped: it then reports a database that the new container image would no longer
-   * use.
+   * A skipped rehearsal can still set this field, to report a database that the new container image would no longer use.
    */
   readonly count?: DataCount
   /** Set if the new release will start beside the running one. `pauseMs` is then 0. */
   readonly overlaps?: true
   /** Why the new release will not start beside the running one, although the authors allow an overlap. */
   readonly whyNoOverlap?: string
-  /** Set if the rehearsal only replayed samples of entries or queries, or covered several versions. It then has no times and sizes. */
+  /**
+   * Set if the summary contains no measured times or sizes. This happens if the rehearsal only replayed samples of entries or queries, or
+   * if it covered several versions.
+   */
   readonly isSample?: true
 }
 
 /**
- * Returns a reason that describes the evidence, if a rehearsal has found lost data or much worse responses and no person has accepted that
- * result. If the rehearsal has found both problems, the reason has the code for data loss.
+ * Returns why a rehearsal blocks the upgrade: it has found lost data or much worse responses, and no person has accepted that result. If
+ * the rehearsal has found both problems, the reason describes both, and has the code for data loss.
  */
 export function explainReplayOrCountFailure(
   rehearsed: Pick<StateRehearsalSummary, 'count' | 'replay'> | undefined
@@ -73,7 +78,10 @@ export function explainReplayOrCountFailure(
   return { ...loss, words: `${loss.words}; ${difference.words}`, withOutput }
 }
 
-/** The zero times and sizes for a rehearsal that only replays samples of entries or queries, and so measures nothing. */
+/**
+ * The default fields for the summary of a rehearsal that only replays samples of entries or queries. Such a rehearsal measures nothing, so
+ * all times and sizes are zero.
+ */
 export const unmeasuredRehearsalDefaults = {
   isSample: true,
   pauseMs: 0,

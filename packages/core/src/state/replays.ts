@@ -26,7 +26,8 @@ export interface SampleReplayRequest {
 
 /**
  * Returns the settings for replaying a class's sampled entries and queries, or undefined if there is nothing to replay.
- * @param readsEntries whether the new code has a `readEntry` function that receives the stored entries unconverted
+ * @param readsEntries whether the new code reads the stored entries with a `readEntry` function, without a transform that converts them
+ *   first
  */
 export function buildSampleReplayRequest(
   state: Readonly<PeerState>,
@@ -79,8 +80,8 @@ export function findLastRehearsedOrInstalledVersion({
 }
 
 /**
- * Returns the replay result of a version, by default of the version that was rehearsed or installed last. Returns undefined if the service
- * is a class and no replay has run.
+ * Returns the result of replaying recent reads against a version. The default version is the one that was rehearsed or installed last.
+ * Returns undefined if no replay has run and the service is a class rather than a program.
  */
 export function findLastReplay(
   state: Readonly<PeerState>,

@@ -1,8 +1,8 @@
 // An update of Instar uses the same gates, operator commands and trial as a version of the service. This file handles the differences.
 //
-// A peer keeps two progress records for the version of an update. The record in `versions` treats the update like a version that leaves
-// this peer's class unchanged, so the service never waits for an update. The record in `update.versions` tracks the installation of the
-// release, and has the flag `isUpdate`.
+// A peer keeps two progress records for the version of an update. The record in `versions` treats the update as a version that changes
+// nothing at this peer. So an update never delays later versions of the service. The record in `update.versions` tracks the installation of
+// the release, and has the flag `isUpdate`.
 
 import type { ClassUpgrade } from '../descriptor/descriptor.js'
 import { resolveHealthPolicy, type HealthPolicy } from '../health/policy.js'
@@ -21,7 +21,7 @@ import type { PeerState, VersionProgress } from './state.js'
 /** The roll-out settings of a version: its schedule, and the duration of its trial. */
 export type RollOutSettings = Pick<ClassUpgrade, 'schedule' | 'stableMs'>
 
-/** The class name under which peers are counted in the roll-out of an update of Instar. All peers that have opted in to updates share this name. */
+/** The roll-out of an update of Instar treats all peers that have opted in to updates as one class. This is the name of that class. */
 export const instarUpdateClassName = 'Instar'
 
 /**
@@ -37,8 +37,8 @@ export function findClassRollOutSettings(
 }
 
 /**
- * Returns the schedule and the trial duration for one of this peer's progress records. An update of Instar has two records, and only the
- * one with `isUpdate` has these settings.
+ * Returns the schedule and the trial duration for one of this peer's progress records. An update of Instar has two progress records. For
+ * the one without `isUpdate`, the result is undefined.
  */
 export function findRollOutSettings(
   { log, lineage }: Readonly<PeerState>,
@@ -47,7 +47,7 @@ export function findRollOutSettings(
   return isUpdate ? findInstarUpdate(log, version) : lineage && findClassUpgrade(log, lineage, version)
 }
 
-/** Returns the name of the class under which a peer is counted in the waves of a version's roll-out. */
+/** Returns the class name that a version's roll-out uses for a peer when it divides the peers into waves. */
 export function findRollOutClassName(
   log: VersionLog,
   lineage: ClassLineage | undefined,
@@ -72,8 +72,8 @@ export function isNotYetInstalled(
 }
 
 /**
- * Returns the health policy for the trial of a version or of an update of Instar. An update uses the default policy, but takes its probe
- * (the test query) from the running service.
+ * Returns the health policy for the trial of a version or of an update of Instar. An update uses the default policy, except that it sends
+ * the same test query (`probe`) as the running service.
  */
 export function resolveVersionOrUpdateHealthPolicy(
   state: Readonly<PeerState>,

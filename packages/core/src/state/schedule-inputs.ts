@@ -49,11 +49,14 @@ export interface LocalPeerAttributes extends CommonPeerAttributes {
   readonly callsPerSecond: number
   /** The size of the stored state. Absent if it could not be measured yet. */
   readonly stateBytes?: number
-  /** The wall clock time at which this peer became ready to upgrade, plus the length of any pauses of the whole roll-out, such as halts. */
+  /**
+   * The wall clock time at which this peer became ready to upgrade. If the whole roll-out was paused since then, for example by a halt,
+   * this time is moved later by the length of the pause.
+   */
   readonly readyMs: number
   /** The wall clock time since which the schedule has been the only reason for this peer to wait. Absent while anything else blocks the upgrade. */
   readonly freeSinceMs?: number
-  /** Set while the release is so new that no other peer can have timed out waiting for this peer. */
+  /** Set while the release is very new. No other peer can then have given up waiting for this peer, because the timeouts cannot have expired yet. */
   readonly isPunctual?: true
 }
 
@@ -68,9 +71,12 @@ export interface RemotePeerAttributes extends CommonPeerAttributes {
   readonly overstays: boolean
   /** Set if the peer cannot upgrade for a local reason, such as a hold, a full disk or a failed rehearsal. */
   readonly isBlocked?: true
-  /** Set if the peer's trial is inconclusive, and no peer of its class has passed with real calls. */
+  /** Set if the peer's trial has neither passed nor failed, and no other peer of its class has passed a trial with real calls. */
   readonly isInconclusive?: true
-  /** The id of a peer whose failure has paused the roll-out at the described peer. Absent if the roll-out is not paused there. */
+  /**
+   * Set if the roll-out is paused at this other peer because the version has failed somewhere. The value is the id of a peer at which the
+   * version has failed.
+   */
   readonly pausedBy?: string
 }
 
@@ -96,8 +102,8 @@ export const peerIdsPerRowMax = 3
 export type WaitKind = (typeof waitKinds)[number]
 
 /**
- * Why a peer must wait for its wave of the roll-out. `waitsFor` lists the peers that cause the wait: those at which the version has failed,
- * or those whose turn it is now.
+ * Why a peer must wait for its wave of the roll-out. `waitsFor` lists the peers that cause the wait. These are either the peers at which
+ * the version has failed, or the peers that must go first.
  */
 export interface WaveWaitReason {
   readonly kind: 'peers' | 'failures'
@@ -116,8 +122,8 @@ export type ScheduleDecision =
       /** The ids of the peers that must act first. Operators see this list. The wait for each listed peer eventually times out. */
       readonly waitsFor?: readonly string[]
       /**
-       * Further peers that block the upgrade, which are only shown to operators. Unlike `waitsFor`, this list starts no timeout. It also
-       * stays complete when the schedule combinator `and` joins two waits.
+       * Further peers that block the upgrade. This list is only shown to operators, and starts no timeout. When the schedule combinator
+       * `and` joins two waits, it keeps all peers of this list, but may drop some of `waitsFor`.
        */
       readonly blockedBy?: readonly string[]
       /** The wall clock time at which the wait ends. Present only if the wait depends on time alone. */

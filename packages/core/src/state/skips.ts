@@ -1,8 +1,8 @@
-// A peer skips a release that fails or cannot run there, if a later release can be installed without it (R4).
+// A peer skips a release that fails or cannot run at this peer, if a later release can be installed without it (R4).
 //
-// A skipped version has the phase `superseded` and the field `skippedFor`. Unlike a version that the authors have superseded, it stays on
-// the upgrade path, so the peer still serves its callers. The peer recomputes the skips in each step, until the switch to the later version
-// begins.
+// A skipped version has the phase `superseded` and the field `skippedFor`. But unlike a version that the authors have superseded, a skipped
+// version stays on the upgrade path. So the peer still serves callers that use the skipped version. The peer recomputes the skips in each
+// step, until the switch to the later version begins.
 
 import { canFollowSkippedVersions, isSkippableWhenBad } from '../descriptor/descriptor.js'
 import { explainReplayOrCountFailure } from './rehearsal-summary.js'
@@ -53,8 +53,9 @@ export function planVersionSkips(state: Readonly<PeerState>, approved = 0): Read
 }
 
 /**
- * Whether the set of skipped versions must not change now. It must not change during a switch, which depends on that set. It must not
- * change during the trial of an update either, because the peer may return to a release of Instar that does not support skips.
+ * Whether the peer must not change which versions it skips. This is true in two cases:
+ * - A switch to a later version is in progress, and relies on the current skips.
+ * - An update of Instar is on trial, so the peer may return to a release of Instar that does not support skips.
  */
 export function areVersionSkipsFrozen({ versions, running, update }: Readonly<PeerState>): boolean {
   const isUpgrading = [...versions.values()].some(each => each.version > running && isSwitchingPhase(each.phase))
@@ -72,8 +73,8 @@ export function skipsEarlierVersion({ versions }: Readonly<PeerState>, version: 
 }
 
 /**
- * Whether skipping this version needs the operator's decision. A version on hold always does. A version that is unapproved or inconclusive
- * does too, except that the peer skips it automatically if it cannot run here (`isUnfit`).
+ * Whether the peer may skip this version only if its operator decides so. This is always true for a version on hold. It is also true for an
+ * unapproved or inconclusive version, unless that version cannot run here anyway (`isUnfit`).
  */
 function needsOperatorToSkip(
   state: Readonly<PeerState>,

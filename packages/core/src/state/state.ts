@@ -22,8 +22,8 @@ import type { InstarUpdateHealthBaseline, InstarUpdateRecord, InstarUpdateTask, 
 import type { Reason, ReasonOrText } from '../reason.js'
 
 /**
- * Everything that one peer knows and has decided. Only `step` changes it. `step` can modify this object in place, so callers must continue
- * with the state that it returns.
+ * Everything that one peer knows and has decided. Only the function `step` changes this state. Because `step` can modify the object in
+ * place, callers must use the returned state, and must not rely on the old one.
  */
 export interface PeerState {
   readonly config: PeerConfig
@@ -50,7 +50,7 @@ export interface PeerState {
   /** How the root key holders resolved each forked version: the hash of the chosen descriptor, or `none`. */
   decided: Map<number, string>
   halted: Map<number, Halt>
-  /** For each resumed version, the id of the newest signed resume order, which has ended the version's halt. */
+  /** For each version whose halt has ended, the id of the newest signed order that resumed the version. */
   resumed: Map<number, string>
   /** When this peer last resumed each version, whether by a signed order or an operator's command. */
   resumedHere: Map<number, ResumeRecord>
@@ -59,7 +59,10 @@ export interface PeerState {
   rosterRevision: number
   /** Changes at other peers trigger no schedule evaluation before this monotonic time. This limits the rate of evaluations. */
   schedulesRestMonoMs: number
-  /** The monotonic time at which the peer next removes departed peers (long-silent peers that are not members) from its roster. */
+  /**
+   * The monotonic time at which the peer next cleans up its roster. It then removes the peers that are not members and have been silent for
+   * a long time.
+   */
   forgetMonoMs: number
   /** The next wall clock time at which a known peer's certificate may become valid or expire. */
   admissionChangesAtMs: number
@@ -75,7 +78,10 @@ export interface PeerState {
   // This peer's own state
   /** An operator has reset this peer, and it has not joined the network again. It waits for its neighbours, like a new peer. */
   isReset: boolean
-  /** The version that the peer ran before it was reset. If the operator holds all versions, the peer must not rejoin at a later version than this. */
+  /**
+   * The version that the peer ran before it was reset. If the operator has put all versions on hold, the peer must not rejoin at a later
+   * version than this.
+   */
   ranBeforeReset?: number | undefined
   /** The identity of this peer's class. Undefined until the peer has joined, and always undefined for a member without a service. */
   lineage: ClassLineage | undefined
@@ -95,14 +101,14 @@ export interface PeerState {
   readonly holds: Map<number, OperatorHold>
 
   /**
-   * The versions whose simulation objects may have left state from a rejected fork on the disk (§6). A version is removed from this set
-   * once a host process has started that does not serve the version.
+   * The versions whose simulation objects may have left stale state on the disk, because they belonged to the rejected side of a fork (§6).
+   * A version leaves this set once a host process has started without serving that version.
    */
   foreign: Set<number>
 
   /**
-   * The version of the backup that the operator began to restore, according to the journal. The next start checks whether the restore
-   * finished.
+   * The version of a backup that the operator has begun to restore, according to the journal. When the peer next starts, it checks whether
+   * the restore finished.
    */
   restoring: VersionRef | undefined
   /** The state backups from earlier versions. Undefined until the host has reported them. */
@@ -114,16 +120,16 @@ export interface PeerState {
   /** The versions that this peer upgrades to one at a time, because a combined upgrade through them failed. */
   oneByOne: { readonly first: number; readonly last: number } | undefined
   /**
-   * The kind of inconclusive rehearsal result that this peer knows to be a false alarm. The program once failed in this way in a rehearsal
-   * (an isolated test run), but then started in the real upgrade. So the isolation alone caused the failure.
+   * The kind of rehearsal failure that this peer knows to be a false alarm. The program once failed in this way in a rehearsal, but then
+   * started normally in the real upgrade. So only the rehearsal's isolated environment caused the failure.
    */
   isolationCauses: InconclusiveRehearsalKind | undefined
   /**
-   * The last version that was committed with too few calls to evaluate its health, so that the peer keeps monitoring it (§15); see
-   * `findPostCommitMonitoring`.
+   * The last version that was committed with too few calls to evaluate its health. The peer keeps monitoring that version after the commit
+   * (§15); see `findPostCommitMonitoring`.
    */
   afterCommit: PostCommitMonitoring | undefined
-  /** The newest committed version that has passed its health checks at this peer with real calls. */
+  /** The newest committed version whose health this peer has confirmed with real calls. */
   tested: number | undefined
 
   host: HostState
@@ -132,7 +138,10 @@ export interface PeerState {
   /** Whether a command that the operator started with `instar exec` is running. */
   hasExec?: boolean
   bundles: Map<string, BundleDownloadState>
-  /** Set while all later versions wait for a bundle of the running version. `reason` is the reason that those versions show. */
+  /**
+   * Set while a bundle of the running version is missing or damaged. All later versions wait until it has been fetched again, and show
+   * `reason` meanwhile.
+   */
   lostCode?: { readonly bundle: string; readonly reason: string } | undefined
   /** For each version, when it was last called. */
   quiet: Map<number, VersionIdleState>
@@ -152,8 +161,8 @@ export interface PeerState {
 
   announced: AnnouncementContent | undefined
   /**
-   * This peer's announcement, like `announced`, but the reasons in it include the quoted output of the service. It is never announced. Only
-   * the operator sees it, and support members if `shareOutput` is set.
+   * A private copy of `announced`, in which the reasons also quote the output of the service. This copy is never announced. The operator
+   * can see it. If `shareOutput` is set, the network's support members can see it too.
    */
   announcedWithOutput: AnnouncementContent | undefined
 }
@@ -173,7 +182,7 @@ export interface Halt {
 
 /** An operator's hold on one version, which keeps this peer from installing that version. */
 export interface OperatorHold {
-  /** The history hash that identifies the held version. Undefined if the peer did not know the version when the operator put it on hold. */
+  /** The hash of the held version and all earlier versions. Undefined if the peer did not know the version when the operator put it on hold. */
   readonly chainId: string | undefined
   readonly isUpdate: boolean
 }
@@ -186,7 +195,7 @@ interface ResumeRecord {
   readonly order: string | undefined
   /** Whether the operator has resumed the version since the last signed resume order. */
   readonly isByOperator: boolean
-  /** Failures that other peers reported before this monotonic time no longer count against the version (§1). */
+  /** The monotonic time at which the version was resumed. Failures that other peers reported before then no longer count against the version (§1). */
   readonly monoMs: number
   readonly wallMs: number
   /**
@@ -201,7 +210,7 @@ export interface MultiVersionUpgrade {
   /** The version at which the upgrade starts. If the trial fails, the peer rolls back to this version. */
   readonly from: number
   readonly to: number
-  /** True from the start of the host switch until the trial of the target version ends. */
+  /** True from the moment when the peer begins to replace its host process, until the trial of the target version ends. */
   isBegun: boolean
   isRehearsed: boolean
   effect: number | undefined
@@ -225,16 +234,16 @@ export interface VersionProgress {
    * `accumulateRollOutPauseTime`.
    */
   standstill: { readonly endedMs: number; readonly sinceMonoMs: number | undefined } | undefined
-  /** The wall clock time since which the roll-out strategy has been the only reason for this peer to wait. */
+  /** The wall clock time since which this peer has been waiting only for the roll-out strategy. */
   freeSinceMs: number | undefined
   /**
-   * Whether the version's twin (a simulation object with its own state) takes so long to build its state that other peers should not wait
-   * for this peer.
+   * Whether the version's simulation object is slow to build its own copy of the state, which only a twin upgrade needs. If so, other peers
+   * should not wait for this peer.
    */
   isBuildSlow: boolean
   /**
-   * How the version had failed at this peer before a repair superseded it. The peer keeps announcing the failure, because other peers may
-   * not know the repair yet.
+   * How the version had failed at this peer before a later version superseded it. The peer keeps announcing the failure, because other
+   * peers may not have received the later version yet.
    */
   pastFailure: PastFailure | undefined
   /** Set if this peer skips the version by its own decision. The value is the later version that it installs instead; see `planVersionSkips`. */
@@ -254,7 +263,7 @@ export interface VersionProgress {
   readonly approval: Approval
   /** The value of `rosterRevision` when the current evaluation of the schedule began. */
   evaluating: number
-  /** The rows of peer counts (the input `counts`) that were passed to the current evaluation of the schedule. */
+  /** The value of `ScheduleInputs.counts` that was passed to the current evaluation of the schedule. */
   evaluatingCounts: readonly PeerCountRow[]
   schedule: CachedScheduleDecision | undefined
   /** How long the schedule has made this peer wait for each other peer. Empty after a restart. */
@@ -264,35 +273,35 @@ export interface VersionProgress {
   /** Set if the rehearsal has found that the new code has a `readEntry` function, which can validate stored entries. */
   hasReadEntry?: true | undefined
   /**
-   * The state of the program's first start with this version, the period in which the program may migrate its data. Set while the data may
-   * be only partly migrated; see first-start.ts.
+   * Set while the program's data may be only partly migrated. A program may migrate its data when it first starts with this version, and
+   * the value is the status of that start; see first-start.ts.
    */
   firstStart?: 'running' | 'interrupted' | 'undone' | undefined
   /**
-   * Set if the peer must not roll back automatically from an interrupted first start, in which the program may have been migrating its
-   * data. Only the operator may then decide.
+   * Set if only the operator may decide on a rollback. The program was interrupted when it first started with this version, and may have
+   * been migrating its data.
    */
   undoNeedsOperator?: true | undefined
-  /** How often the first start of this version, in which the program may migrate its data, was interrupted. */
+  /** How often the program was interrupted while it first started with this version, and so may have been migrating its data. */
   interruptions: number
   /**
-   * Whether the version is only suspected of a fault. Its introduction (serving it before the upgrade) failed because the host process kept
-   * crashing, but the faulty code could not be identified.
+   * Whether the version is suspected of a fault that has not been proven. The host process kept crashing after it had loaded the version's
+   * simulation object, but the faulty code could not be identified.
    */
   isSuspected: boolean
   /**
-   * Set if the host did not run the version's code for the whole probation (the observation period of a new simulation object). The peer
-   * introduces the version again once it can load the code.
+   * Set if the version's simulation object did not run for its whole observation period (the probation). Once the peer can load the code,
+   * it repeats the introduction of the version.
    */
   missedProbation: true | undefined
   /** The health statistics of this version's simulation object, from the time of its loading until the upgrade. */
   probation: HealthSignals
   /**
-   * Set while the host must run without the version's simulation object. With `briefly`, the simulation object is left out only until the
-   * host has discarded the object's stale state.
+   * Set while the host must run without the version's simulation object. The value `briefly` means that this lasts only until the host has
+   * discarded the simulation object's stale state.
    */
   leftOut: 'briefly' | 'untilUpgrade' | undefined
-  /** Set after this peer has rehearsed the version, while the peer waits until its wave may load the version (§2b). */
+  /** Set while this peer has rehearsed the version, but must wait for its wave before it loads the version's code (§2b). */
   loading: IntroductionWaitState | undefined
   /** Whether the version has failed while this peer was still waiting for its wave, for example in a rehearsal. */
   hasFailedEarly: boolean
@@ -300,14 +309,17 @@ export interface VersionProgress {
   lack: ResourceShortage | undefined
   /** A message that lists the configuration values that the rehearsal lacked. The upgrade is paused until the operator changes a value. */
   neededConfig: Reason | undefined
-  /** The monotonic time since which the version has been monitored: the start of its probation, or of its trial's `stableMs` period. */
+  /**
+   * The monotonic time at which the peer began to monitor the version. This is when it began to observe the simulation object (the
+   * probation), or when the trial's `stableMs` period began.
+   */
   watchedMonoMs: number
   rehearsal: VersionRehearsalState
   /** The health statistics that decide whether the trial passes (§15). Set only during the trial. */
   trial: TrialMonitor | undefined
   /**
-   * The saved trial of a program that is being rolled back because it does not start. The trial continues if the old program does not start
-   * either.
+   * The trial's statistics, saved while the peer rolls back a program that does not start. If the old program does not start either, the
+   * peer cancels the rollback and continues this trial.
    */
   unstartedTrial?: TrialMonitor | undefined
   /** The state of the health probe, a query that the peer calls regularly to check the version. */
@@ -315,8 +327,8 @@ export interface VersionProgress {
 }
 
 /**
- * This peer's progress in installing updates of Instar. This progress is stored apart from `PeerState.versions`, where an update appears
- * only as a version that leaves this peer's class unchanged.
+ * This peer's progress in installing updates of Instar. `PeerState.versions` does not track the installation, because it treats an update
+ * as a version that changes nothing at this peer.
  */
 interface UpdateState {
   launch: LauncherReport
@@ -331,7 +343,7 @@ interface UpdateState {
   hasProof: boolean
 }
 
-/** The progress of one update of Instar. It has the form of a version's progress, so that the same gates apply. */
+/** The progress of one update of Instar. It extends `VersionProgress`, so that an update passes the same checks as a version of the service. */
 export type UpdateProgress = VersionProgress &
   Pick<InstarUpdateRecord, 'chainId' | 'afterResume' | 'isExcused' | 'before'>
 
@@ -349,7 +361,10 @@ interface CachedScheduleDecision {
   readonly waitsFor: readonly string[]
   /** Further peers that `instar why` lists as blockers; see `ScheduleDecision`. */
   readonly blockedBy?: readonly string[]
-  /** The rows of peer counts (the input `counts`) that this evaluation received. The peers that the decision names are a sample from these rows. */
+  /**
+   * The value of `ScheduleInputs.counts` in this evaluation. Each row lists only a few of its peers. So if the decision waits for the
+   * listed peers, these rows are needed to find the remaining ones.
+   */
   readonly counts?: readonly PeerCountRow[]
   /** Why the peer waits. Ignored if the schedule allows the upgrade. */
   readonly cause: WaitCause
@@ -357,7 +372,7 @@ interface CachedScheduleDecision {
 
 /** How long this peer has waited for other peers, by peer id. */
 export interface PeerWaitTimes {
-  /** For each other peer, the total duration of the finished waits for that peer. */
+  /** For each other peer, how long this peer has waited for it in total. A wait that is still ongoing is not included. */
   readonly endedMs: Map<string, number>
   /** The monotonic time at which each ongoing wait began. */
   readonly sinceMonoMs: Map<string, number>
@@ -378,11 +393,11 @@ export interface VersionRehearsalState {
 interface ProbeState {
   effect: number | undefined
   nextMonoMs: number
-  /** Whether the running version responded to the probe before the upgrade. Undefined until the first such probe has ended. */
+  /** Whether the running version responded to the health probe before the upgrade. Undefined until the first of these probes has ended. */
   before: 'answered' | 'missed' | 'unknown' | undefined
 }
 
-/** A peer's wait until its wave may introduce a version, that is, load the version's simulation object. */
+/** The state of a peer that waits for its wave before it may load a new version's simulation object. */
 export interface IntroductionWaitState {
   readonly sinceMs: number
   readonly waited: PeerWaitTimes
@@ -394,15 +409,15 @@ export interface IntroductionWaitState {
 /** Records when calls last used one version. */
 export interface VersionIdleState {
   /**
-   * When the version became idle. The time is on the `servingMs` clock, which pauses while the host is down. Idle time survives restarts,
-   * so the value can lie before the peer's last start.
+   * When the version became idle, measured on the `servingMs` clock, which pauses while the host is down. The value can be earlier than the
+   * peer's last start, because the peer restores the idle time after a restart.
    */
   fromMs: number
   /** The wall clock time of the last call, for display. Undefined if no call is known. */
   usedAtMs: number | undefined
   /** When the peer last wrote this version's idle time to the journal. */
   writtenMs: number
-  /** The start of the version's idle period (`fromMs`), as the last journal entry about this version recorded it. */
+  /** The value of `fromMs` when the peer last wrote this version's idle time to the journal. */
   writtenFromMs: number
   /** The last failure of the version's simulation object. Read it with `findSimulationFault`. */
   fault?: SimulationFault | undefined
@@ -489,8 +504,8 @@ export function hasJoined({ lineage, isWithoutService }: Readonly<PeerState>): b
   return lineage !== undefined || isWithoutService
 }
 
-// An operator's approvals of a version. An approval waives only the checks that the operator could know about when giving it. So the peer
-// records each kind of approval separately.
+// An operator's approvals of a version. An approval must not waive a check that the operator could not know about when approving. So the
+// peer records each kind of approval separately.
 
 /** The operator commands that count as approvals, as the journal stores them; see `OperatorCommand`. */
 export const approvalCommands = ['consent', 'approve', 'goNow', 'passPause', 'passDoubt'] as const
@@ -504,23 +519,33 @@ type Approval = Set<(typeof approvalCommands)[number] | 'keepTrial'>
 /** For each kind of check, the approvals that waive it. */
 const approvalsByCheck = {
   /**
-   * These approvals give the operator's consent. Consent is needed for the policy `ask`, a manual schedule, a revert to the snapshot, and
-   * skipping an earlier version.
+   * These approvals give the operator's consent, which the peer needs:
+   * - if the policy setting `ask` is on
+   * - if the schedule is manual
+   * - to revert to a snapshot
+   * - to skip an earlier version
    */
   question: ['consent', 'approve', 'goNow'],
   /**
-   * These approvals waive three waits: if the upgrade would pause calls for too long, if the peer reaches no other member, and if the peer
-   * is the last of its group to upgrade. `consent` does not waive these waits, because they can arise after the operator has consented.
+   * These approvals let the peer upgrade in three risky cases:
+   * - The upgrade would pause calls for too long.
+   * - The peer reaches no other member.
+   * - The peer is the last of its group to upgrade.
+   *
+   * `consent` is not enough, because these risks can arise after the operator has consented.
    */
   risk: ['approve', 'goNow'],
-  /** These approvals waive the wait for this peer's wave, and the wait for the roll-out strategy. */
+  /** These approvals let the peer proceed without waiting for its wave or for the roll-out strategy. */
   turn: ['goNow', 'passPause'],
   /**
-   * These approvals waive the waits for a maintenance window, for the `settled` check, for the renewal of an expired membership, and for
-   * newer trust documents that other peers seem to have.
+   * These approvals let the peer upgrade without waiting for:
+   * - a maintenance window
+   * - the program's `settled` check
+   * - the renewal of an expired membership
+   * - newer trust documents that other peers seem to have
    */
   wait: ['goNow'],
-  /** These approvals override a roll-out that is paused because of failures at other peers. */
+  /** These approvals let the peer upgrade although failures at other peers have paused the roll-out. */
   pause: ['passPause'],
   rehearsal: ['passDoubt'],
   health: ['keepTrial']

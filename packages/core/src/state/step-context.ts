@@ -25,8 +25,8 @@ export interface StepContext {
   /** The monotonic time at which the lifecycle rules must next run. */
   wakeMonoMs: number
   /**
-   * Counts the phase changes, and the changes of the host's target state. They can unblock a lifecycle rule, but do not always write a
-   * journal entry.
+   * Counts how often a version's phase or the host's target state has changed in this step. Such a change can unblock a lifecycle rule. The
+   * journal entries are not enough to detect it, because some changes write none.
    */
   changesCount: number
   /** Whether the peer upgrades through several versions in one switch, and so must not start a separate upgrade for any of them. */
@@ -68,7 +68,7 @@ export function progressOf(state: PeerState, version: number): VersionProgress {
   return progress
 }
 
-/** Returns the progress of a version at which nothing has happened yet. */
+/** Creates the initial progress record of a version. */
 export function createVersionProgress(version: number, phase: Phase, wallMs: number): VersionProgress {
   return {
     version,
@@ -116,8 +116,8 @@ function createRehearsalState(): VersionRehearsalState {
 }
 
 /**
- * Clears the result of a rehearsal and the operator's approval of it. A result that shows lost data or much worse responses is kept,
- * because the next rehearsal may test less and miss the problem.
+ * Clears the result of a rehearsal, and the operator's approval of that result. If the rehearsal has found lost data or much worse
+ * responses, the result is not cleared, because the next rehearsal may test less and miss the problem.
  */
 export function resetRehearsal(progress: VersionProgress): void {
   const { effect, passed } = progress.rehearsal

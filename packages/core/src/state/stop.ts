@@ -21,18 +21,18 @@ import { omitUndefined } from '../primitives/defined.js'
 import type { JournalEntry } from './journal-entries.js'
 import { effectivePolicy } from './policy.js'
 
-/** The reason why this peer must stop working on a version, such as a halt or a fork. It applies even if all upgrade checks pass. */
+/** The reason why this peer must stop working on a version, such as a halt or a fork. The peer must stop even if all upgrade checks pass. */
 export interface VersionStop {
   readonly phase: 'halted' | 'forked' | 'superseded'
   readonly rule: string
   readonly reason: string
-  /** Set if the operator can end this stop by approving the version. */
+  /** Set if the version is stopped only until the operator approves it. */
   readonly code?: 'approval'
 }
 
 /**
- * Returns why this peer must stop working on a version, or undefined if there is no reason. `superseded` takes priority over other reasons,
- * because the peer skips a superseded version anyway (R4).
+ * Returns why this peer must stop working on a version, or undefined if there is no reason. If the version is superseded, that reason takes
+ * priority, because the peer skips the version anyway (R4).
  */
 export function findVersionStop(state: Readonly<PeerState>, version: number): VersionStop | undefined {
   if (isVersionOfOtherChannel(state, version))
@@ -60,7 +60,7 @@ function createSupersededStop(repair: number): VersionStop {
   return { phase: 'superseded', rule: '§4', reason: `version ${repair} supersedes it` }
 }
 
-/** Whether a repair (a version that supersedes bad versions) offers no upgrade from the version that this peer runs (§4). */
+/** Whether this peer cannot reach `repair`, a version that supersedes bad versions, because `repair` has no upgrade from the running version (§4). */
 export function lacksUpgradePathToRepairVersion(
   { log, lineage, running }: Readonly<PeerState>,
   repair: number
@@ -69,9 +69,10 @@ export function lacksUpgradePathToRepairVersion(
 }
 
 /**
- * Whether this peer may still install a future version. The version must be on the upgrade path, and no version on the way, including this
- * one, may be stopped or have failed. Before a version is installed, the permissions that it gives other members to call the service apply
- * only if this function returns true.
+ * Whether this peer may still install a future version. The version must be on the upgrade path. False if the version, or an earlier one on
+ * that path, is stopped or has failed.
+ *
+ * A future version can permit other members to call the service. Those permissions apply only while this function returns true.
  */
 export function mayInstallVersion(state: Readonly<PeerState>, version: number): boolean {
   const isClear = (each: number): boolean =>
@@ -141,22 +142,28 @@ export function describeDivergence(state: Readonly<PeerState>, at: number): stri
   return `${describeRejectedDescriptor(state, at)}, and this peer has committed its own; it answers no call at version ${at} or above until you run \`instar peer reset\``
 }
 
-/** A signed revert that asks this peer to return its program to the snapshot from before the running version (§4). */
+/**
+ * A signed revert that asks this peer to restore a snapshot of its program's data (§4). The snapshot was taken before the upgrade to the
+ * running version.
+ */
 interface SnapshotRevert {
   /**
-   * Whether the operator has approved this specific version. The general policy `approve` does not count, because the operator did not set
-   * it with a loss of writes in mind.
+   * Whether the operator has approved this specific version. The policy setting `approve` is not enough, because the revert loses writes,
+   * and the operator must agree to that explicitly.
    */
   readonly isApproved: boolean
   /** Whether this peer has the snapshot to which the revert returns. Undefined until a host process has listed the state backups. */
   readonly hasSnapshot: boolean | undefined
-  /** Describes which data the revert loses, as a clause. */
+  /** A sentence fragment that says which data the revert loses. */
   readonly effect: string
-  /** Describes what the revert does or waits for, as a clause. */
+  /** A sentence fragment that says what the revert does, or what it waits for. */
   readonly reason: string
 }
 
-/** Returns the details of a revert to a snapshot, if version `repair` is such a revert for the running program. Otherwise returns undefined. */
+/**
+ * If version `repair` is a revert that makes the running program restore its snapshot, returns the details of that revert. Otherwise
+ * returns undefined.
+ */
 export function findSnapshotRevert(state: Readonly<PeerState>, repair: number): SnapshotRevert | undefined {
   const { log, lineage, running, oldStates, versions } = state
   if (log[repair - 1]?.descriptor.reverts !== 'snapshot' || lineage === undefined) return undefined
@@ -179,28 +186,31 @@ export function findSnapshotRevert(state: Readonly<PeerState>, repair: number): 
   return { isApproved, hasSnapshot, effect, reason }
 }
 
-// The ways in which an operator can stop versions at this peer (§1). A hold stops one version. The policy setting `hold` stops all
-// versions, and `highestVersion` stops those above a number. `keepOut` and `hold: unload` also forbid loading the code of the stopped
-// versions. With `ask`, each version is stopped and its code is not loaded until the operator approves it.
+// An operator can keep this peer from installing versions in these ways (§1):
+// - A hold stops one version.
+// - The policy setting `hold` stops all versions.
+// - `highestVersion` stops the versions above a number.
+// - `keepOut` and `hold: unload` also forbid loading the code of the stopped versions.
+// - `ask` stops each version, and forbids loading its code, until the operator approves it.
 //
-// Only the operator can end such a stop. Rollbacks, restores and signed orders reset a version's progress record, so holds are stored apart
-// from that record.
+// Only the operator can lift such a restriction. So holds are not stored in a version's progress record, which a rollback, a restore or a
+// signed order would reset.
 
-/** The way in which the operator has stopped a version at this peer: with a hold (`instar halt --local`), or with a policy setting. */
+/** A restriction by which the operator keeps this peer from installing a version. It is either a hold (`instar halt --local`) or a policy setting. */
 export interface OperatorStop {
   /** Which versions the operator has stopped: this version, all versions above a number, all versions, or all unapproved versions. */
   readonly scope: 'version' | 'above' | 'all' | 'unapproved'
   /** Whether the peer loads none of the version's code, even for a rehearsal. */
   readonly keepsCodeOut: boolean
-  /** The command that ends the stop. */
+  /** The command that lifts the restriction. */
   readonly command: string
-  /** A sentence fragment that describes the stop, and names the command that ends it. */
+  /** A sentence fragment that describes the restriction, and names the command that lifts it. */
   readonly reason: string
 }
 
 /**
- * Returns the hold (`instar halt --local`) or the policy setting with which the operator stops a version of the service or an update of
- * Instar. If several apply, it returns the most specific one.
+ * Returns the operator's restriction that keeps this peer from installing a version of the service or an update of Instar. A restriction is
+ * a hold (`instar halt --local`) or a policy setting. If several apply, the most specific one is returned.
  */
 export function findOperatorStop(
   state: Readonly<PeerState>,
@@ -231,7 +241,10 @@ export function findOperatorStop(
   }
 }
 
-/** Whether the policy `ask` stops a version until the operator approves it. A version that contains no new code for this peer needs no approval. */
+/**
+ * Whether this peer must wait for its operator to approve a version, because the policy setting `ask` is on. A version that contains no new
+ * code for this peer needs no approval.
+ */
 export function needsOperatorConsent(state: Readonly<PeerState>, version: number): boolean {
   const { log, lineage, running } = state
   if (!effectivePolicy(state).ask || version > log.length) return false
@@ -250,8 +263,9 @@ export function needsOperatorConsent(state: Readonly<PeerState>, version: number
 }
 
 /**
- * Returns the operator's stop that keeps the service from advancing to a version. Unlike `findOperatorStop`, this function ignores a hold
- * or a missing approval if the version is an update of Instar. Such a stop would otherwise block all later versions of the service.
+ * Returns the operator's restriction that keeps the service from advancing to a version. Unlike `findOperatorStop`, this function ignores a
+ * hold or a missing approval if the version is an update of Instar. Otherwise, holding back one update would block all later versions of
+ * the service.
  */
 export function findOperatorStopForServiceVersion(
   state: Readonly<PeerState>,
@@ -267,8 +281,8 @@ export function isVersionOnHold({ holds, log }: Readonly<PeerState>, version: nu
 }
 
 /**
- * Returns a version that the operator has put on hold, and that the switch to `version` would install. Only holds on individual versions
- * are considered, because the policy does not stop an upgrade that has begun.
+ * Returns a version that the operator has put on hold, and that the switch to `version` would install. Policy settings, such as a hold on
+ * all versions, are ignored here, because they do not stop an upgrade that has begun.
  */
 export function findHeldVersionOnPath(state: Readonly<PeerState>, version: number): number | undefined {
   return [...state.holds.keys()].find(
@@ -281,16 +295,16 @@ export function findHeldVersionOnPath(state: Readonly<PeerState>, version: numbe
 }
 
 /**
- * Whether two chain ids (hashes of a version and its history) identify the same version. Version numbers are not enough, because two
- * versions can share a number after a fork (§6). An undefined chain id matches any other.
+ * Whether two chain ids identify the same version. A chain id is a hash of a version and all earlier ones. Version numbers are not enough,
+ * because two versions can share a number after a fork (§6). An undefined chain id matches any other.
  */
 function isSameVersion(a: string | undefined, b: string | undefined): boolean {
   return a === undefined || b === undefined || a === b
 }
 
 /**
- * Applies a journal entry to the holds (the versions that the operator has stopped at this peer). The entry may be about a version that the
- * peer does not know, for example after a restore.
+ * Updates `holds`, the versions that the operator has put on hold, from one journal entry. The entry may be about a version that the peer
+ * does not know, for example after a restore.
  */
 export function applyJournalEntryToHolds(holds: Map<number, OperatorHold>, entry: JournalEntry): void {
   if (entry.type !== 'update' && entry.type !== 'operator') return
@@ -300,7 +314,10 @@ export function applyJournalEntryToHolds(holds: Map<number, OperatorHold>, entry
   if (word === 'resume' && isSameVersion(holds.get(version)?.chainId, chainId)) holds.delete(version)
 }
 
-/** Returns the entries that add these holds to a journal. The hold of an update goes into the update's own entry, from which `applyJournalEntryToHolds` learns its kind. */
+/**
+ * Returns the entries that add these holds to a journal. A hold on an update of Instar is written as an `update` entry, so that
+ * `applyJournalEntryToHolds` can tell it from a hold on a version of the service.
+ */
 export function holdsToJournalEntries(
   holds: ReadonlyMap<number, OperatorHold>,
   journal: readonly JournalEntry[]
@@ -315,8 +332,8 @@ export function holdsToJournalEntries(
 }
 
 /**
- * The stored settings with which an operator stops versions: holds (`instar halt --local`) and the policy. They are in the journal and in
- * the configuration file.
+ * The stored settings with which an operator keeps this peer from installing versions: holds (`instar halt --local`) and the policy. They
+ * are stored in the journal and in the configuration file.
  */
 export interface StoredOperatorStops {
   readonly journal: readonly JournalEntry[]
@@ -325,9 +342,11 @@ export interface StoredOperatorStops {
 }
 
 /**
- * Carries the operator's stops over a restore or a reset. `present` is the data that the peer has now, and `next` is the data that replaces
- * it. Returns the entries to append to the journal of `next`, so that every version that is stopped in `present` stays stopped. A restore
- * also keeps the other policy settings of `present`, because the backup may contain a consent that the operator has since withdrawn.
+ * Preserves the operator's restrictions across a restore or a reset. `present` is the data that the peer has now, and `next` is the data
+ * that replaces it. Returns the entries to append to the journal of `next`, so that every version that is stopped now stays stopped.
+ *
+ * A restore also keeps the other policy settings of `present`. Otherwise the backup could bring back a permission that the operator has
+ * since withdrawn.
  */
 export function carryOverOperatorStops(present: StoredOperatorStops, next: StoredOperatorStops): JournalEntry[] {
   const [mine, theirs] = [loadOperatorStops(present), loadOperatorStops(next)]

@@ -12,8 +12,8 @@ export interface LauncherReport {
   /** Set if the launcher has abandoned a new release of Instar. The value is the reason. */
   readonly failure?: Reason | undefined
   /**
-   * Set if a committed update of Instar failed to start, so that the launcher has fallen back to this earlier release. The value is the
-   * version of the failed update.
+   * The version of a committed update of Instar that failed to start. Set if the launcher has therefore started an earlier release, which
+   * this process runs.
    */
   readonly unstarted?: number | undefined
 }
@@ -45,10 +45,7 @@ export interface InstarUpdateRecord {
   cause?: string | undefined
   reason?: StoredReason | undefined
   readyMs?: number | undefined
-  /**
-   * The id of the newest signed order to resume the roll-out. The next field, `isExcused`, is set if the update had failed at this peer
-   * before that order.
-   */
+  /** The id of the newest signed order to resume the roll-out. `isExcused` is set if the update had failed at this peer before that order. */
   afterResume?: string | undefined
   isExcused?: true | undefined
   before?: InstarUpdateHealthBaseline | undefined

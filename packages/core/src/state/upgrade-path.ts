@@ -1,4 +1,4 @@
-// Determines which versions are on this peer's upgrade path (§4). The peer skips all others: those that are superseded, and those of other channels.
+// Determines which versions are on this peer's upgrade path (§4). The peer skips superseded versions, and the versions of other channels.
 import { stableChannel } from '../descriptor/channel-name.js'
 import { channelOf, isVersionInChannel, lacksUpgradePathInChannel } from '../version-log/channels.js'
 import {
@@ -62,14 +62,17 @@ export function isOffUpgradePath(state: State, version: number): boolean {
   )
 }
 
-/** Whether this peer has decided on its own to skip a version of its channel. This includes a version that it has already skipped (R4). */
+/**
+ * Whether this peer has decided on its own to skip a version of its channel. The result stays true after the peer has upgraded past that
+ * version (R4).
+ */
 export function isVersionSkippedByThisPeer({ versions }: State, version: number): boolean {
   return versions.get(version)?.skippedFor !== undefined
 }
 
 /**
- * Returns the versions that `version` supersedes at this peer. The peer may skip an earlier repair (a version that supersedes others) in
- * favour of `version`. The result then includes the versions that the skipped repair supersedes.
+ * Returns the versions that `version` supersedes at this peer. If the peer skips earlier versions in favour of `version`, the result also
+ * includes the versions that those skipped versions supersede.
  */
 export function listVersionsSupersededBy({ log, versions }: State, version: number): readonly number[] {
   const skipped = [...versions.values()].filter(each => each.skippedFor === version).map(each => each.version)

@@ -29,7 +29,7 @@ export function channelOf({ channel = stableChannel }: { readonly channel?: stri
   return channel
 }
 
-/** Whether a version is on the upgrade path of a channel, or was on that path until a later version (a repair) superseded it. */
+/** Whether a version is on the upgrade path of a channel, or was on that path until a later version superseded it. */
 export function isVersionInChannel(log: VersionLog, version: number, channel: string): boolean {
   return isReleasedForChannel(log, version, channel) || listChannelUpgradePath(log, channel).includes(version)
 }
@@ -58,7 +58,8 @@ export function takesPartInRollOut(log: VersionLog, peer: ChannelAndRunningVersi
   if (version > log.length || findInstarUpdate(log, version) !== undefined || version === running) return true
   if (!hasChannels(log)) return channel === stableChannel
   if (!isVersionInChannel(log, version, channel) || lacksUpgradePathInChannel(log, peer)) return false
-  // If a repair has removed the version from the upgrade path, the peer still takes part, so that failures of the removed version are still counted.
+  // The peer takes part even if the version has since been superseded and has left the upgrade path. Otherwise the failures of that version
+  // would no longer be counted.
   return (
     version < running ||
     listChannelUpgradePath(log, channel, running).includes(version) ||
@@ -66,15 +67,15 @@ export function takesPartInRollOut(log: VersionLog, peer: ChannelAndRunningVersi
   )
 }
 
-/** Whether a version is for the channel of a peer, but no upgrade path leads there from the version that the peer runs. */
+/** Whether a peer cannot reach a version of its own channel, because no upgrade path leads there from the version that the peer runs. */
 export function missesVersion(log: VersionLog, peer: ChannelAndRunningVersion, version: number): boolean {
   if (peer.running >= version || takesPartInRollOut(log, peer, version)) return false
   return isVersionInChannel(log, version, channelOf(peer)) && lacksUpgradePathInChannel(log, peer)
 }
 
 /**
- * Returns the given versions and their ancestors, in ascending order. An ancestor of a version is an earlier version whose changes it
- * contains. A version that it supersedes is not an ancestor.
+ * Returns the given versions and their ancestors, in ascending order. An earlier version is an ancestor of a later one if the later version
+ * contains its changes. Superseding a version does not make it an ancestor.
  */
 export function listVersionsWithAncestors(log: VersionLog, versions: readonly number[]): readonly number[] {
   const found = new Set(versions)
@@ -84,8 +85,8 @@ export function listVersionsWithAncestors(log: VersionLog, versions: readonly nu
 }
 
 /**
- * If a version promotes a release from another channel, returns the version of that release. A promotion has the same code and settings as
- * its source.
+ * A promotion publishes a release of one channel again in another channel, with the same code and settings. If `version` is a promotion,
+ * returns the version of the original release.
  */
 export function findPromotedSourceRelease(log: VersionLog, version: number): number | undefined {
   const { descriptor } = versionEntryOf(log, version)
@@ -105,9 +106,10 @@ export function findPromotedSourceRelease(log: VersionLog, version: number): num
 }
 
 /**
- * Returns the class upgrade that contains the migration that a version itself introduces, or undefined if the version introduces none. A
- * version can have several source versions, from which the upgrade can begin. If only the upgrades from some of them migrate, those
- * upgrades merely catch up on an earlier version's migration, and the result is undefined.
+ * Returns the class upgrade that contains a version's own migration, or undefined if the version introduces no migration.
+ *
+ * A version can contain several upgrades, each starting from a different earlier version. The migration is the version's own only if all
+ * these upgrades run it. If only some do, they merely catch up on the migration of an earlier version.
  */
 export function findMigrationIntroducedByVersion(
   log: VersionLog,
@@ -125,7 +127,7 @@ export function findMigrationIntroducedByVersion(
   return upgrades.every(each => hasOwnMigration(each, version)) ? upgrades[0] : undefined
 }
 
-/** Returns the versions whose migrations still have to run before the code of `versions` can use a state of version `start`. */
+/** Returns the versions whose migrations must still run on a state of version `start`, so that the code of all `versions` can use that state. */
 export function listMissingMigrations(
   log: VersionLog,
   lineage: ClassLineage,
@@ -139,8 +141,8 @@ export function listMissingMigrations(
 }
 
 /**
- * Returns the migrations of earlier versions that a class upgrade includes, in order. Each entry has the earlier version, and the class
- * upgrade that contains the migration's code.
+ * Returns the migrations of earlier versions that a class upgrade also runs, in order. Each entry contains the earlier version, and that
+ * version's class upgrade, which holds the migration's code.
  */
 export function listIncludedMigrations(
   log: VersionLog,

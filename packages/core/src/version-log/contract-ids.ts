@@ -52,17 +52,17 @@ function searchVersions(log: VersionLog, name: string, contractId: string | unde
 }
 
 /**
- * Returns the id of the called contract: the first 16 hexadecimal digits of the hash of the bundle in which the contract first appeared.
- * Unlike a version number, the id stays unambiguous after a fork, in which two different upgrades share a number (§6). Undefined if the
- * version or the class is unknown.
+ * Returns the id of the called contract, or undefined if the version or the class is unknown. The id comes from the bundle in which the
+ * contract first appeared: it is the first 16 hexadecimal digits of that bundle's hash. A version number would not do, because after a fork
+ * two different upgrades share a number (§6).
  */
 export function findCalledContractId(log: VersionLog, called: CalledClass): string | undefined {
   const found = findCalledClass(log, called)
   if (found === undefined) return undefined
   const { revision } = classAtVersion(log, found.lineage, found.named)
   const { className, upgrade } = classAtVersion(log, found.lineage, revision)
-  // A repair (a version that supersedes bad ones) can keep the contract of a superseded version. In that case, continue the search at the
-  // superseded version, because the contract is older than the repair.
+  // A version that supersedes a bad version can keep that version's contract. The contract then first appeared earlier, so continue the
+  // search at the superseded version.
   const kept = versionEntryOf(log, revision).descriptor.classes.find(
     each => each.newClass === className && each.compatible
   )
@@ -76,9 +76,11 @@ export function findContractIdAtVersion(log: VersionLog, lineage: ClassLineage, 
 }
 
 /**
- * Whether a peer of the class `lineage` calls the given contract. This considers the code that the peer runs, can roll back to, or will
- * upgrade to. Calls made by simulation objects are ignored. Otherwise two classes could prevent each other's old versions from ever being
- * retired.
+ * Whether the code of the class `lineage` calls the given contract. Checks the version that a peer runs, and the versions to which it can
+ * roll back or will upgrade.
+ *
+ * Calls made by simulation objects are ignored. Otherwise the old versions of two classes could keep calling each other, and neither could
+ * ever be retired.
  */
 export function isCallerOfContract(
   log: VersionLog,
@@ -89,8 +91,8 @@ export function isCallerOfContract(
     if (version > running && !listChannelUpgradePath(log, channelOf(lineage), running).includes(version)) return false
     if (version < running && !isVersionInChannel(log, version, channelOf(lineage)) && version !== floor) return false
     const { className, codeVersion } = classAtVersion(log, lineage, version)
-    // A repair (a version that supersedes bad ones) has one class upgrade for each version from which it can be installed. The peer may
-    // have used any of these upgrades.
+    // A version that supersedes bad versions can be installed from several earlier versions, and has a separate class upgrade for each.
+    // Check all these upgrades, because the peer may have installed any of them.
     return versionEntryOf(log, codeVersion).descriptor.classes.some(
       ({ newClass, calls = [] }) =>
         newClass === className && calls.some(each => findCalledContractId(log, each) === contractId)
@@ -99,8 +101,8 @@ export function isCallerOfContract(
 }
 
 /**
- * Finds the class that a call targets, and the last version at which the class had the name used in the call. The caller's code may use a
- * former name of the class.
+ * Finds the class that a call targets. The caller's code may use a former name of the class. So the result also contains `named`, the last
+ * version at which the class had the name used in the call.
  */
 function findCalledClass(
   log: VersionLog,

@@ -12,9 +12,8 @@ import {
 } from './version-log.js'
 
 /**
- * Returns the version that introduced the storage layout that a class's state has at `version`. Returns undefined if the class does not
- * exist at `version`. If this function returns the same result for two versions, they have the same contract, and each can run on the
- * other's state.
+ * Returns the version that introduced the storage layout that a class uses at `version`. Returns undefined if the class does not exist at
+ * `version`. Two versions with the same result have the same contract, and each can run on the other's state.
  */
 export function findStateLayoutVersion(log: VersionLog, className: string, version: number): number | undefined {
   return findOrigin(log, className, version, keepsStateLayout)
@@ -44,7 +43,7 @@ function findOrigin(
 
 /**
  * Whether an upgrade leaves the storage layout of the state unchanged. Many programs convert their files when they start. So a program is
- * assumed to keep its layout only if its author has declared `--back exact`.
+ * assumed to keep its layout only if its author has declared a lossless rollback (`--back exact`).
  */
 function keepsStateLayout(upgrade: ClassUpgrade): boolean {
   return (
@@ -55,16 +54,16 @@ function keepsStateLayout(upgrade: ClassUpgrade): boolean {
 }
 
 /**
- * Whether an upgrade is an extension (it only adds to the contract) and can be rolled back without losing data. A program with snapshots
- * does not qualify, because its rollback can fall back to the snapshot, which loses the writes since the upgrade.
+ * Whether an upgrade only adds to the contract, and can be rolled back without losing data. False for a program with snapshots, because its
+ * rollback may restore the snapshot and so lose all writes since the upgrade.
  */
 function isRevertibleExtension(upgrade: ClassUpgrade): boolean {
   return isExtension(upgrade) && upgrade.back === 'exact' && !serviceTraitsOf(upgrade).takesSnapshot
 }
 
 /**
- * Whether an object at version `running` needs an upgrade to the version `repair`, which supersedes bad versions, although `repair`
- * contains no upgrade from `running` (§4).
+ * Whether an object at version `running` is unable to reach `repair`, a version that supersedes bad versions (§4). This is the case if the
+ * object's class needs an upgrade, but `repair` contains none that starts from `running`.
  */
 export function lacksUpgradeToRepairVersion(
   log: VersionLog,
@@ -81,8 +80,10 @@ export function lacksUpgradeToRepairVersion(
 }
 
 /**
- * Whether a peer can return to the old storage layout and keep its current data, even after the commit. This is possible if the upgrade has
- * a reverse transform, is a twin (both classes keep a state), or is a revertible extension (it only adds to the contract).
+ * Whether a peer can return to the old storage layout and keep its current data, even after the commit. This is possible in three cases:
+ * - The upgrade has a reverse transform.
+ * - The upgrade is a twin, so the old class has kept its own state up to date.
+ * - The upgrade only adds to the contract, and can be rolled back without losing data.
  */
 export function isRevertibleWithCurrentData(upgrade: ClassUpgrade): boolean {
   const { back, past } = upgrade
@@ -90,8 +91,8 @@ export function isRevertibleWithCurrentData(upgrade: ClassUpgrade): boolean {
 }
 
 /**
- * Whether a revert to version `base` can undo the committed upgrade to `version`. This is also true for a patch that has to be undone so
- * that an earlier extension (an upgrade that only added to the contract) can be undone too.
+ * Whether a revert to version `base` can undo the committed upgrade to `version`. Reverting an upgrade that only added to the contract also
+ * undoes the patches that followed it. So the result is true for those patches too.
  */
 export function isRevertibleToVersion(log: VersionLog, upgrade: ClassUpgrade, version: number, base: number): boolean {
   const isExact = upgrade.back === 'exact' && !serviceTraitsOf(upgrade).takesSnapshot

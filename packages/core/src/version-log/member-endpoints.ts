@@ -1,6 +1,5 @@
-// Determines which endpoints of other members a program may call. The build, the calling peer and the receiving peer all use these
-// functions.
-// In a private network, the calls between classes are restricted too.
+// Determines which endpoints of other members a program may call. These functions are used when a release is built, at the calling peer,
+// and at the receiving peer. In a private network, the calls between classes are restricted too.
 
 import { type ClassUpgrade, listCalledContracts } from '../descriptor/descriptor.js'
 import { findMembersPlaceholders } from '../descriptor/member-placeholders.js'
@@ -8,7 +7,7 @@ import { endpointsOf, isDirectEndpoint, mainEndpointName, type Endpoint } from '
 import { findCalledContractId, listVersionsWithContract, type CalledClass } from './contract-ids.js'
 import { classAtVersion, classNameAtVersion, findClassLineage, versionEntryOf, type VersionLog } from './version-log.js'
 
-/** A class that a program calls. */
+/** A class that a program calls, and the endpoints at which the program may call it. */
 export interface CalledProgram {
   /** The name that the calling release uses for the called class. */
   readonly className: string
@@ -25,8 +24,8 @@ export function isSameClass(log: VersionLog, name: string, other: string): boole
 }
 
 /**
- * Whether the code of `callerClass` declares calls to `calledClass` at this version. Both may be the same class. If the caller is a
- * program, its `calls` are ignored, because they give access only to the endpoints that are open to that program.
+ * Whether the code of `callerClass` declares calls to `calledClass` at this version. Both may be the same class. The `calls` field of a
+ * program is ignored, because it lets the program reach only specific endpoints, and not the whole class.
  */
 export function declaresCallsToClass(
   log: VersionLog,
@@ -37,8 +36,8 @@ export function declaresCallsToClass(
   const lineage = findClassLineage(log, callerClass)
   if (lineage === undefined || classNameAtVersion(log, lineage, version) === undefined) return false
   const { className, codeVersion } = classAtVersion(log, lineage, version)
-  // A repair (a version that supersedes bad ones) has one class upgrade for each version from which it can be installed. The caller may
-  // have used any of these upgrades.
+  // A version that supersedes bad versions can be installed from several earlier versions, and has a separate class upgrade for each. Check
+  // all these upgrades, because the caller may have installed any of them.
   return versionEntryOf(log, codeVersion)
     .descriptor.classes.filter(each => each.newClass === className)
     .flatMap(each => listCalledContracts(each.program === undefined ? each : { ...each, calls: [] }))
@@ -46,9 +45,12 @@ export function declaresCallsToClass(
 }
 
 /**
- * Returns the endpoints of a release that the members of `callerClass` may call. An endpoint lists the allowed classes in `openTo`. An
- * endpoint without `openTo` is open to the program's own class under two conditions: a placeholder for the members' addresses refers to the
- * endpoint, and the program declares no `calls`. The placeholder `{members}` refers to the main endpoint.
+ * Returns the endpoints of a release that the members of `callerClass` may call. An endpoint lists the allowed classes in `openTo`.
+ *
+ * An endpoint without `openTo` is open only to the program's own class, and only if both of these hold:
+ * - The program receives the members' addresses for this endpoint through a placeholder. For the main endpoint, the placeholder is
+ *   `{members}`.
+ * - The program declares no `calls`.
  */
 export function listEndpointsOpenToClass(log: VersionLog, upgrade: ClassUpgrade, callerClass: string): Endpoint[] {
   const { program, calls, newClass } = upgrade
@@ -62,9 +64,9 @@ export function listEndpointsOpenToClass(log: VersionLog, upgrade: ClassUpgrade,
 }
 
 /**
- * Returns the classes that the program of a class upgrade calls. These are the classes in the upgrade's `calls`. The program's own class is
- * included if the program opens an endpoint to its own class. The result is empty if the program has no placeholder for the members'
- * addresses, such as `{members}`.
+ * Returns the classes that a program calls, which its class upgrade lists in `calls`. If the program opens an endpoint to its own class,
+ * that class is included too. A program receives the members' addresses through a placeholder such as `{members}`. Without such a
+ * placeholder, the result is empty.
  * @param version the version that contains the class upgrade
  */
 export function listCalledPrograms(log: VersionLog, upgrade: ClassUpgrade, version: number): CalledProgram[] {
@@ -91,7 +93,10 @@ function listReleasesWithContract(log: VersionLog, called: CalledClass): ClassUp
   )
 }
 
-/** Checks that each program of the newest version is able to call the members that it declares calls to. Returns the first problem, or undefined. */
+/**
+ * Checks the `calls` that each program of the newest version declares: the program must be able to reach those members. Returns the first
+ * problem, or undefined.
+ */
 export function validateProgramCallsToMembers(log: VersionLog): string | undefined {
   for (const upgrade of log.at(-1)?.descriptor.classes ?? []) {
     const problem = validateCallingProgram(log, upgrade)

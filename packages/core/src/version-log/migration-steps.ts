@@ -1,9 +1,9 @@
-// A program's data has a record of the migration steps that have run on it. A release declares which steps it needs. It also declares which
-// further steps it accepts, because it can read the data that they produce. These functions compare the record with that declaration, both
-// at a peer and when a release is planned.
+// The peer records which migration steps have run on a program's data. A release declares which steps must have run. It also declares
+// optional steps, whose resulting data it can read too. These functions compare the record with the declaration, both at a peer and when a
+// release is planned.
 //
-// Instar 0.3.0 had no migration steps, so its releases declare none. Its `--migrate` command counts as a step that is named after its
-// version.
+// Instar 0.3.0 had no migration steps, so releases made with it declare none. The `--migrate` command of such a release is treated as a
+// step that is named after the release's version.
 
 import type { ClassUpgrade, Descriptor } from '../descriptor/descriptor.js'
 import { listParentVersions, sourceVersionOf } from '../descriptor/source-versions.js'
@@ -36,7 +36,7 @@ export interface MigrationStepPlan {
   readonly run: ReadonlyArray<{ readonly name: string; readonly version: number }>
   /** The names of all migration steps that will be recorded as applied to the data after the upgrade. */
   readonly record: readonly string[]
-  /** Set if the upgrade must not begin. A sentence fragment that gives the reason, and says what the authors can do. */
+  /** Set if the upgrade must not begin. The value is a sentence fragment that gives the reason, and says what the authors can do. */
   readonly obstacle?: string
 }
 
@@ -46,8 +46,8 @@ const noSteps: MigrationSteps = { files: {}, gone: [], accepted: [], had: {} }
 const stepsByEntry = new WeakMap<VersionEntry, ReadonlyMap<string, MigrationSteps>>()
 
 /**
- * Returns the migration steps that a class needs at a version, and the further steps whose results it can read. A class that does not exist
- * at that version has none.
+ * Returns the migration steps of a class at a version: the steps that must have run on its data, and the optional steps that may have run.
+ * A class that does not exist at that version has no steps.
  */
 export function migrationStepsAtVersion(log: VersionLog, lineage: ClassLineage, version: number): MigrationSteps {
   if (!stepsByEntry.has(versionEntryOf(log, version)))
@@ -57,9 +57,11 @@ export function migrationStepsAtVersion(log: VersionLog, lineage: ClassLineage, 
 }
 
 /**
- * Plans the migration steps that the data needs for the release of `version`. `record` lists the steps that have already been applied. If
- * the release no longer contains the file of a needed step, the file is taken from the last earlier release that contains it. Such a step
- * runs before all steps that this earlier release does not know.
+ * Plans the migration steps that must run before the release of `version` can use the data. `record` lists the steps that have already been
+ * applied.
+ *
+ * The release may no longer contain the file of a needed step. The file is then taken from the last earlier release that contains it. Such
+ * a step runs before any step that was added after that earlier release.
  */
 export function planMigrationSteps(
   log: VersionLog,
@@ -69,8 +71,8 @@ export function planMigrationSteps(
   halted: { has(version: number): boolean }
 ): MigrationStepPlan {
   const steps = migrationStepsAtVersion(log, lineage, version)
-  // A release that declares no steps runs its own migration commands, as its authors have configured them. So no missing steps are planned
-  // for such a release.
+  // Plan missing steps only for a release that declares its steps. Any other release simply runs the migration commands that its authors
+  // have configured.
   const isStated = versionEntryOf(log, version).descriptor.steps?.some(each => each === steps) === true
   const after = sortSteps([...record, ...listBaselineMigrationSteps(steps)])
   const refuse = (obstacle: string): MigrationStepPlan => ({ run: [], record: after, obstacle })
@@ -129,8 +131,8 @@ function listUnsupportedSteps(steps: MigrationSteps, record: readonly string[]):
 }
 
 /**
- * Sorts migration steps into the order in which they would run if the peer installed, one after the other, the releases that contain the
- * steps' files.
+ * Sorts migration steps that come from different releases. The steps end up in the order in which they would have run if the peer had
+ * installed those releases one by one.
  */
 function sortStepsByRelease(
   log: VersionLog,
@@ -157,8 +159,8 @@ function collectStepsByClass(log: VersionLog, descriptor: Descriptor): ReadonlyM
 }
 
 /**
- * Infers the migration steps of a release that declares none. The release needs the migrations of its parent versions, whose changes it
- * contains. It also accepts the migrations of all versions from which it can be installed.
+ * Infers the migration steps of a release that declares none. The required steps are the migrations of its parents, the versions whose
+ * changes the release contains. The optional steps are the migrations of the other versions from which the release can be installed.
  */
 function inferUndeclaredSteps(log: VersionLog, descriptor: Descriptor, className: string): MigrationSteps {
   const { version, classes } = descriptor
@@ -166,8 +168,8 @@ function inferUndeclaredSteps(log: VersionLog, descriptor: Descriptor, className
   const ofParents = upgrades.filter(each => listParentVersions(descriptor).includes(sourceVersionOf(each, version)))
   const before = (each: ClassUpgrade): MigrationSteps =>
     cachedStepsAtVersion(log, sourceVersionOf(each, version)).get(each.oldClass ?? '') ?? noSteps
-  // A release that is built from a folder reuses the previous version's module, and its `migrate` command is treated as a migration step.
-  // If a release has its own module, that command is treated as the state transform instead.
+  // Whether the release's `migrate` command is a migration step. It is one if the release reuses the previous version's module, as a
+  // release built from a folder does. If the release has its own module, the command is the state transform instead.
   const isMigration = (each: ClassUpgrade): boolean =>
     each.program?.migrate !== undefined &&
     classesAtVersion(log, sourceVersionOf(each, version)).get(className)?.bundle === each.bundle

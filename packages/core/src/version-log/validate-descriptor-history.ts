@@ -4,8 +4,8 @@ import { findClassLineage, findClassUpgrade, hasChannels, versionEntryOf, type V
 import { listIncludedMigrations } from './channels.js'
 
 /**
- * Checks a descriptor that supersedes other versions (§4). It must contain a class upgrade from every version that a peer may run, and all
- * these upgrades must lead to the same classes. Returns a description of the problem, or undefined.
+ * Checks a descriptor against the earlier versions. A descriptor that supersedes other versions must contain a class upgrade from every
+ * version that a peer may run (§4). All these upgrades must lead to the same classes. Returns a description of the problem, or undefined.
  *
  * @param log the versions before the descriptor
  */

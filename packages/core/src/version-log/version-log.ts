@@ -65,9 +65,10 @@ export function appendVersion(log: VersionLog, descriptor: Descriptor): VersionL
 }
 
 /**
- * If a descriptor is too new for this release of Instar, the peer keeps only its basic fields, called the outline. A version of the service
- * builds on earlier versions. If the peer has only the outline of one of those earlier versions, it would misread the later version too. So
- * this function then reduces the later descriptor to an outline as well (§16).
+ * Reduces a descriptor to its outline, which has only the basic fields, if it builds on a version that is itself only an outline (§16).
+ *
+ * The peer keeps only the outline of a descriptor that is too new for this release of Instar. Without the rest of that descriptor, the peer
+ * would misread every later version of the service that builds on it.
  */
 function toOutlineIfAncestorIsOutline(log: VersionLog, descriptor: Descriptor, hash: string): Descriptor {
   const { instar, outlineOf } = descriptor
@@ -98,9 +99,8 @@ export interface ClassLineage {
   readonly since: number
   readonly className: string
   /**
-   * The superseded versions that this peer's object has run. Absent if there are none. These versions stay in this object's upgrade path,
-   * while other objects skip them (§4). In a network with channels, the list contains every version that the object has run, whether
-   * superseded or not.
+   * The superseded versions that this peer's object has run. Absent if there are none. These versions stay on this object's upgrade path,
+   * although other objects skip them (§4). In a network with channels, the list also contains the other versions that the object has run.
    */
   readonly ran?: readonly number[]
   /** The channel that the peer follows. Absent for the stable channel. */
@@ -111,8 +111,8 @@ export interface ClassLineage {
 // version 1, 2 or 3. So a path is computed backwards from its end. Each step leads to the nearest lower version, skipping superseded
 // versions that this object never ran.
 //
-// A version with `channels` explicitly lists its source versions, from which the upgrade can begin. If the object's last version is one of
-// them, the step leads there. Otherwise the step leads to the version's predecessor in the object's channel.
+// A version with a `channels` field lists the versions from which it can be installed. If the object last ran one of the listed versions,
+// the path goes back to that version. Otherwise the path goes back to the preceding version of the object's channel.
 
 /** Returns the version before the given one on an object's upgrade path, or 0 if there is none. */
 export function previousVersionOnUpgradePath(
@@ -146,7 +146,7 @@ export function listUpgradePathToVersion(log: VersionLog, lineage: ClassLineage,
 
 /**
  * Returns the lowest later version that supersedes `version` (§4), or undefined. A version that is still on the upgrade path of `channel`
- * is not considered superseded. If `channel` is omitted, the same applies to the upgrade path of any channel.
+ * is not considered superseded. If `channel` is omitted, the upgrade paths of all channels are checked.
  */
 export function findSupersedingVersion(log: VersionLog, version: number, channel?: string): number | undefined {
   for (let v = version + 1; v <= log.length; v++) {
@@ -196,7 +196,7 @@ export function newestVersionInChannel(log: VersionLog, channel: string): number
   return channelIndexOf(log).newest.get(channel)
 }
 
-/** Whether a version was released for a channel. Once a network has channels, an update of Instar itself belongs to no channel. */
+/** Whether a version was released for a channel. In a network with channels, this is always false for an update of Instar itself. */
 export function isReleasedForChannel(log: VersionLog, version: number, channel: string): boolean {
   const { descriptor } = versionEntryOf(log, version)
   return (
@@ -275,9 +275,9 @@ function classLookupCacheOf(log: VersionLog): ClassLookupCache {
 function searchLineage(log: VersionLog, className: string, version: number): ClassLineage | undefined {
   for (let v = version; v >= 1; v--) {
     const upgrades = versionEntryOf(log, v).descriptor.classes.filter(each => each.newClass === className)
-    // Prefer the upgrade that has an `oldClass`, because it leads back to the class's first version. A descriptor can also have an upgrade
-    // that creates the class from scratch. The second kind is for peers that skipped the superseded version in which the class first
-    // appeared.
+    // A descriptor can have two upgrades for one class. One has an `oldClass`. The other creates the class from scratch, for peers that
+    // skipped the superseded version that introduced the class. Prefer the upgrade with an `oldClass`, because it leads back to the class's
+    // first version.
     const upgrade = upgrades.find(each => each.oldClass !== undefined) ?? upgrades[0]
     if (upgrade !== undefined) return findClassOrigin(log, v, upgrade)
   }
@@ -350,8 +350,8 @@ function resolveClassAlongPath(
 }
 
 /**
- * Returns the class upgrade in this descriptor that creates the class from scratch, rather than from an older class. The descriptor must be
- * that of the version in which the class first appeared, or must supersede that version.
+ * Returns the class upgrade in this descriptor that creates the class from scratch, rather than from an older class. Pass either the
+ * descriptor that first defined the class, or a later descriptor that supersedes that first one.
  */
 function findCreatingUpgrade(
   { version, classes }: Descriptor,
@@ -384,8 +384,8 @@ export function findInstarUpdate(log: VersionLog, version: number): InstarUpdate
 }
 
 /**
- * Whether a release of Instar is too old to run a version (§16). A release is always too old if it could parse only the basic fields (the
- * outline) of the version's descriptor.
+ * Whether `release`, a release of Instar, is too old to run a version (§16). This is always true if Instar could parse only the basic
+ * fields of the version's descriptor (the outline).
  */
 export function needsNewerInstar({ descriptor }: VersionEntry, release: string): boolean {
   return descriptor.outlineOf !== undefined || !satisfiesRuntime(descriptor.runtime, release)

@@ -1,6 +1,6 @@
 // Writes a backup, and restores one. A restore first unpacks and checks everything, and changes nothing if that fails. It then writes the
-// marker `restoring`, sets all old files aside, and moves the new ones in. No peer starts while the marker exists, and a restore that was
-// killed can be repeated.
+// marker file `restoring`, moves all old files to a separate folder, and moves the new files into place. No peer starts while the marker
+// exists, and a restore that was killed can be repeated.
 
 import { existsSync } from 'node:fs'
 import { copyFile, mkdir, readdir, rename, rm, symlink, type FileHandle } from 'node:fs/promises'
@@ -179,9 +179,9 @@ async function applyQueuedCallsChoice(
 }
 
 /**
- * Copies the boot epoch (the count of starts), the certificates and any newer trust documents from the old data directory into the restored
- * one. Otherwise a restore could undo a halt, a key revocation (R19) or a renewed membership, or make the peer reuse the numbers of its
- * announcements.
+ * Copies the peer's count of starts (the boot epoch), its certificates and any newer trust documents from the old data directory into the
+ * restored one. Otherwise a restore could undo a halt, a key revocation (R19) or a renewed membership. The peer could also reuse the
+ * sequence numbers of earlier announcements.
  */
 async function carryOverNewerRecords(old: DataDirectory, restored: DataDirectory): Promise<void> {
   await restored.keepEpoch(Math.max(old.bootEpoch, restored.bootEpoch))
@@ -190,7 +190,8 @@ async function carryOverNewerRecords(old: DataDirectory, restored: DataDirectory
   if (certificates !== undefined) await restored.store.writeValue(ownCertificatesKey, certificates)
   const present = await old.store.readTrust().catch(() => undefined)
   const backedUp = await restored.store.readTrust()
-  // Skip the pages of the admission document in this comparison. A newer admission document may have no pages, and would then wrongly look older.
+  // The admission document can be split into pages. Skip those pages in this comparison. Otherwise a newer admission document without pages
+  // would wrongly look older than the one in the backup.
   const isCovered = ({ role, version }: { role: string; version: number }) =>
     role === 'admission-page' || present?.documents.some(each => each.role === role && each.version >= version)
   if (present !== undefined && backedUp?.documents.every(isCovered) === true) await restored.store.writeTrust(present)
@@ -231,13 +232,14 @@ async function replaceFiles(
   const folders = dataFolder === undefined ? volumes : [dataFolder, ...volumes]
   for (const each of folders) {
     await emptyAdoptedFolder(resolveFolderPath(paths, each), each, never)
-    // If the folder is on another disk, its replaced files stay on that disk. Put a symbolic link to them next to the other replaced files.
+    // If the folder is on another disk, its replaced files stay on that disk. So add a symbolic link to those files to `aside`, the folder
+    // that holds the other replaced files.
     const store = findFolderBinding(resolveFolderPath(paths, each))?.store
     if (store !== undefined) await symlink(store, join(aside, `${each.volume ?? 'data'}.snapshots`))
   }
   for (const each of volumes) await replaceVolume(each, paths, unpacked, dataPaths(aside))
   const present = (await readStoredOperatorStops(paths)).journal.findLast(each => each.type === 'running')
-  // The folders of kept volumes stay unchanged. A kept volume is never copied, so the backup does not contain it.
+  // Volumes that are declared as `kept` are never copied, so the backup does not contain them. Their folders stay unchanged.
   await new FolderVolumes(paths, () => ({})).detachAll(present?.version ?? version, {
     version,
     space: dataFolder?.space

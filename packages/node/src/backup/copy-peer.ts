@@ -1,6 +1,6 @@
 // A backup has two steps. The running peer copies its files into a folder of its data directory. The `instar` command then packs that
-// folder, because the peer may lack permission to write where the operator wants the file. The copy is crash-consistent, as if the peer had
-// been killed, except that the service has stopped cleanly.
+// folder, because the peer may lack permission to write where the operator wants the file. The peer's own files are crash-consistent: they
+// look as if the peer had been killed. The service's data looks as it does after a clean stop.
 
 import { existsSync } from 'node:fs'
 import { copyFile, mkdir, realpath, writeFile } from 'node:fs/promises'
@@ -126,10 +126,11 @@ export async function copyPeerForBackup(init: CopyPeerForBackupInit, signal: Abo
       }
     })
     if (init.containers.mayExist) await recordAndResetFileOwners(to)
-    // Copy the trust documents and the code after the journal. They may be newer than the journal, but must never be older.
+    // Copy the trust documents and the code only after the journal has been copied. In a backup they may be newer than the journal, but never older.
     await copyStoreAndAuditLog(directory, to, signal)
     for (const name of ['genesis', 'bundles'] as const) await copyFolder(from[name], to[name], signal)
-    // Copy only the current release of Instar, and not an update that is on trial. A restored peer starts that trial again.
+    // Copy only the current release of Instar, and not an update that is still on trial. After a restore, the peer begins the trial of that
+    // update again.
     await mkdir(to.launcher, 0o700)
     await copyFile(from.currentRelease, to.currentRelease).catch(ignoreMissingFile)
     await writeFile(join(to.root, backupMetadataFileName), JSON.stringify(index))
@@ -171,8 +172,8 @@ function assertNotReplicated(program: Program | undefined): void {
 }
 
 /**
- * Copies the store and the audit log as a consistent pair. This is necessary because the peer reports damage if either is older than the
- * other. The copy is repeated until no audit line was written while copying.
+ * Copies the store and the audit log so that the two copies match. If one copy were older than the other, the restored peer would report
+ * damage. So the copying is repeated until it completes without a new audit line being written.
  */
 export async function copyStoreAndAuditLog(
   { paths, audit }: DataDirectory,

@@ -20,8 +20,8 @@ import { Journal } from '../storage/journal.js'
 import type { BackupMetadata } from './copy-peer.js'
 
 /**
- * The names of the settings and configuration values that differ between a backup and the peer that it is restored over. Those in `staying`
- * keep their current values, and those in `returning` get the backup's values.
+ * The names of the settings and configuration values that differ between a backup and the existing peer that the restore overwrites. The
+ * settings in `staying` keep their current values. The settings in `returning` are reset to the backup's values.
  */
 export interface BackupSettingDifferences {
   readonly staying: readonly string[]
@@ -29,16 +29,16 @@ export interface BackupSettingDifferences {
   /** One sentence for each volume (a named folder of the program) whose location the restore changes. */
   readonly rebound: readonly string[]
   /**
-   * The databases that only this peer's program uses, but whose rows are not in the backup. The restore leaves these databases unchanged,
-   * because the peer cannot know which of their rows existed at the time of the backup (R26).
+   * The databases that the backup does not cover, although only this peer's program uses them. The restore leaves these databases
+   * unchanged, because the peer cannot know which of their rows existed at the time of the backup (R26).
    */
   readonly uncoveredDatabases: readonly string[]
 }
 
 /**
- * Some of the peer's current settings must survive a restore. This function writes them into the unpacked backup, and returns how the
- * backup's settings differed. It also returns the volumes to restore. These exclude volumes that the operator has since marked as kept
- * (never copied or restored).
+ * Writes the current settings that must survive a restore into the unpacked backup. Returns how the backup's settings differed, and which
+ * volumes to restore. A volume is not restored if the operator has marked it as `kept` since the backup, because such volumes are never
+ * copied.
  */
 export async function mergeRestoredSettings(
   present: DataPaths,
@@ -81,8 +81,8 @@ function listOwnDatabases(values: Readonly<Record<string, unknown>>): string[] {
 }
 
 /**
- * Appends the operator's current holds (blocks on upgrades) and policy to the journal of an unpacked backup. Returns the names of the
- * policy rules that differ from those in the backup.
+ * Appends the operator's current policy and current blocks on upgrades (holds) to the journal of an unpacked backup. Returns the names of
+ * the policy rules that differ from the backup's rules.
  */
 async function carryOverPolicy(present: DataPaths, unpacked: DataPaths): Promise<string[]> {
   const old = await readStoredOperatorStops(unpacked)

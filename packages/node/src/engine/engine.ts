@@ -29,8 +29,8 @@ export interface EngineInit {
   readonly perform: (effect: Effect) => void
   readonly onEntries?: (entries: readonly JournalEntry[]) => void
   /**
-   * Runs after each input to the core. For announcements that cause no effect, the callback is deferred: it runs once for all of them, in
-   * the next turn of the event loop.
+   * Runs after each input to the core. Announcements that cause no action are batched: the callback runs once for all of them, in the next
+   * turn of the event loop.
    */
   readonly onChange: () => void
   readonly wallMs: () => number
@@ -133,7 +133,7 @@ export class Engine {
     const result = step(this.#state, { now: { wallMs: this.#init.wallMs(), monoMs: this.#init.monoMs() }, ...fact })
     this.#state = result.state
     this.#routes = undefined
-    // Fast path: most announcements cause only a `wake` effect, which would set the timer to the time that it already has.
+    // Fast path: most announcements cause only a `wake` effect, which sets the core's timer. Skip that effect if the timer's due time is unchanged.
     const isSameWake = this.#state.idleUntilMonoMs === idleUntilMonoMs
     if (fact.fact === 'announcement' && isSameWake && result.effects.every(({ effect }) => effect === 'wake'))
       return this.#reportChangeSoon()

@@ -73,7 +73,8 @@ export class FaultInjector {
   }
 
   #trigger(fault: Fault | undefined): void {
-    // Trigger each fault only once. If only the host processes are killed, the peer survives, and may reach the same trigger point again.
+    // Trigger each fault only once. This matters for a fault that kills only the host processes, because the peer then survives and may
+    // reach the same trigger point again.
     if (fault !== undefined && this.#actions.kill(fault.victim, fault.word) && fault.victim === 'hosts')
       this.#faults = this.#faults.filter(each => each !== fault)
   }

@@ -24,7 +24,10 @@ export async function submitOperatorCommand(
   await engine.waitUntilPersisted()
 }
 
-/** Retires a version and all older ones, and waits until that is stored. @throws InstarError BadInput if the peer needs the version */
+/**
+ * Stops serving a version and all older ones permanently, and waits until this decision is on disk.
+ * @throws InstarError BadInput if the peer needs the version
+ */
 export async function retireVersion(engine: Engine, version: number, isDryRun: boolean): Promise<void> {
   const blocker = findRetirementBlocker(engine.state, version)
   if (blocker !== undefined) throw new InstarError('BadInput', blocker)

@@ -26,12 +26,15 @@ interface Events {
   /** A simulation object has failed because the database is damaged. */
   readonly stateDamaged: [plan: number]
   readonly fault: [fault: Omit<MethodFault, 'count' | 'lastWallMs'>]
-  /** The host process reports the contract revisions that have timers. A revision is the version that last changed the class's contract. */
+  /**
+   * The host process reports which revisions of the service's contract have timers. A revision is identified by the version that introduced
+   * that form of the contract.
+   */
   readonly timers: [revisions: readonly number[]]
   /** The results of these watched queries may have changed. Each number identifies one execution of a query. */
   readonly stale: [runs: readonly number[] | 'all']
   readonly stage: [version: number | undefined, detail: SwitchStageDetail]
-  /** Reports how long calls were paused during a host switch. */
+  /** Reports how long calls were paused while the peer replaced its host process. */
   readonly pause: [version: number | undefined, pauseMs: number]
   readonly rehearsing: [version: number, progress: StateRehearsalProgress]
   readonly stopRequested: []

@@ -74,7 +74,7 @@ export class EffectRunner {
     return this.#init.exchange.progress()
   }
 
-  /** Starts an action that the core has decided on. When it is finished, `input` gets its result. */
+  /** Starts an action that the core has decided on. When the action has finished, its result is passed to the core through `input`. */
   perform(effect: Effect): void {
     this.#start(effect)?.catch((thrown: unknown) => {
       // This error is a bug, because expected failures are reported as results. End the process, or the core would wait for the result for
@@ -154,8 +154,8 @@ export class EffectRunner {
       this.#reportOutcome(id, { of: 'fetchBundle', ok: true })
       return
     }
-    // Abort a fetch that has stalled. The core then announces that this peer's upgrade is blocked, and starts a new fetch if the bundle is
-    // still needed.
+    // Abort a download that has stalled. The core then announces that this peer's upgrade is blocked, and starts a new download if the
+    // bundle is still needed.
     const stall = new AbortController()
     const watch = setInterval(() => {
       const progress = exchange.progress().get(bundle)
@@ -188,8 +188,8 @@ export class EffectRunner {
   }
 
   async #rehearse(id: number, plans: readonly HostPlan[], cancelled: AbortSignal): Promise<void> {
-    // Check for a machine problem (files changed outside the peer) before the rehearsal as well as after it. Such a problem could make the
-    // rehearsal fail, but be fixed before the second check.
+    // If something other than the peer has changed its files, a failed rehearsal is not the version's fault. Check for such changes before
+    // the rehearsal as well as after it, because the files may be restored before the second check.
     const problem = this.#init.machineProblem()
     const signal = AbortSignal.any([this.#init.signal, cancelled])
     try {
@@ -230,7 +230,7 @@ export class EffectRunner {
     const { driver, onStage, onPause, signal, input, log } = this.#init
     const problem = this.#init.machineProblem()
     const result = await driver.switchTo(plan, {
-      // This signal does not abort when the peer stops, because `Driver.stop` cancels the switch in that case.
+      // Pass only `cancelled`, and not the peer's stop signal. When the peer stops, `Driver.stop` cancels the switch.
       signal: cancelled,
       onStage: (stage, detail) => {
         onStage(version, detail)

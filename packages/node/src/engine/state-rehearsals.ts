@@ -64,7 +64,7 @@ export class StateRehearsalCoordinator {
    */
   async run(version: number, plans: Plans, signal: AbortSignal): Promise<StateRehearsalResult> {
     const other = this.#running
-    // A caller that wants a rehearsal on a sample of the state can join a complete rehearsal, but not the other way round.
+    // A rehearsal on the complete state also satisfies a caller that asked for a rehearsal on a sample. The reverse is not true.
     const canJoin = other?.chainId === plans.plan.object.chainId && (plans.isSample === true || !other.isSample)
     if (other !== undefined && (!canJoin || other.cancel.signal.aborted))
       return createTransientFailure(
@@ -109,8 +109,8 @@ export class StateRehearsalCoordinator {
         this.#init.onProgress(version, progress)
       })
       .then(outcome => {
-        // If there is a machine problem (files were changed outside the peer), discard even a successful rehearsal, because it may have run
-        // on the wrong data.
+        // If something other than the peer has changed its files, the rehearsal may have run on the wrong data. So discard the result even
+        // if the rehearsal succeeded.
         const problem = this.#init.machineProblem() ?? problemBefore
         return problem === undefined ? outcome : createTransientFailure(problem)
       })
@@ -154,8 +154,8 @@ export async function runManualRehearsal(
   const inconclusiveReason = progress && describeInconclusiveVersion(engine.state, progress)
   if (inconclusiveReason !== undefined)
     throw new InstarError('TransformFailed', `Version ${version} is ${fullTextOf(inconclusiveReason)}.`)
-  // `count` compares the amount of data before and after the migration. Prefer the core's copy of it, because only that copy records which
-  // data losses are accepted.
+  // `count` compares the amount of data before and after the migration. Both the rehearsal's report and the core's state contain it. Prefer
+  // the core's value, because only that value records which data losses are accepted.
   const count = result.report.count && (progress?.rehearsal.passed?.count ?? result.report.count)
   return { version, ...result.report, ...omitUndefined({ count }) }
 }

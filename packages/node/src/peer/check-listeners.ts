@@ -31,7 +31,8 @@ export async function findBrokenListener(parts: ListenerCheckParts): Promise<str
   if (lineage === undefined) return undefined
   const at = classAtVersion(log, lineage, running)
   const targets = at.upgrade.program === undefined ? await listClassTargets(parts, at) : listProgramTargets(parts, at)
-  // Send the check without a version, as most callers do. Name the running version only if the check could otherwise reach an older contract.
+  // Send the health check without a version, as most callers do. Specify the running version only if a request without a version could be
+  // routed to an older version.
   const hasChoice =
     driver.lastServed()?.facades.length !== 1 || (config.http?.version ?? config.http?.versions) !== undefined
   const version = hasChoice ? running : undefined
@@ -47,8 +48,8 @@ export async function findBrokenListener(parts: ListenerCheckParts): Promise<str
 }
 
 /**
- * Requests the service's contract in the same way as the client library. It sends the request with a token, and if the peer is public also
- * without one. Returns a message if a request is refused.
+ * Checks that the peer accepts the client library, by requesting the service's contract in the same way as that library. One request
+ * carries a token. If the peer is public, a second request carries none. Returns a message if a request is refused.
  */
 async function findRefusedClient(
   parts: ListenerCheckParts,
@@ -56,7 +57,7 @@ async function findRefusedClient(
   secret: string
 ): Promise<string | undefined> {
   const { rpc, config, engine } = parts
-  // Skip a program that has no contract. The client library cannot call such a program, and the request would start a host process for it.
+  // Skip a program that declares no methods. The client library cannot call such a program, and the request would needlessly start a host process.
   if (findFacade(parts, at)?.methods.length === 0) return undefined
   const id = 'instar-check'
   const header = createCallHeader({ ...at, version: engine.state.running }, contractMethodName, readyCheckTimeoutMs)
@@ -105,7 +106,7 @@ async function listClassTargets(parts: ListenerCheckParts, at: RunningClass): Pr
   const { probe } = resolveHealthPolicy(at.upgrade)
   const facade = findFacade(parts, at)
   const route = facade && ContractRoutes.of(facade).methods.find(({ name }) => name === probe?.method)
-  // The HTTP code is loaded only by peers that have a listener.
+  // Return before the import below if there is no HTTP listener, so that such a peer never loads the HTTP modules.
   const urls = [...endpoints.mainUrls, ...endpoints.versionUrls].filter(url => url.startsWith('http'))
   if (urls.length === 0) return []
   const { openApiPath } = await import('@instar/gateway/http')

@@ -1,5 +1,5 @@
-// The only module that uses both the class driver and the program driver. A peer runs either a class or a program. The first host plan (the
-// core's instruction on what to run) determines which.
+// The only module that uses both drivers: the one for classes and the one for programs. A peer runs either a class or a program. The core
+// sends a `HostPlan` that says what to run, and the first such plan selects the driver.
 
 import type { HostPlan } from '@instar/core'
 import type { Driver } from '@instar/driver'
@@ -31,8 +31,8 @@ type SharedDriverInit = Pick<ProgramDriverInit, 'tables' | 'scratch' | 'dataProb
 }
 
 /**
- * Creates the program driver and its helper components. Also creates `driver`, through which the peer runs its service, whether that is a
- * class or a program.
+ * Creates the driver for programs, and its helper components. Also creates the combined `driver`, which delegates to the driver for classes
+ * or the driver for programs, depending on what the peer runs.
  */
 export function createDrivers(foundation: PeerFoundation, { folderOf, members, ...shared }: SharedDriverInit) {
   const { config, serviceConfig, directory, log, events, input, sandbox, whyNoSandbox, keys } = foundation
@@ -90,8 +90,8 @@ export function createDrivers(foundation: PeerFoundation, { folderOf, members, .
 }
 
 /**
- * Creates the sample of a class's recent queries, which rehearsals replay. A peer of `instar dev` has none, because its author changes
- * responses on purpose, and should not wait for a replay.
+ * Creates the sampler that records a class's recent queries, so that rehearsals can replay them. Returns undefined under `instar dev`,
+ * where the author changes responses on purpose and should not have to wait for a replay.
  */
 export function createQuerySample({ config, input }: PeerFoundation): RecentQuerySampler | undefined {
   if (!config.replay || config.dev !== undefined) return undefined

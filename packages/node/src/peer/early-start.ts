@@ -1,6 +1,6 @@
-// In a large network, the service starts before the stored roster (the list of the other peers) is loaded (§11). Everything that reads the
-// roster starts only after it is loaded: the lifecycle rules, the network, the control API, the events, and any service that reads the list
-// of members.
+// In a large network, the service starts before the stored list of the other peers (the roster) is loaded (§11). The components that read
+// the roster wait until it is loaded. These are the upgrade logic, the network, the control API and the events. A service that reads the
+// list of members waits too.
 
 import { readFile } from 'node:fs/promises'
 import { setTimeout as delay } from 'node:timers/promises'
@@ -20,19 +20,22 @@ import type { PeerParts } from './parts.js'
  */
 export const smallRosterMembersMax = 200
 /**
- * The longest time for which loading the roster is delayed while the service starts, so that the two do not compete for the CPU. The limit
- * keeps a slow program from delaying its peer's connection to the network.
+ * While the service starts, the peer delays loading its list of known peers, so that the two tasks do not compete for the CPU. This is the
+ * longest such delay. Without a limit, a slow program would keep the peer from connecting to the network.
  */
 const headStartMs = 10_000
-/** After the service has started, the roster load waits this long, so that queued calls are served first. */
+/** After the service has started, the peer waits this long before it loads its list of known peers, so that queued calls are served first. */
 const heldCallsGraceMs = 250
 
-/** Matches `.members`, `['members']` and a destructuring, but not the export `members:()=>…` that each bundle has from Zod. */
+/**
+ * Matches `.members`, `['members']` and a destructuring of `members`. Does not match the export `members:()=>…`, which the Zod library adds
+ * to every bundle.
+ */
 const membersAccessPattern = /(?:\.\s*|\[\s*["'`])members\b|[{,]\s*members\s*(?::\s*[\w$]+\s*)?[,}]/
 
 /**
- * Starts the service early, before the roster (the list of the other peers) is loaded. It does so only if the start needs no decision of
- * the core, and the service does not read the list of members. Returns whether the start has begun.
+ * Starts the service early, before the list of the other peers (the roster) is loaded. Two conditions must hold: the start needs no new
+ * decision by the core, and the service does not read the list of members. Returns whether the start has begun.
  */
 export async function maybeServeBeforeRosterLoad({
   engine,
@@ -48,9 +51,11 @@ export async function maybeServeBeforeRosterLoad({
 }
 
 /**
- * Whether a service might read the list of members, through the placeholder `{members}` or through `ctx.members`. `ctx.members` cannot wait
- * until the roster is loaded, and no descriptor declares its use. So this function searches the service's code for it. A false positive
- * only delays the start. After a false negative, `ctx.members` throws until the roster is loaded.
+ * Whether a service might read the list of members, through the placeholder `{members}` or through `ctx.members`. Such a service must not
+ * start before the list is loaded, because `ctx.members` cannot wait for it.
+ *
+ * Services do not declare that they use `ctx.members`, so this function searches their code. A false positive only delays the start. After
+ * a false negative, `ctx.members` throws until the list is loaded.
  */
 export async function mightUseMemberList(plan: HostPlan, textOf: (code: CodeRef) => Promise<string>): Promise<boolean> {
   if (listPlanPrograms(plan).some(program => findMembersPlaceholders(program).length > 0)) return true

@@ -68,7 +68,7 @@ export async function createPeerFoundation(init: PeerPartsInit) {
     perform: effect => events.emit('effect', effect),
     onEntries: entries => {
       const kept = toAuditEntries(entries)
-      // Continue after an error, because the journal has these entries too. If the disk is full, the next write reports it.
+      // Only log an error, because the journal also records these entries. If the cause is a full disk, the next write reports that.
       if (kept.length > 0) audit.append(...kept).catch((thrown: unknown) => log.warn({ err: thrown }, 'not audited'))
     },
     onChange: () => events.emit('stateChanged'),

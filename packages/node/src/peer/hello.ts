@@ -57,8 +57,8 @@ export function buildOwnRpcHello(
 }
 
 /**
- * Removes all information about members from a hello. A public peer of a private network sends this reduced hello to callers without a
- * credential.
+ * Removes all information about members from a hello, the first message on a connection. In a private network, a peer that accepts callers
+ * without a credential sends them this reduced hello.
  */
 export function omitMembersFromHello({
   addresses: _,
@@ -70,7 +70,10 @@ export function omitMembersFromHello({
   return rest
 }
 
-/** Returns the revoked peers to list in the hello. If there are too many, it prefers those whose announcements this peer has recently received. */
+/**
+ * Returns the revoked peers to list in the hello, the first message on a connection. If there are too many, it prefers the peers from which
+ * this peer has recently received announcements.
+ */
 export function listRevokedPeersForHello({ state }: Engine, trusted: TrustState): string[] {
   const heard = state.roster
     .listStrangers()

@@ -61,7 +61,7 @@ export async function startEndpointListener(
   own: HttpSettings,
   parts: HttpParts
 ): Promise<RunningListener> {
-  // The operator's rules for tokens and web pages apply to all endpoints.
+  // Inherit the settings of the main HTTP listener, so that the operator's rules for tokens and for requests from web pages apply to all endpoints.
   const listener = new HttpListener({
     ...buildListenerInit(parts, endpoint),
     settings: { ...parts.config.http, ...own }

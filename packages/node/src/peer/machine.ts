@@ -45,8 +45,8 @@ export async function measureMachine({ directory, stateSize, log }: MeasureMachi
 }
 
 /**
- * Returns the free space on the disk that stores the snapshots. If the disk with the peer's state is nearly full, returns the free space on
- * that disk instead.
+ * Returns the free space that an upgrade can use. That is normally the free space on the disk with the snapshots. The peer's state may be
+ * on another disk. If the state's disk is nearly full, its free space is returned instead.
  */
 async function measureFreeBytesForStates(directory: string): Promise<number> {
   const own = await measureFreeDiskBytes(directory)

@@ -14,8 +14,8 @@ import type { PeerFoundation } from './foundation.js'
 export type MemberProtocols = Record<ProxiedEndpointKind, () => Promise<MemberProtocolHandler>>
 
 /**
- * Creates the component that carries calls between members' programs. The driver needs this component before the listeners exist. So the
- * listeners register their protocols later, with `connectMembers`.
+ * Creates the proxy that carries calls between the programs of different members. The proxy is needed before the peer's listeners exist, so
+ * the listeners add their protocol handlers later by calling `connectMembers`.
  */
 export function createMemberCallParts(foundation: PeerFoundation, watch: MemberListWatcher, health: CallHealthMonitor) {
   const { config, directory, overlay, engine, events, log } = foundation
@@ -48,9 +48,11 @@ export function createMemberCallParts(foundation: PeerFoundation, watch: MemberL
 }
 
 /**
- * Creates the gate that admits TCP connections from other members. If the program is replicated, the gate admits connections whenever the
- * program's port is open. The reason is that a cluster member cannot become ready without the other members, and may hand over its work
- * while it stops. Admitting these connections is safe, because a replicated program never rolls back to older files.
+ * Creates the gate that admits TCP connections from other members.
+ *
+ * For a replicated program, the gate admits connections whenever the program's port is open, even if the program is not ready. A cluster
+ * member needs the other members in order to become ready, and to hand over its work while it stops. This is safe, because a replicated
+ * program never rolls back to older files.
  */
 export function createMemberConnectionGate(
   { engine }: PeerFoundation,

@@ -48,7 +48,8 @@ export async function createNetworkParts(foundation: PeerFoundation) {
     onFact: input
   })
 
-  // Ignore the certificate's validity dates. Checking them would rely on the local clock, which is the clock being checked here.
+  // Ignore the validity dates of certificates here. Checking them would need the local clock, but the purpose of this code is to find out
+  // whether that clock is wrong.
   const isCounted = (entry: RosterEntry | undefined): boolean => entry !== undefined && entry.admission.by !== 'nothing'
   const clocks = new ClockSkewDetector({ wallMs, monoMs, counts: peer => isCounted(engine.state.roster.get(peer)) })
   const countLivePeers = (): number => [...engine.state.roster.values()].filter(isCounted).filter(isLive).length
@@ -69,8 +70,8 @@ export async function createNetworkParts(foundation: PeerFoundation) {
   const run = await DuplicatePeerGuard.open({
     store,
     log,
-    // Use only the clocks of admitted neighbours to correct this peer's start time. A stranger must not be able to falsify that time,
-    // because other peers do not delay an upgrade for a peer that has started long after they became ready.
+    // Correct this peer's start time only with the clocks of admitted neighbours. Otherwise a stranger could make the start look later.
+    // That would matter, because other peers do not delay their upgrade for a peer that started long after they became ready.
     startedMs: () => wallMs() - monoMs() - (clocks.findClockDifference(isAdmitted)?.aheadMs ?? 0),
     id: randomBytes(8).toString('hex'),
     onChange: problem => {
@@ -157,8 +158,8 @@ export async function createNetworkParts(foundation: PeerFoundation) {
     // Ignore the error, because this call fails only if the peer stops.
     pullDocumentsFromNeighbours({ overlay, sync }, foundation.signal).catch(() => undefined)
   }
-  // When an update of Instar is committed, fetch the descriptors that require the new release of Instar. The peer has ignored those
-  // descriptors during the update's trial.
+  // When an update of Instar is committed, fetch the descriptors that only the new release of Instar can read. The peer has ignored those
+  // descriptors while the update was on trial.
   let wasOnTrial = false
   events.on('stateChanged', () => {
     const isOnTrial = previousRelease() !== undefined
@@ -174,8 +175,8 @@ export async function createNetworkParts(foundation: PeerFoundation) {
     onOwnChange: () => {
       announcements.certificateChanged()
       events.emit('certificateChanged')
-      // This peer has a new certificate, so sync with its neighbours. They have withheld the descriptors of programs so far. Also, in a
-      // private network they accept a new certificate only through a sync.
+      // Sync with the neighbours, because this peer has a new certificate. Until now, the neighbours have withheld the descriptors of
+      // programs from this peer. Also, in a private network, neighbours accept a new certificate only through a sync.
       fetchDescriptors()
     },
     pickPageSource: () => pickPageSource(announcements),

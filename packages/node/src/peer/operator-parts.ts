@@ -14,7 +14,7 @@ import type { NetworkParts } from './network-parts.js'
 import type { ServiceParts } from './service-parts.js'
 import { Notifier } from '../operator/notify/notifier.js'
 
-/** Creates the parts for operators: the control API, the metrics and the listeners for callers. */
+/** Creates the components for operators: the control API, the metrics and the listeners for callers. */
 export function createOperatorParts(foundation: PeerFoundation, network: NetworkParts, object: ServiceParts) {
   const { config, directory, log, signer, events } = foundation
   const { paths, audit } = directory

@@ -15,10 +15,7 @@ import type { Engine } from '../engine/engine.js'
 
 /** Options for all calls to a peer's own service. */
 export interface OwnObjectOptions {
-  /**
-   * Identifies the contract to call, by a version that has this contract. By default, the peer finds the served contract with the same
-   * methods and types.
-   */
+  /** A version that has the contract to call. If omitted, the peer looks for a served contract with the same methods and types. */
   readonly version?: number
   /** Time limit of each call and of the first result of `watch`, including retries. Default 10 s. */
   readonly deadlineMs?: number
@@ -32,7 +29,10 @@ interface OwnObjectInit {
   readonly signal: AbortSignal
 }
 
-/** Creates the stub that `peer.object` returns. Each attempt picks a version that serves the contract, so the stub keeps working after a patch. */
+/**
+ * Creates the client stub that `peer.object` returns. The stub chooses the version anew for each attempt of a call, so it keeps working
+ * after an upgrade that keeps the contract.
+ */
 export function createOwnServiceStub<C extends Contract>(
   init: OwnObjectInit,
   contract: C,
@@ -58,7 +58,7 @@ export function createOwnServiceStub<C extends Contract>(
         if (signal.aborted)
           throw new InstarError('Stopped', `The peer has stopped, so it cannot call ${className}.${method}.`)
         const call = { peer, className, version: 0, method, kind, args, remainingMs, hops: 0, trail: '' }
-        // Each call gets its own signal, because Node warns about many listeners on one.
+        // Derive a separate signal for each call, because Node prints a warning if one signal has many listeners.
         return rpc.call({ ...call, at, signal: AbortSignal.any([signal]) })
       }),
     watch: (method, values, options) =>
@@ -71,9 +71,9 @@ export function createOwnServiceStub<C extends Contract>(
 const nameVersionHint = 'name its version with peer.object(contract, { version })'
 
 /**
- * Returns the id of the contract that the caller means: the contract of `version` if that is given, and otherwise the served contract with
- * the same methods and types.
- * @throws CallError NotYet if the peer may serve the contract later, or InvalidInput if only a version can identify it
+ * Returns the id of the contract to call. If `version` is given, this is the contract of that version. Otherwise it is the served contract
+ * that has the same methods and types as `contract`.
+ * @throws CallError NotYet if the peer may serve the contract later, or InvalidInput if the contract cannot be identified without `version`
  */
 function findContractId({ engine, driver }: OwnObjectInit, contract: Contract, version: number | undefined): string {
   const { log } = engine.state
@@ -112,8 +112,8 @@ function createNotYetError(message: string): CallError {
 }
 
 /**
- * Chooses the version to call. The newest committed version is preferred, because a rollback cannot remove it. If no version with this
- * contract is served, an unserved version is returned, so that the router's error tells the caller why the call fails.
+ * Chooses the version to call. Prefers the newest committed version, because a rollback cannot remove it. If the peer serves no version
+ * with this contract, returns a version that is not served. The call then fails in the router, whose error explains the reason.
  */
 function chooseVersion(engine: OwnObjectInit['engine'], className: string, contractId: string): CalledClass {
   const versions = listVersionsWithContract(engine.state.log, className, contractId)

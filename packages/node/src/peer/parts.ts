@@ -11,8 +11,8 @@ export type PeerParts = Awaited<ReturnType<typeof createPeerParts>>
  * events to the core and carry out its decisions. The operator components expose its state.
  */
 export async function createPeerParts(init: PeerPartsInit) {
-  // Each part depends only on the parts created before it. To reach a later part, it emits an event (peer-events.ts), or uses `connect` if
-  // it needs a return value.
+  // Each component depends only on the components created before it. To reach a later component, it emits an event (peer-events.ts). If a
+  // return value is needed, the later component registers a callback instead, as with `connectMembers`.
   const foundation = await createPeerFoundation(init)
   const network = await createNetworkParts(foundation)
   const object = createServiceParts(foundation, network)

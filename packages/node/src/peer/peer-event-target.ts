@@ -1,6 +1,6 @@
-// The events of a peer that is embedded in an application. They are derived from the peer's state, like the events of the `notify` command.
-// To detect events, the peer compares its state with the previous state, but only while a listener exists. Listeners are never called in
-// the middle of a step of the engine.
+// The events that a peer emits to the application in which it is embedded. Like the events of the `notify` command, they are detected by
+// comparing the peer's state with its previous state. This comparison runs only while a listener exists. Listeners are never called while
+// the engine is in the middle of a state change.
 
 import { isDeepStrictEqual } from 'node:util'
 import { classAtVersion, messageOf, type PeerState } from '@instar/core'
@@ -74,8 +74,8 @@ export class PeerEventTarget extends TypedEventEmitter<PeerEventMap> {
   readonly #guarded = new WeakMap<object, (event: Event) => void>()
   #isStarted = false
   /**
-   * The versions and the members as they were at the last check for changes. Each of the two fields is undefined while no listener is
-   * registered for its events.
+   * Snapshots of the versions and of the members, against which the next change is detected. A snapshot is undefined while nobody listens
+   * to the corresponding events.
    */
   #versions: { readonly position: VersionPosition; readonly reported: ReportedEvents } | undefined
   #members: ReadonlyMap<string, NetworkMember> | undefined

@@ -38,13 +38,13 @@ import { awaitEarlyServiceStart, maybeServeBeforeRosterLoad, smallRosterMembersM
 import { listSandboxWarnings } from '../operator/status/upgrade-warnings.js'
 
 /**
- * A client that stops the peer can wait for the process to exit. If the process is still alive this long after the peer has stopped, the
- * responses to such clients are completed anyway.
+ * A control client that stops the peer keeps its request open until the process exits. If the process is still alive this long after the
+ * peer has stopped, the peer ends such requests itself.
  */
 const releaseClientsAfterMs = 10_000
 /**
- * The longest time for which a stopping peer waits for its program's first start (the period after an upgrade in which the program may
- * still be migrating its data) to end. Systemd kills the peer after ten minutes, and the program also needs time to save its data.
+ * How long a stopping peer waits at most for a newly upgraded program that may still be migrating its data. The wait is limited because
+ * systemd kills the peer after ten minutes, and the program also needs time to save its data.
  */
 const firstStartWaitMsMax = 300_000
 const lowCallsPerSecond = 100
@@ -155,8 +155,8 @@ export class Peer extends PeerEventTarget {
   stop(): Promise<void> {
     this.#wantsRestart = false
     this.#ending ??= this.#stopParts()
-      // Clients that requested the stop are waiting for this process to exit. If the process keeps running after the peer has stopped,
-      // complete their responses after a delay.
+      // A control client that has requested the stop waits for this process to exit. If the process keeps running, end the client's open
+      // request after a delay, so that the client does not wait for ever.
       .finally(() => setTimeout(() => this.#parts.server.release(), releaseClientsAfterMs).unref())
       .then(
         () => this.#stopped.resolve(undefined),
@@ -170,7 +170,8 @@ export class Peer extends PeerEventTarget {
 
   /**
    * Returns a typed stub for this peer's own service. In calls through the stub, `ctx.caller` is this peer. Calls are retried until their
-   * deadline, also while the peer joins or switches. A command runs only once (§12). `stop` ends each `watch` without an error.
+   * deadline, also while the peer joins or switches. A command runs only once (§12). When the peer stops, all `watch` subscriptions end
+   * without an error.
    */
   object<C extends Contract>(contract: C, options: OwnObjectOptions = {}): ClientOf<C> {
     return createOwnServiceStub(this.#parts, contract, options)
@@ -278,16 +279,16 @@ export class Peer extends PeerEventTarget {
     await this.#startCoreWithRoster()
     this.startEvents()
     sync.onSynced((peer, isNewcomer) => {
-      // A new peer picks its initial version from its neighbours' announcements. Before that, it must check their certificates against the
-      // new trust documents (R21).
+      // Report the sync only after the neighbours' certificates have been checked against the new trust documents. A new peer then picks
+      // its initial version from these neighbours' announcements (R21).
       void admission.waitForRechecks().then(() => engine.input({ fact: 'synced', peer, isNewcomer }))
       renewal?.markCaughtUp()
     })
     this.#assertNotStopped()
     await overlay.start()
     renewal?.start()
-    // A peer normally catches up with its neighbours before it renews trust documents. The first peer of a network has no neighbour, so it
-    // can sign new trust documents immediately.
+    // A peer normally syncs with its neighbours before it renews the signatures of trust documents. The first peer of a network has no
+    // neighbours, so let it renew them immediately.
     if (config.bootstrap.length === 0 && overlay.knownPeers(1).length === 0) renewal?.markCaughtUp()
     await this.#maybeStartListeners()
     for (const warning of this.warnings()) log.warn(warning)
@@ -302,8 +303,8 @@ export class Peer extends PeerEventTarget {
   }
 
   /**
-   * Starts the core and loads the roster. In a large network, the service already serves calls while the roster loads. So start every
-   * component that reads the roster after this method.
+   * Starts the core and loads the roster, which is the list of all other peers. In a large network, the service already serves calls while
+   * the roster loads. Components that read the roster must therefore be started after this method.
    */
   async #startCoreWithRoster(): Promise<void> {
     const parts = this.#parts
@@ -344,8 +345,8 @@ export class Peer extends PeerEventTarget {
 
   #followNeighbours(): void {
     const { overlay, engine, sync, rpc, events } = this.#parts
-    // Report a neighbour to the core only after syncing with that neighbour. If this peer was cut off, then until the sync it still
-    // considers all other peers silent, and may have missed a halt.
+    // Report a neighbour to the core only after syncing with it. A peer that was disconnected has an outdated view until that sync: it
+    // considers all other peers unreachable, and it may have missed a halt.
     const synced = new Set<string>()
     const report = (): void => {
       if (!this.#stopping.signal.aborted) engine.input({ fact: 'neighbours', peers: [...synced] })
@@ -361,12 +362,12 @@ export class Peer extends PeerEventTarget {
       report()
     })
     overlay.on('neighbour', () => events.emit('statusChanged'))
-    // Clients learn the addresses of peers only from the hello (this peer's first message on each connection), so update the hello when a
-    // neighbour connects or moves.
+    // Update the hello message when a neighbour connects or changes its address. This peer sends that message first on each connection, and
+    // clients learn the addresses of other peers only from it.
     overlay.on('neighbour', () => rpc.addressesChanged())
     overlay.on('moved', () => rpc.addressesChanged())
-    // The hello (this peer's first message on each connection) also says which peers are members. A new neighbour's certificate arrives
-    // later than its address, so update the hello again when the admitted neighbours change.
+    // The hello message also tells clients which peers are members. A new neighbour is known to be a member only once its certificate has
+    // arrived, which is later than its address. So update the hello message again at that point.
     let members = ''
     events.on('announcement', ({ peer }) => {
       if (!overlay.neighbours().has(peer)) return
@@ -408,8 +409,8 @@ export class Peer extends PeerEventTarget {
   }
 
   /**
-   * Delays the peer's stop until the service's first start (the period after an upgrade in which it may still be migrating its data) has
-   * ended. The service keeps serving meanwhile. An earlier stop could leave the data half migrated (R25).
+   * Delays the peer's stop while a newly upgraded service may still be migrating its data. Stopping earlier could leave the data half
+   * migrated (R25). The service keeps handling calls meanwhile.
    */
   async #awaitFirstStart(): Promise<void> {
     const { log, programs, engine } = this.#parts
@@ -418,8 +419,7 @@ export class Peer extends PeerEventTarget {
       log.warn('the peer stops within a first start, so its next start asks the operator to check the data')
       engine.input({ fact: 'firstStartEnded', version: engine.state.running, outcome: 'stopped' })
     })
-    // Ignore a failed write to the journal. The journal then still says that the program may be migrating its data (an unfinished first
-    // start), which is the safe assumption.
+    // Ignore a failed write to the journal. The journal then still says that the program may be migrating its data, which is the safe assumption.
     await engine.settled().catch(() => undefined)
   }
 
@@ -472,8 +472,8 @@ export class Peer extends PeerEventTarget {
 }
 
 /**
- * Returns the certificate of the network's first peer for the chosen class. Undefined if the network has several classes and the operator
- * has not chosen a class.
+ * Returns the certificate with which the network's first peer runs the class `className`. Returns undefined if the network has several
+ * classes and the operator has not chosen one.
  */
 function selectGenesisCertificate(
   { certificates }: GenesisSeed,

@@ -24,11 +24,11 @@ export interface PeerResetResult {
   /** The folder to which the old state and the journal were moved. */
   readonly aside: string
   readonly moved: readonly string[]
-  /** The existing data folder that the peer had adopted and used at its original location. Its files stay there, and the peer no longer uses them. */
+  /** The path of the data folder that the peer had taken over with `--adopt`. The reset leaves the files there, but the peer stops using them. */
   readonly adopted: string | undefined
   /** The options for public access that the reset has removed, such as `--http-public`. */
   readonly closed: readonly string[]
-  /** Whether the peer joins through a neighbour at its next start. If it knows no other peer, it starts alone with version 1. */
+  /** True if the peer knows other peers, and will join through one of them at its next start. If false, the peer starts alone with version 1. */
   readonly joinsAsNewcomer: boolean
 }
 
@@ -39,8 +39,8 @@ export interface ResetPeerInit {
 
 /**
  * Resets a stopped peer, so that it joins the network like a new one (§6). The service's state and the journal are moved to another folder,
- * and not deleted. The peer keeps its identity, trust documents, bundles, audit log and local stops (such as an operator's hold on a
- * version). If this process is killed, the reset can be repeated.
+ * and not deleted. The peer keeps its identity, trust documents, bundles and audit log. Versions that are stopped at this peer, for example
+ * by `instar halt --local`, stay stopped. If this process is killed, the reset can be repeated.
  *
  * @throws InstarError BadInput if there is no peer, DataDirectoryInUse, DataDirectoryDamaged, KeyUnsafe, DiskFull, AccessDenied
  */
@@ -54,7 +54,7 @@ export async function resetPeer({ dataDirectory, now = Date.now }: ResetPeerInit
   }
 
   return useAndClose(await openDataDirectory(dataDirectory, { now }), async ({ paths, store, audit, identity }) => {
-    // Disable public access, because the reset removes the service's logins with its state. Otherwise the first visitor could take over the service.
+    // Disable public access, because the reset also removes the service's user accounts. Otherwise the first visitor could take over the service.
     const closed = [
       ...(await disablePublicAccess(paths.config)),
       ...(await unbindExposedEndpoints(paths.serviceConfig))
@@ -93,8 +93,8 @@ function findLastRunVersion(journal: readonly JournalEntry[]): number | undefine
 }
 
 /**
- * Copies the journal to the folder `aside`, and then replaces the journal. The replacement is atomic, so that killing the process cannot
- * lose a local stop, such as an operator's hold on a version. Returns whether there was a journal.
+ * Copies the journal to the folder `aside`, and then replaces the journal. Returns whether there was a journal. The replacement is atomic,
+ * so a crash cannot lose the record of which versions are stopped at this peer, for example by `instar halt --local`.
  */
 async function replaceJournal(path: string, entries: readonly JournalEntry[], aside: string): Promise<boolean> {
   const wasThere = await pathExists(path)
@@ -113,7 +113,7 @@ async function replaceJournal(path: string, entries: readonly JournalEntry[], as
   return wasThere
 }
 
-/** Removes the bindings through which other machines can reach an endpoint, and returns their names. */
+/** Removes the settings that expose a program's endpoints to other machines. Returns the names of those endpoints. */
 async function unbindExposedEndpoints(path: string): Promise<string[]> {
   const file = await ServiceConfigFile.open(path)
   const unset = file

@@ -8,8 +8,8 @@ import type { PeerConfiguration } from '../operator/settings/options.js'
 import type { Journal } from '../storage/journal.js'
 
 /**
- * Throws if a peer that has already joined is started with another class, because it would keep running its original class. A name that an
- * upgrade has given to that class is accepted.
+ * Throws if the operator starts a peer with another class than the one with which it joined. The peer would ignore the request and keep
+ * running its original class. If an upgrade has renamed the class, the new name is accepted too.
  * @throws InstarError BadInput
  */
 export async function assertPeerClassUnchanged(
@@ -29,8 +29,8 @@ export async function assertPeerClassUnchanged(
     .flatMap(each => (each.verdict === 'accept' ? each.value.classes : []))
   const names = new Set([first])
   for (const { oldClass, newClass } of upgrades) if (oldClass !== undefined && names.has(oldClass)) names.add(newClass)
-  // Skip the check if the peer trusts no version, which can happen during a key rotation. The later names of the peer's class are then
-  // unknown, but the peer must still be able to start with such a name.
+  // Skip the check if the peer currently trusts no version, which can happen during a key rotation. The peer then cannot know whether an
+  // upgrade has renamed its class, and must still be able to start with the new name.
   if (names.has(askedClass) || upgrades.length === 0) return
   throw new InstarError(
     'BadInput',

@@ -44,7 +44,7 @@ import { isVersionForbidden, StateRehearsalCoordinator } from '../engine/state-r
 
 export type ServiceParts = ReturnType<typeof createServiceParts>
 
-/** Creates the parts that run the service: its code, its state, the host process and the calls to it. */
+/** Creates the components that run the service: its code, its state, the host process and the calls to it. */
 export function createServiceParts(foundation: PeerFoundation, network: NetworkParts) {
   // `PeerRpcService` passes incoming calls to the host, so it is created after the host. No host process starts before both exist.
   const hostParts: HostParts = createHostParts(foundation, network, call => callParts.rpc.call(call))
@@ -69,8 +69,8 @@ function createHostParts(
     engine.state.trusted.some(({ descriptor }) => Object.values(descriptor.instar?.files ?? {}).includes(bundle))
   const bundles = new BundleStore({
     directory: paths.bundles,
-    // With a crafted manifest, an author could find out what Instar's installation folder contains. So reuse files from that folder only
-    // for updates of Instar, whose authors may run code outside the sandbox anyway.
+    // Reuse files from Instar's installation folder only for updates of Instar. Otherwise any author could probe that folder's contents
+    // with a crafted manifest. The authors of updates gain nothing from this, because their code runs outside the sandbox anyway.
     similarFolderOf: bundle => (config.selfUpdate && isUpdate(bundle) ? installationFolder : undefined),
     onDamaged: (bundle, detail) => {
       log.error({ bundle, detail }, 'a bundle is damaged on disk and is fetched again')
@@ -144,8 +144,8 @@ function createHostParts(
     queue: config.queue,
     record: hostRecord,
     sandbox: foundation.sandbox,
-    // The peer itself copies a program's state into the scratch folder. So hide that folder from a program's translators (its simulation
-    // objects), which could otherwise plant symlinks in the copy.
+    // Hide the scratch folder from the simulation objects of a program. The peer copies the program's state into that folder, so a
+    // simulation object with access could mount a symlink attack on the copy.
     folders: ({ object }) => ({ bundles: paths.bundles, scratch: object.program ? undefined : paths.scratch }),
     health,
     onBroken: error => {
@@ -165,7 +165,7 @@ function createHostParts(
     onBuilt: (plan, revision) => input({ fact: 'simulationBuilt', plan: plan.plan, revision }),
     dieAfterCommand: faults?.hostDiesAfterCommand
   })
-  // The sandbox mounts a release's files read-only. So only a peer without a sandbox needs a writable folder with these files.
+  // Only a peer without a sandbox needs a writable folder with a release's files. A sandbox mounts these files read-only anyway.
   const folderOf = (bundle: string): Promise<string> =>
     bundles.programFolder(bundle, foundation.sandbox === undefined ? 'writable' : 'readOnly')
   const drivers = createDrivers(foundation, {
@@ -176,15 +176,15 @@ function createHostParts(
     tables: stateTables.whole
   })
   const driver: Driver = drivers.driver
-  // Take `serving` and `facades` from the driver, because a program usually has no host process to report them.
+  // Take `serving` and `facades` from the driver instead of the host process, because a peer that runs a program usually has no host process.
   const hostStats = async (): Promise<HostProcessStats> => ({
     ...(await host.stats()),
     serving: driver.serving,
     facades: driver.lastServed()?.facades ?? []
   })
   events.on('stateDamaged', plan => {
-    // The host failed while building the state for a newer version, and can no longer write to the database. Replace the host immediately,
-    // because the running version uses the same database.
+    // The host process failed while building the state for a newer version, and can no longer write to the database. Replace that process
+    // immediately, because the running version needs the same database.
     if (host.broken() !== undefined) input({ fact: 'hostSpent', plan })
   })
   const spentHost = new FullDiskRecovery({
@@ -279,8 +279,8 @@ function createCallParts(foundation: PeerFoundation, parts: NetworkParts, { host
   })
   const filter: HelloFilter = (own, peer, theirs) => {
     if (credentials.maySeeMembers(peer) || (theirs !== undefined && access.hasCredential(peer, theirs))) return own
-    // A new peer may make a call before it has the root document, which says whether the network is private. Such a peer can safely send
-    // its full hello message, because it knows no peers except those in its ticket.
+    // A new peer may make a call before it has the root document, so it may not know yet whether the network is private. It can still
+    // safely send its unfiltered hello message, because the only peers that it could reveal are those in its ticket.
     if (!credentials.isPrivate() && credentials.selectOwnCredential(peer).certificate !== undefined) return own
     return config.public ? omitMembersFromHello(own) : undefined
   }
@@ -301,9 +301,10 @@ function createCallParts(foundation: PeerFoundation, parts: NetworkParts, { host
     host: driver,
     plan: () => driver.lastServed()?.plan,
     forgetRuns: runs => host.forgetRuns(runs),
-    // A changed boot id signals a possible power cut. Only Linux has one, so on other systems use a new random id at each start.
+    // A changed boot id means that the machine has rebooted, possibly after a power cut. Only Linux provides a boot id. On other systems,
+    // use a new random id at each start, so that a power cut is always assumed.
     bootId: readBootId() || randomUUID(),
-    // If a call uses a version that this peer does not know, the caller must have its descriptor. Fetch it from the caller (R3).
+    // If a call uses a version that this peer does not know, fetch the version's descriptor from the caller, which must have it (R3).
     onHigherVersion: pullInBackground,
     onHello: (peer, { role, versions }) => {
       if (role === 'peer')
@@ -320,7 +321,8 @@ function createCallParts(foundation: PeerFoundation, parts: NetworkParts, { host
   })
   events.on('stale', runs => rpc.subscriptions.invalidate(runs))
   events.on('certificateChanged', () => rpc.sendHello())
-  // Send the hello message again, because a client may have connected before this peer knew the client's token.
+  // Send the hello message again when the admission document changes. A client may have connected before this peer could recognise the
+  // client's token.
   trust.onChange(({ role }) => {
     if (role === 'admission' && credentials.isPrivate()) rpc.addressesChanged()
   })
@@ -344,7 +346,7 @@ function createCallParts(foundation: PeerFoundation, parts: NetworkParts, { host
   return { access, rpc, load, metrics }
 }
 
-// The components that carry out the core's decisions.
+// Creates the components that carry out the decisions of the core state machine.
 function createEffectParts(foundation: PeerFoundation, { announcements, history }: NetworkParts, hostParts: HostParts) {
   const { directory, log, signal, events, overlay, engine, input } = foundation
   const { bundles, exchange, stateSize, scratch, runner, driver } = hostParts

@@ -6,9 +6,11 @@ import { withDiskErrors, type DataPaths } from '@instar/disk'
 import { loadTextOrEmpty } from '../storage/launcher-files.js'
 
 /**
- * Keeps the peer's port stable across restarts. In the first listen address that has port 0, it substitutes the port of the previous start,
- * if that port is free. This matters because an update of Instar restarts peers without their operators. If the ports changed, tickets
- * would stop working, and peers that restart together could not find each other.
+ * Keeps the peer's port stable across restarts. Finds the first listen address with port 0, and replaces the 0 by the port of the previous
+ * start if that port is free.
+ *
+ * This matters because an update of Instar restarts peers automatically. If their ports changed, the addresses in tickets would stop
+ * working, and peers that restart together could not find each other.
  */
 export async function withStablePort(listen: readonly string[], { launcher }: DataPaths): Promise<readonly string[]> {
   const open = listen.find(each => each.endsWith('/tcp/0'))

@@ -8,7 +8,7 @@ import type { StoredConfig } from '../operator/settings/stored-config.js'
 import { readGenesisSeed } from '../storage/genesis-seed.js'
 import { loadTextOrEmpty } from '../storage/launcher-files.js'
 
-/** A peer's class, channel and versions, which together give its position in the version log. A field is undefined until the peer has chosen it. */
+/** The class, the channel and the versions of a peer. A field is undefined until the peer has chosen its value. */
 export interface PeerVersionPosition {
   readonly className?: string | undefined
   readonly channel?: string | undefined
@@ -18,8 +18,8 @@ export interface PeerVersionPosition {
 }
 
 /**
- * Returns a stopped peer's trust documents and its position in the version log. This also works for a peer that has never started. Returns
- * undefined if the peer has no network yet.
+ * Returns a stopped peer's trust documents, together with its class, channel and versions. This also works for a peer that has never
+ * started. Returns undefined if the peer has no network yet.
  *
  * @throws InstarError like `openDataDirectory`
  */
@@ -30,7 +30,7 @@ export async function loadTrustStateAndVersionPosition(
   const paths = dataPaths(dataDirectory)
   const stored = await loadTrustDocuments(dataDirectory)
   const seed = stored.length === 0 ? await readGenesisSeed(dataDirectory) : undefined
-  // Do not validate `config.json` against the schema, because a later release may have written it.
+  // Do not validate `config.json` against the schema, because a later release of Instar may have written it in a newer format.
   const config = maybeParseJson(await loadTextOrEmpty(paths.config)) as StoredConfig | undefined
   const network = config?.network ?? seed?.network
   if (network === undefined) return undefined

@@ -10,9 +10,11 @@ import { Journal } from '../storage/journal.js'
 import { toCoreConfig } from './core-config.js'
 
 /**
- * Opens the configuration, the store and the journal of a stopped peer, and starts nothing. Returns one line with the running version and
- * the halts that this release of Instar finds there. Before an update of Instar, the lines from the old and the new release are compared,
- * so the format must never change.
+ * Returns a one-line summary of a stopped peer: its running version and its halted versions. The function opens the peer's configuration,
+ * store and journal, but starts nothing.
+ *
+ * The line's format must never change. Before an update of Instar, the old and the new release each produce this line, and the two lines
+ * are compared.
  *
  * @throws InstarError like `createPeer`
  */

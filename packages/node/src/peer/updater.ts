@@ -39,13 +39,16 @@ type CandidateTask = Extract<InstarUpdateTask, { readonly bundle: string }>
 
 const heartbeatMs = 1000
 /**
- * The minimum timeout of the test download, with which a candidate release of Instar proves that it can still fetch updates. The actual
- * timeout grows with `updateSilenceMs`.
+ * The minimum timeout of a test download. A new release of Instar makes this download during its trial, to prove that it can still fetch
+ * updates. The actual timeout grows with `updateSilenceMs`.
  */
 const fetchTimeoutMsMin = 30_000
 const rehearsalMsMax = 600_000
 
-/** Carries out the steps of an update of Instar that the core orders, and maintains the launcher's files. */
+/**
+ * Performs the steps of an update of Instar when the core requests them. Also maintains the files that tell the launcher script which
+ * release to start.
+ */
 export class InstarUpdater {
   readonly #init: InstarUpdaterInit
   readonly #paths: DataPaths & Readonly<Record<'attempts' | 'ping' | 'previous' | 'starting' | 'work', string>>
@@ -86,14 +89,14 @@ export class InstarUpdater {
     return { bundles, unstarted, failure: candidate && failures[await loadTextOrEmpty(this.#paths.attempts)] }
   }
 
-  /** Whether the launcher has fallen back to this release of Instar, because the committed release fails to start. */
+  /** Whether this release of Instar runs only as a fallback. The launcher script falls back to it if the newer, committed release fails to start. */
   async #isFallback(): Promise<boolean> {
     return (await loadTextOrEmpty(this.#paths.starting)) === 'fallback'
   }
 
   /**
-   * Call this when the peer has started. It deletes the launcher's files about a release that the launcher has given up. This is safe,
-   * because the journal has recorded that release's failure by then.
+   * Call this when the peer has started. If the launcher script has abandoned a release of Instar, this method deletes the launcher's files
+   * about that release. They are no longer needed, because the journal has already recorded the failure.
    */
   async start(): Promise<void> {
     const { candidate, currentRelease, previous, starting, attempts, ping, work } = this.#paths
@@ -164,8 +167,8 @@ export class InstarUpdater {
   }
 
   /**
-   * Lets the candidate release open a copy of the peer's data. The running release then opens the same copy, which shows that a rollback
-   * would work after the candidate has written to the data.
+   * Tests the new release of Instar on a copy of the peer's data. The new release opens the copy first, and may write to it. Then the
+   * running release opens the same copy, to prove that a rollback would work.
    */
   async #rehearse(task: CandidateTask): Promise<Reason | undefined> {
     const { bundles, signal, config } = this.#init
@@ -188,8 +191,8 @@ export class InstarUpdater {
         : createFailureReason('writesNewerData', `it writes data that Instar ${instarVersion} cannot read: ${after}`)
     } catch (thrown) {
       const { syscall, killed, stderr = '' } = thrown as { syscall?: string; killed?: boolean; stderr?: string }
-      // A failed system call or a full disk is not the fault of the candidate release, so throw, which causes a retry. For example, no
-      // process can start from a disk that is mounted with `noexec`.
+      // Rethrow after a failed system call or on a full disk, so that the step is retried. These errors are not the fault of the new
+      // release. For example, no process can start from a disk that is mounted with `noexec`.
       if (syscall !== undefined || isDiskFull(copy.root)) throw thrown
       const line =
         killed === true
@@ -212,8 +215,8 @@ export class InstarUpdater {
   }
 
   /**
-   * Restarts the peer with the candidate release. The peer's last announcement says that it is trying the update, so the peer keeps its
-   * position in the waves while it is down.
+   * Restarts the peer with the new release of Instar. The peer's last announcement says that it is trying the update, so the peer still
+   * belongs to its roll-out wave while it is down.
    */
   async #restart(task: CandidateTask): Promise<void> {
     const { bundles, events, signal } = this.#init
@@ -235,8 +238,8 @@ export class InstarUpdater {
   }
 
   /**
-   * Checks that the candidate release of Instar could still install a later update, in case it needs a fix. The check downloads a bundle
-   * into an empty store, and prepares a rehearsal.
+   * Checks that the new release of Instar can itself install updates. Otherwise a bug in this release could never be fixed by an update.
+   * The check downloads a bundle into an empty store, and prepares a test run.
    */
   async #proveCanUpdate(
     sources: Extract<InstarUpdateTask, { readonly step: 'prove' }>['sources']
@@ -281,8 +284,8 @@ export class InstarUpdater {
     await rm(attempts, { force: true })
     await syncPath(launcher)
     clearInterval(this.#heartbeat)
-    // Ignore errors, because the rename has already committed the update. If the release marker cannot be written now, for example on a
-    // full disk, the next start writes it.
+    // Ignore a failure to write the release marker file, for example on a full disk. The rename above has already committed the update, and
+    // the next start writes the marker.
     await writeReleaseMarker(root).catch(() => undefined)
   }
 }

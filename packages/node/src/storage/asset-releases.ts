@@ -107,7 +107,7 @@ export class WebAssetTracker {
     for (const bundle of this.#loaded.keys()) if (!bundles.has(bundle)) this.#loaded.delete(bundle)
     if (bundles.size === 0) return undefined
     const load = (release: AssetRelease | undefined): AssetSet | undefined => {
-      // A peer keeps running a release that was halted after the commit, so the peer must still serve that release's assets.
+      // Do not serve the assets of a halted release, unless the peer is running it. A peer keeps running a release if the halt came after the commit.
       const isRunning = isSameRelease(release, byVersion.get(running))
       return release && (isRunning || !this.#init.state().halted.has(release.version)) ? this.#load(release) : undefined
     }
@@ -119,8 +119,8 @@ export class WebAssetTracker {
   }
 
   /**
-   * Maps each served version to the release that supplies its assets. An old version uses the assets of the last patch with the same
-   * contract. Calls are routed by the same rule.
+   * Maps each served version to the release that supplies its assets. An old version gets the assets of the newest installed release with
+   * the same contract, just as its calls go to that release.
    */
   #servedReleases({ entries }: RoutingTable): Map<number, AssetRelease> {
     const state = this.#init.state()
@@ -153,7 +153,8 @@ export class WebAssetTracker {
 
   #load({ version, bundle }: AssetRelease): AssetSet | undefined {
     const { state, bundles, log } = this.#init
-    // After a fork is resolved, the same version number can belong to another release (§6).
+    // Look the upgrade up by its bundle too. After a fork (two releases with the same version number) is resolved, the number may belong to
+    // the other release (§6).
     const upgrade = state().log[version - 1]?.descriptor.classes.find(each => each.bundle === bundle)
     if (upgrade === undefined || !bundles.has(bundle)) return undefined
     if (this.#loaded.has(bundle)) return this.#loaded.get(bundle)

@@ -25,9 +25,9 @@ export interface DiskItem {
 
 /** A bundle, state or file that this peer does not need any more. */
 export interface UnneededDiskItem extends DiskItem {
-  /** The generation number of the state. Set only for kind `state`. */
+  /** The number that identifies the old state. Set only for kind `state`. */
   readonly generation?: number
-  /** True if the state is set aside (moved to another folder and kept) instead of deleted. Setting it aside frees no space. */
+  /** True if the state is moved to another folder instead of being deleted. Moving it frees no disk space. */
   readonly isSetAside?: boolean
   /** The earliest wall-clock time at which the item may be removed. Absent if it can be removed now. */
   readonly fromMs?: number
@@ -56,7 +56,10 @@ export interface DiskCleanerInit {
   readonly scratch: ScratchFolderManager
   readonly wallMs: () => number
   readonly log: Pick<Logger, 'info' | 'warn'>
-  /** Returns the bundles with web assets that browser tabs may still load. The cleaner keeps these bundles, although the core does not need them. */
+  /**
+   * Returns the bundles with web assets that browser tabs may still load. The cleaner keeps these bundles in addition to those in
+   * `CleanupKeepList`.
+   */
   readonly neededByPages: () => readonly string[]
   /** Runs after every cleanup, and receives the old states that still exist. */
   readonly onStates: (states: readonly OldStateBackup[]) => void
@@ -66,12 +69,15 @@ export interface DiskCleanerInit {
 const retentionMs = 86_400_000
 /** A temporary file older than this is considered abandoned. Such files are normally renamed within seconds. */
 const temporaryFileAgeMsMax = 86_400_000
-/** A cleanup requested by an operator keeps data younger than this. A recent bundle may belong to a publication in progress. */
+/**
+ * The minimum age of data that a cleanup requested by an operator may remove. A younger bundle may belong to a release that is still being
+ * published.
+ */
 const manualCleanupAgeMsMin = 3_600_000
 
 /**
  * Removes unused bundles and old states, and temporary files left by killed processes. The core decides which bundles and states to keep.
- * The host process removes the states, because no other process opens their database.
+ * The cleaner asks the host process to remove the states, because only that process opens the state database.
  */
 export class DiskCleaner {
   readonly #init: DiskCleanerInit
@@ -141,7 +147,7 @@ export class DiskCleaner {
     for (const bundle of await bundles.listIncludingPartial()) {
       if (needed.has(bundle)) continue
       const folder = bundles.folderOf(bundle)
-      // Setting the clock back can delay the removal of a bundle, but never causes an early removal.
+      // If the clock is set back, a bundle is only removed later, and never too early.
       const fromMs = isAsked
         ? (await lastWrittenMs(folder)) + manualCleanupAgeMsMin
         : (known.get(bundle) ?? wallMs()) + retentionMs
@@ -205,8 +211,8 @@ export class DiskCleaner {
   }
 
   /**
-   * Asks the host process to remove old states. @returns a function that, for each state, says why its removal failed (undefined on
-   * success)
+   * Asks the host process to remove old states.
+   * @returns a function that takes a state and returns why its removal failed, or undefined if the state was removed
    */
   async #removeStates({
     states: toKeep,
@@ -243,7 +249,7 @@ export class DiskCleaner {
     return new Map(Array.isArray(parsed) ? (parsed as unknown[]).filter(isUnneededSinceEntry) : [])
   }
 
-  /** Adds newly unused bundles to the file, and drops bundles that are needed again. */
+  /** Updates the file that records since when each bundle has been unused. Adds newly unused bundles, and removes bundles that are needed again. */
   async #writeUnneededSince(found: readonly DiskItem[], nowMs: number): Promise<void> {
     const known = await this.#readUnneededSince()
     const entries = found.filter(({ kind }) => kind === 'bundle').map(({ name }) => [name, known.get(name) ?? nowMs])

@@ -28,14 +28,14 @@ export interface DataFolderMonitorInit {
 
 const checkIntervalMs = 1000
 /**
- * How often the peer writes a new stamp (a growing counter) into its data. After a crash, the peer can detect that its data was replaced by
- * a copy only if the copy is older than the last stamp.
+ * How often the peer writes a stamp, which is an increasing counter, into its data. An outdated stamp reveals that the data was replaced by
+ * an older copy. After a crash, a copy that was made since the last stamp goes unnoticed.
  */
 const stampIntervalMs = 60_000
 
 /**
- * Periodically writes a stamp (a growing counter) into the data of a running peer, and detects when the data is missing or was replaced by
- * a copy.
+ * Detects when the data of a running peer is missing or was replaced by a copy. To recognise a copy, it periodically writes an increasing
+ * counter, called a stamp, into the data.
  */
 export class DataFolderMonitor {
   /** Whether the peer's own disk was full at the last check. */
@@ -47,8 +47,8 @@ export class DataFolderMonitor {
   #lastStampCount = 0
   #hadProblem = false
   /**
-   * The file descriptor of the open data folder. With it, the monitor can tell whether the service has deleted and recreated the folder, or
-   * whether the folder was moved or unmounted.
+   * An open file descriptor of the data folder. With it, the monitor can distinguish two cases: the service has deleted and recreated the
+   * folder, or the folder was moved or unmounted.
    */
   #folderDescriptor: number | undefined
 
@@ -82,7 +82,7 @@ export class DataFolderMonitor {
     }
   }
 
-  /** Makes the next check write a stamp (a growing counter) into the data, even if none is due. */
+  /** Makes the next check write a new stamp into the data, even if none is due. The stamp is the counter by which the peer detects replaced data. */
   requestStamp(): void {
     this.#stampDueMs = 0
   }
@@ -151,8 +151,8 @@ export class DataFolderMonitor {
 }
 
 /**
- * Makes a peer accept its data folder as it is now, although the folder does not match the peer's last stamp (the counter with which the
- * peer detects replaced data). The peer may be running.
+ * Makes a peer accept its data folder as it is now, although the peer has detected that the folder was replaced. This also works while the
+ * peer is running.
  *
  * @param confirm is called with the path of the folder. If it returns false, nothing is changed
  * @throws InstarError BadInput if there is nothing to accept, DataDirectoryDamaged if old and new files of the peer are mixed

@@ -9,7 +9,10 @@ import { dataPaths } from '@instar/disk'
 /** A release of Instar that an update has delivered to this peer, as recorded in the launcher's files `current`, `previous` and `candidate`. */
 export interface DeliveredInstarRelease {
   readonly bundle: string
-  /** The launcher kills a release on trial that has not responded to its ping for this many seconds. */
+  /**
+   * The watchdog timeout in seconds. During the trial of this release, the launcher script kills the peer if it does not respond to a ping
+   * within this time.
+   */
   readonly silenceSeconds: number
   readonly release: string
   readonly platform: string
@@ -46,8 +49,9 @@ export async function loadTextOrEmpty(path: string): Promise<string> {
 }
 
 /**
- * The codes of start errors that are caused by the machine or its setup, and not by the release. The launcher must not fall back to an
- * earlier release after such an error. The earlier release might start only because the cause has disappeared meanwhile.
+ * The codes of start errors that are caused by the machine or its setup, and not by the release of Instar. After such an error, the
+ * launcher script must not fall back to an earlier release. If the cause disappeared meanwhile, the earlier release would start, and the
+ * newer one would wrongly look broken.
  */
 const environmentErrorCodes: ReadonlySet<unknown> = new Set([
   'PortInUse',
@@ -62,8 +66,8 @@ const environmentErrorCodes: ReadonlySet<unknown> = new Set([
 ])
 
 /**
- * Removes the launcher's `starting` file after an error that the operator must fix, such as a port in use. The launcher then does not blame
- * the release of Instar for the failed start.
+ * Removes the `starting` marker file after a start error that the operator must fix, such as a port in use. If the marker stayed, the
+ * launcher script would conclude that this release of Instar cannot start.
  */
 export async function maybeClearStartMarker(dataDirectory: string, thrown: unknown): Promise<void> {
   if (!environmentErrorCodes.has(errorCodeOf(thrown))) return
@@ -77,8 +81,8 @@ interface PeerStartSettings {
 }
 
 /**
- * Whether the operator has enabled automatic updates of Instar (`selfUpdate`). Reads no other field of `config.json`, because a later
- * release may have written that file.
+ * Whether the operator has enabled automatic updates of Instar (`selfUpdate`). Ignores all other fields of `config.json`, because a later
+ * release of Instar may have written them in a format that this release does not know.
  */
 export async function isSelfUpdateEnabled({ dataDirectory, settings = [] }: PeerStartSettings): Promise<boolean> {
   const setting = settings.findLast(each => each.startsWith('selfUpdate='))
@@ -90,13 +94,14 @@ export async function isSelfUpdateEnabled({ dataDirectory, settings = [] }: Peer
 }
 
 /**
- * Whether an update has delivered a newer release of Instar, which the launcher must run instead of this release. False if the operator has
- * disabled `selfUpdate`, or has installed a release that is at least as new.
+ * Whether the launcher script must start a newer release of Instar, which an update has delivered, instead of this release. False if the
+ * operator has disabled `selfUpdate`, or has manually installed a release that is at least as new.
  */
 export async function needsLauncher(start: PeerStartSettings): Promise<boolean> {
   const { candidate, currentRelease } = dataPaths(start.dataDirectory)
   const newest = (await loadDeliveredInstarRelease(candidate)) ?? (await loadDeliveredInstarRelease(currentRelease))
-  // Compare the platform, because the data directory may be a restored backup from another kind of machine.
+  // Check that the delivered release is for this platform, because the data directory may have been restored from a backup of another kind
+  // of machine.
   return (
     newest?.platform === `${process.platform}-${process.arch}` &&
     isNewerInstar(newest.release) &&

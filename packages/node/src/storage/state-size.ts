@@ -17,8 +17,8 @@ export interface StateSizeMeterInit {
 }
 
 /**
- * Measures how much disk space the state uses, including files of the service. An upgrade may need the same space again, for a second
- * state.
+ * Measures how much disk space the state uses, including files of the service. An upgrade may need as much free space again, because it
+ * builds a second state.
  */
 export class StateSizeMeter {
   readonly #init: StateSizeMeterInit

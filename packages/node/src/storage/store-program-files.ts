@@ -4,8 +4,8 @@ import { bundleStoreFolderOf } from '@instar/disk'
 import { BundleStore } from '@instar/network/store'
 
 /**
- * Copies a program's files from the author's folder into the bundle store of a network's first peer. They are not put with the network's
- * initial files (the genesis seed), because they can be large and the initial files are never deleted.
+ * Copies a program's files from the author's folder into the bundle store of a network's first peer. The files can be large, so they are
+ * kept out of the network's initial files (`GenesisSeed`), which are never deleted.
  *
  * @throws InstarError DiskFull, or BundleInvalid if a file has changed since the manifest was made
  */

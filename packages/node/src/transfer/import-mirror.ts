@@ -25,7 +25,7 @@ export interface ImportMirrorInit {
   readonly onStep?: (step: string) => void
 }
 
-/** What an import has sent to a peer. */
+/** A summary of what the import of a mirror has sent to a peer. */
 export interface MirrorImportResult {
   readonly documents: number
   /** The number of documents that were not new: the peer already had the same or a newer version. */
@@ -89,8 +89,8 @@ export async function importMirror(init: ImportMirrorInit): Promise<MirrorImport
 }
 
 /**
- * Fetches the pages of the admission document that the peer lacks. A mirror written by Instar 0.4.0 has no pages, and the peer's status
- * then reports them as missing.
+ * Fetches the missing pages of the admission document, which is split into pages if it is large. A mirror written by Instar 0.4.0 contains
+ * no pages. After importing such a mirror, the peer's status reports the pages as missing.
  */
 async function fetchAdmissionPages(
   { mirror, nowMs }: ImportMirrorInit,
@@ -113,7 +113,7 @@ async function fetchAdmissionPages(
 }
 
 /**
- * Returns the field of the import result in which a document is counted.
+ * Returns the name of the counter in `MirrorImportResult` to increment for a document.
  * @throws InstarError NotTrusted for a document that can never become valid
  */
 function classifyDocumentVerdict({

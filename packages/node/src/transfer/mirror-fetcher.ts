@@ -166,7 +166,7 @@ function createHttpFetcher(source: string, init: HttpOptions): MirrorFetcher {
       return await use(partsOf(response))
     } finally {
       clearTimeout(timer)
-      // Abort the request, in case its response was rejected before being fully read.
+      // Abort the request to free the connection, because an error may have left the response partly unread.
       silent.abort()
     }
   })

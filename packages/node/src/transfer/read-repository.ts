@@ -65,7 +65,7 @@ async function downloadAndVerify(
   })
   onStep?.('metadata')
   await updater.refresh()
-  // tuf-js loads the document of a delegated role when it searches for one of that role's paths.
+  // Look up a dummy path of each delegated role, because that lookup makes tuf-js load the role's document.
   for (const role of delegatedRoles) await updater.getTargetInfo(`${role}/any`)
   const verified = (role: string) => readFile(join(folder, `${role}.json`))
   const documents = await Promise.all(['targets', ...delegatedRoles, 'snapshot', 'timestamp'].map(verified))
@@ -82,7 +82,10 @@ async function downloadAndVerify(
   return { metadata: [root, ...fetcher.roots, ...documents], descriptors }
 }
 
-/** Lets tuf-js read through a `MirrorFetcher`, which also reads directories, follows no redirects, and gives up on slow servers. */
+/**
+ * Adapts a `MirrorFetcher` to the fetcher interface of tuf-js. A `MirrorFetcher` can also read directories, follows no redirects, and gives
+ * up on slow servers.
+ */
 class TufFetcher implements Fetcher {
   /** All fetched root documents. tuf-js stores only the newest one, but the peer needs the whole chain. */
   readonly roots: Uint8Array[] = []

@@ -46,7 +46,7 @@ export async function openStoppedPeer(
       audit: directory.audit,
       log: pino({ enabled: false }),
       ...omitUndefined({ documents: seed && [...seed.documents, seed.descriptor] }),
-      // Nothing needs to react to these changes now. The stopped peer reads all documents again at its next start.
+      // Ignore the trust events, because the peer is stopped. It reads all documents again at its next start.
       onFact: () => undefined
     })
     await trust.start()
@@ -81,7 +81,7 @@ async function loadAnnouncementsForExport({ store }: DataDirectory, checker: Adm
     const statement = readStoredAnnouncement(envelope)
     if (statement === undefined) return []
     const admission = checker.evaluateAdmission(statement)
-    // Report every other peer as silent for at least 1 ms, because the stopped peer cannot know whether another peer is live now.
+    // Mark every other peer as unreachable for at least 1 ms, because a stopped peer cannot know which peers are reachable now.
     const silentMs = Math.max(1, Math.round(nowMs - silentSinceMs))
     return isAdmissionValid(admission, nowMs) ? [{ envelope, silentMs }] : []
   })

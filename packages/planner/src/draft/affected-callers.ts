@@ -43,9 +43,8 @@ export function findLowestServedVersion(log: VersionLog, className: string, peer
 }
 
 /**
- * Refuses a release whose code calls a contract that is no longer served. That is the case if all reachable peers of the called class have
- * retired the contract, or cannot serve it after the release. Also refuses a program that calls an endpoint which it is not allowed to
- * call.
+ * Refuses a release whose code calls a contract that will not be served. Either all reachable peers of the called class have already
+ * retired the contract, or they cannot serve it after the release. Also refuses a program that calls an endpoint without permission.
  * @throws InstarError BadInput
  */
 export function assertCalledContractsServed(log: VersionLog, peers: readonly ServingPeer[]): void {
@@ -65,9 +64,9 @@ export function assertCalledContractsServed(log: VersionLog, peers: readonly Ser
 }
 
 /**
- * Asks the author to confirm if the release would force peers to stop serving old versions. This can happen because derived simulation
- * objects use the direct simulation model, which cannot keep the twin of an older upgrade running (§7). The author has not chosen that
- * model explicitly, and so must decide.
+ * Asks the author for confirmation if the release would force peers to stop serving old versions. The cause is that a simulation object
+ * which Instar derives cannot keep the twin of an older upgrade running (§7). The author may not expect this, because Instar has chosen
+ * that kind of simulation object automatically.
  */
 export function listForcedRetirementQuestions(
   log: VersionLog,
@@ -107,8 +106,9 @@ export function listCallerWarnings(log: VersionLog, peers: readonly ServingPeer[
 }
 
 /**
- * Warns if the calls that a class declares in `calls` will fail. Peers delay retiring a contract while a class declares calls to it. But
- * this delay ends at the `--retire-by` date, or when no simulation object can serve the contract any more.
+ * Warns if a contract that a class declares in `calls` will no longer be served, so that the calls will fail. Peers normally keep serving a
+ * contract while any class declares calls to it. They stop anyway at the `--retire-by` date, or when no simulation object can serve the
+ * contract any more.
  */
 function warnOfCutOffCalls(log: VersionLog, caller: ClassUpgrade, called: CalledClass): string[] {
   const lineage = findClassLineage(log, called.className, called.version)
@@ -143,8 +143,8 @@ function warnOfPartlyRetiredContract(
 }
 
 /**
- * Warns if the new class omits a contract that the old class declares in `calls`. A subclass inherits the old code that makes these calls,
- * but not the `calls` declaration. An idle peer would not notice the omission during the trial.
+ * Warns if the old class declares a contract in `calls` and the new class does not. This is an easy mistake: a subclass inherits the code
+ * that makes the calls, but not the `calls` declaration. The trial would not reveal the mistake at an idle peer.
  */
 function warnOfUndeclaredCalls(log: VersionLog, upgrade: ClassUpgrade): string[] {
   const { oldClass = '', newClass, calls = [], simulationCalls = [], past } = upgrade
@@ -163,9 +163,9 @@ function warnOfUndeclaredCalls(log: VersionLog, upgrade: ClassUpgrade): string[]
 }
 
 /**
- * Warns if the members that run a program call each other, but the upgrade lacks a translator (a simulation object for HTTP or gRPC).
- * During the roll-out, old and new members call each other. A trial would not detect the problem, because it does not count calls that wait
- * or are refused.
+ * Warns if a program calls its own instances at other members, but the upgrade has no simulation object to translate these calls. Old and
+ * new members must call each other during the roll-out. A trial would not detect the problem, because it ignores calls that wait or are
+ * refused.
  */
 function warnOfMissingTranslators(log: VersionLog, upgrade: ClassUpgrade): string[] {
   const { oldClass = '', newClass, compatible, future, past } = upgrade
@@ -187,8 +187,8 @@ function warnOfMissingTranslators(log: VersionLog, upgrade: ClassUpgrade): strin
 }
 
 /**
- * Warns of callers of old versions that will not get a patch. A twin serves its callers with its own copy of the class, which the patch
- * does not change. Other simulation objects forward their calls to the patched class.
+ * Warns if a patch will not reach the callers of some old versions. This happens if a twin serves those callers, because a twin runs its
+ * own, unpatched copy of the class. Other simulation objects are not affected, because they forward calls to the patched class.
  */
 function warnOfUnpatchedCallers(log: VersionLog, upgrade: ClassUpgrade, peers: readonly ServingPeer[]): string[] {
   const found = findClassLineage(log, upgrade.newClass)
@@ -200,8 +200,8 @@ function warnOfUnpatchedCallers(log: VersionLog, upgrade: ClassUpgrade, peers: r
     const code = resolvePastSimulationCode(log, lineage, log.length, simulated)
     if (simulated.upgrade.past !== 'twin' || code.version === log.length) return []
     const high = previousVersionOnUpgradePath(log, lineage, simulated.version)
-    // Calls of even older versions also reach this twin, unless the next simulation object in the chain is another twin, which handles
-    // those calls itself.
+    // This twin also serves the callers of all older versions, because their simulation objects forward to it. The exception is when the
+    // next older simulation object is a twin too, and so serves its callers itself.
     const isLast = chain[i + 1]?.upgrade.past !== 'twin'
     const low = Math.min(
       high,

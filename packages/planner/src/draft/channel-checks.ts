@@ -1,4 +1,5 @@
-// Checks that each member has an upgrade path to a new release. Asks the author wherever a wrong guess would run older code on newer data (§4).
+// Checks that each member has an upgrade path to a new release. If a wrong guess could run older code on newer data, these functions ask
+// the author instead of guessing (§4).
 import {
   baseVersionInChannel,
   channelOf,
@@ -62,8 +63,8 @@ export function canReuseState(log: VersionLog, parents: readonly number[], sourc
 }
 
 /**
- * Returns further versions from which the new release can upgrade, although the author has not named them as source versions. Peers at
- * these versions can then move to the release's channels. Versions that already have an upgrade path are left out.
+ * Returns additional versions from which peers can upgrade to the new release, although the author has not named these versions. This lets
+ * peers at these versions move to the release's channels. Versions that already have an upgrade path are left out.
  */
 export function findImpliedSourceVersions(
   log: VersionLog,
@@ -77,8 +78,8 @@ export function findImpliedSourceVersions(
   const places = listServiceMembers(status).flatMap(each =>
     channels.includes(channelOf(each)) ? [each.floor, each.running].filter(at => !hasPath(channelOf(each), at)) : []
   )
-  // An update of Instar has its own version number. A peer that stays on an old release of the service may have advanced to such a number,
-  // so these numbers are candidates too.
+  // Also consider the versions that only update Instar. Such an update takes a version number too, so a peer can be at that number while it
+  // still runs an old release of the service.
   const passed = log
     .map(each => each.version)
     .filter(
@@ -102,8 +103,8 @@ export function findImpliedSourceVersions(
 }
 
 /**
- * Whether a peer of `channel` has an upgrade path from `sourceVersion` to `base`. If `base` was not released to `channel`, as for a new
- * channel, the upgrade path in one of the channels of `base` is used.
+ * Whether a peer of `channel` has an upgrade path from `sourceVersion` to `base`. `base` may not have been released to `channel`, for
+ * example if the channel is new. In that case, one of the channels of `base` is checked instead.
  */
 function hasPathToBase(log: VersionLog, channel: string, sourceVersion: number, base: number): boolean {
   const before = log.slice(0, base)
@@ -113,7 +114,7 @@ function hasPathToBase(log: VersionLog, channel: string, sourceVersion: number, 
   return listChannelUpgradePath(before, followed, sourceVersion).length > 0
 }
 
-/** Asks the author on which version the code is built, if that is ambiguous. This applies only to a release that is not for the stable channel. */
+/** Asks the author which version the new code is based on, if that is ambiguous. A release for the stable channel never raises this question. */
 export function listBaseVersionQuestions(
   log: VersionLog,
   { channels = {}, supersedes }: ReleasePosition,
@@ -172,8 +173,8 @@ export function listSupersedeQuestions(log: VersionLog, status: PeerStatus): Rel
     const peers = getting.filter(each => channelOf(each) === channel && takesPartInRollOut(log, each, version))
     const behind = peers.filter(each => each.floor < version)
     const unhealthy = behind.filter(each => describeFailedOrInconclusiveResult(each, version) !== undefined)
-    // Do not ask the author if the version has failed at only some peers, and either the authors have resumed its roll-out or all other
-    // peers have committed it.
+    // Do not ask the author about a version that has failed at only some peers if its roll-out can go on. That is the case if the authors
+    // have resumed the roll-out, or if all other peers have committed the version.
     if (
       unhealthy.length < peers.length &&
       (isResumed || (behind.length < peers.length && unhealthy.length === behind.length))
@@ -189,9 +190,11 @@ export function listSupersedeQuestions(log: VersionLog, status: PeerStatus): Rel
 }
 
 /**
- * Returns a question for each running version whose members would lose their upgrade path through the new release. Members that already
- * lacked a path, because they have changed their channel, cause only a hint. They must not block a fix for all other members. In a network
- * without channels, only live members are checked.
+ * Checks that all members can upgrade to the new release. Returns a question for the author for each running version that would lose its
+ * upgrade path.
+ *
+ * Some members may already lack a path, because they have changed their channel. They cause only a hint, so that they cannot block a fix
+ * for all other members. In a network without channels, only live members are checked.
  * @param log all versions, with the new one as the last
  */
 export function checkUpgradePaths(

@@ -72,8 +72,8 @@ function warnOfQueuedCalls({ queued = [] }: ModuleMetadata, refusable: readonly 
 }
 
 /**
- * Determines what a plain class (one without upgrade code) changes. The release is a patch if the contract stays the same (§6), and an
- * extension if the contract only grows.
+ * Determines what a plain class (one without upgrade code) changes. If the contract stays the same, the release is a patch (§6). If the
+ * class only adds to the contract, the release is an extension.
  * @param isRepair whether the author may have written the class for a superseded version instead of `before`
  * @throws InstarError `BadInput` if the contract differs in another way
  */
@@ -121,7 +121,10 @@ export function deriveChangeFromPlainClass(
   }
 }
 
-/** Formats the additions of a contract for `ClassUpgrade.adds`. Additions beyond the length limit appear only as a count. */
+/**
+ * Formats the list of what a contract has added, as the text for `ClassUpgrade.adds`. If the text would be too long, the last items are
+ * replaced by their number.
+ */
 function formatAdditions(additions: readonly string[]): string {
   for (let shown = additions.length; shown > 0; shown--) {
     const rest = shown < additions.length ? [formatCount(additions.length - shown, 'more addition')] : []
@@ -159,7 +162,7 @@ function formatQueryNames({ contract }: ModuleMetadata): string {
 }
 
 /**
- * Refuses a class upgrade that needs a feature which Instar has removed, because peers would refuse it too.
+ * Refuses a class upgrade that needs a feature which Instar no longer supports. Peers would refuse such an upgrade too.
  * @param before the class that the upgrade replaces
  * @throws InstarError BadInput
  */

@@ -124,8 +124,8 @@ function assertPromotable(version: number, { log, status }: PlannerContext): voi
   const bad = channelsOf(versionEntryOf(log, version).descriptor)
     .flatMap(channel => listBadVersions(log, status, channel))
     .find(each => each.version <= version && !each.isResumed)
-  // Also check each peer, because `listBadVersions` omits two cases: a version whose calls fail after its commit, and a version that other
-  // peers are already past.
+  // Also check each peer's own report, because `listBadVersions` omits two cases. It omits a version whose calls fail after the commit, and
+  // a version that other peers have already upgraded beyond.
   const problem = listServiceMembers(status)
     .map(peer =>
       describeFailedOrInconclusiveResult({ ...peer, versions: peer.versions.filter(each => !each.isExcused) }, version)

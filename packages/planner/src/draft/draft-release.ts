@@ -74,8 +74,8 @@ export type ReleaseSource = { readonly entry: string; readonly from?: number | u
 export type ReleaseChoices = ReleaseSettings & SourceVersionOptions
 
 /**
- * Drafts the next version. It inherits its settings from the newest release of its channel that was not reverted. By default, it supersedes
- * the bad versions that `listBadVersions` returns.
+ * Drafts the next version. The new version inherits its settings from the channel's newest release, not counting reverted releases. By
+ * default, the new version supersedes the bad versions that `listBadVersions` returns.
  * @throws OpenQuestionsError, or InstarError BadInput
  */
 export function draftRelease(
@@ -85,7 +85,8 @@ export function draftRelease(
 ): Promise<ReleaseDraft> {
   const { log, status } = context
   const named = sources.flatMap(each => each.from ?? [])
-  // Cache the built code by base version. Reading an image is slow, and the answer to a question rarely changes the base.
+  // Cache the built code for each base version, because this callback runs again after each question and reading an image is slow. The base
+  // version rarely changes between the runs.
   const codeByBase = new Map<number, readonly ModuleWithSourceVersion[]>()
   return draftOrCollectQuestions(given, async choices => {
     const { hints, ...place } = chooseReleasePosition(log, status, choices)
@@ -98,8 +99,8 @@ export function draftRelease(
     const modules = withImpliedSourceVersions(code, place, choices, context)
     const bases = [...listReleaseParents(place), ...newestVersions]
     const decided = [...(choices.reads ?? []), ...named]
-    // With a plain `--from <version>`, the author states that the code is not built on a superseded release. So `builtOn` keeps its default
-    // in that case.
+    // `bases` may contain superseded releases. With a plain `--from <version>`, the author states that the code is not based on those, so
+    // leave `builtOn` at its default in that case.
     const basis = { reads: decided, ...(listNamedBaseVersions(choices).length === 0 && { builtOn: bases }) }
     const isOfVolume = ([name]: readonly string[]) =>
       name === 'data' || code.some(each => each.builtProgram?.program.volumes?.[name ?? ''])
@@ -177,8 +178,8 @@ function listVolumeQuestions(draft: ReleaseDraft, { had = {} }: SourceVersionOpt
 }
 
 /**
- * Asks the author to confirm if a mount moves to or from a subfolder of a volume. The service would then no longer see the files that were
- * mounted before, although the release drops no volume.
+ * Asks the author for confirmation if a mount changes to or from a subfolder of a volume. After such a change, the service no longer sees
+ * its earlier files, even though all volumes still exist.
  */
 function listSubpathQuestions(
   before: Program,
@@ -200,7 +201,10 @@ function listSubpathQuestions(
   })
 }
 
-/** Builds the code that the author has named. A folder or an image inherits the module and the settings of version `base`. */
+/**
+ * Builds the code that the author has named on the command line. A program folder or a container image has no module of its own, so it
+ * inherits the module and the settings of version `base`.
+ */
 async function buildSources(
   sources: readonly ReleaseSource[],
   base: number,
@@ -222,8 +226,8 @@ async function buildSources(
 }
 
 /**
- * Lets the modules that have no `--from` upgrade from further source versions. The added versions are those in `--reads`, and those
- * versions of other channels whose state the code can use.
+ * Adds more versions from which the modules without `--from` can upgrade. It adds the versions in `--reads`, and each version of another
+ * channel whose state the new code can use.
  */
 function withImpliedSourceVersions(
   code: readonly ModuleWithSourceVersion[],
@@ -251,8 +255,8 @@ function withImpliedSourceVersions(
 }
 
 /**
- * Returns the versions on whose code the new release is based. These are the newest version in each channel that was not reverted, and the
- * versions of other channels that the release includes.
+ * Returns the versions on whose code the new release is based. For each channel, this is the newest version that was not reverted. The
+ * versions that the release includes from other channels are added.
  */
 function findNewestCodeVersions(
   { channels, mainBase, includes }: ReleasePosition,
@@ -271,8 +275,8 @@ function findNewestCodeVersions(
 }
 
 /**
- * Selects the version from which a program inherits its settings if a release merges several channels. Prefers a version whose settings
- * have changed since the channels diverged, and otherwise takes the newest.
+ * If a release merges several channels, selects the version from which a program inherits its settings. Prefers a version whose settings
+ * have changed since the channels diverged. Otherwise takes the newest version.
  */
 function selectSettingsBase(log: VersionLog, newestVersions: readonly number[]): number {
   const shared =
@@ -286,8 +290,8 @@ function selectSettingsBase(log: VersionLog, newestVersions: readonly number[]):
 }
 
 /**
- * Returns the module and the settings that a released folder inherits from version `base`. Throws if `sourceVersion`, from which the folder
- * upgrades, has another contract than `base`. A folder has no upgrade code that could change the contract.
+ * Returns the module and the settings that a program folder inherits from version `base`. Throws if `sourceVersion`, from which the peers
+ * upgrade, has a different contract than `base`. Changing the contract needs upgrade code, which a folder does not contain.
  */
 async function loadInheritedProgram(
   { log, published }: PlannerContext,
@@ -308,8 +312,8 @@ async function loadInheritedProgram(
 }
 
 /**
- * Returns hints that name the live peers that cannot install the release, because an earlier version has failed at those peers and cannot
- * be skipped.
+ * Returns warnings about the live peers that cannot install the release. These peers are stuck at an earlier version that has failed there
+ * and cannot be skipped.
  */
 function warnOfBlockedPeers({ log, descriptor }: ReleaseDraft, status: PeerStatus): string[] {
   return channelsOf(descriptor)
@@ -332,7 +336,10 @@ function warnOfBlockedPeers({ log, descriptor }: ReleaseDraft, status: PeerStatu
     })
 }
 
-/** Lists the settings of a program that differ from what live peers run. Inherited settings are easy to overlook. */
+/**
+ * Lists the program settings in which the release differs from what live peers run. The author needs this list, because inherited settings
+ * are easy to overlook.
+ */
 function describeSettingChanges({ descriptor, log }: ReleaseDraft, status: PeerStatus): string[] {
   const peers = listLiveServiceMembers(status).filter(
     each => each.running < descriptor.version && takesPartInRollOut(log, each, descriptor.version)
@@ -343,8 +350,8 @@ function describeSettingChanges({ descriptor, log }: ReleaseDraft, status: PeerS
     const after = flattenProgramSettings(descriptor.classes.find(each => each.oldClass === name))
     if (before === undefined || after === undefined) return []
     const shown = (value: unknown): string => (value === undefined ? 'the default' : JSON.stringify(value))
-    // The `settled` check delays an upgrade while the program has work in progress. A peer uses the check of its current version, so a new
-    // check does not apply to this upgrade. The reason is that the current code might always return an error for the new check's path.
+    // Explain that a changed `settled` check does not apply to this upgrade yet. That check delays an upgrade while the program is busy. A
+    // peer always uses the check of its running version, because the running code may not support the new check's path.
     const late = (key: string): string =>
       key === 'settled'
         ? ` This upgrade ${before[key] === undefined ? 'does not wait' : 'uses the old check'}, because a peer uses the check of the version that it currently runs.`

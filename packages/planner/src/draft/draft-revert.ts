@@ -58,8 +58,8 @@ export interface RevertTarget {
 }
 
 /**
- * Returns the channels that a revert affects. A revert halts the newest version, and a halt applies to all channels. So the result contains
- * every channel that has this version as its newest.
+ * Returns the channels that a revert affects. These are all channels whose newest version is the version to revert. The revert halts that
+ * version, and a halt cannot be limited to one channel.
  */
 export function listChannelsToRevert(
   log: VersionLog,
@@ -84,8 +84,8 @@ export function findRevertTarget(
   const mainBase = listChannelUpgradePath(log, channel).findLast(each => each < first) ?? 1
   const place = computeReleasePosition(log, { [channel]: mainBase })
   const members = listChannelMembers(status, channel)
-  // With `--on`, allow a revert even if the newest version is already a revert. Reverting on the current data or on the snapshot can fail
-  // at a peer, and the authors then try the other choice.
+  // With `--on`, allow a second revert directly after a revert. One choice of `--on` (`current` or `snapshot`) can fail at a peer, and the
+  // authors must then be able to try the other one.
   const isSecondTry = on !== undefined && members.some(each => hasCodeToRevert(log, each.class, each.running, place))
   if (version === 1 || (versionEntryOf(log, version).descriptor.reverts !== undefined && !isSecondTry))
     throw createBadInputError(
@@ -96,15 +96,20 @@ export function findRevertTarget(
 }
 
 /**
- * What remains to do after a revert has halted a version. Either nothing remains (`done`), a new version must restore the old code
- * (`publish`), or a peer cannot go back without new code from the author (`stays`).
+ * What remains to do after a revert has halted a version:
+ * - `done`: nothing.
+ * - `publish`: a new version must restore the old code.
+ * - `stays`: a peer cannot go back until the author writes new code.
  */
 export type RevertOutcome =
   | { readonly outcome: 'done' }
   | { readonly outcome: 'publish'; readonly draft: ReleaseDraft }
   | { readonly outcome: 'stays'; readonly peer: string; readonly error: string; readonly next: string }
 
-/** Drafts the version that brings the old code back to the peers that the halt has not rolled back. @throws InstarError BadInput */
+/**
+ * Drafts a version that restores the old code. It is for the peers that did not roll back when the bad version was halted.
+ * @throws InstarError BadInput
+ */
 export async function draftRevert(
   { channel, place }: RevertTarget,
   choices: RevertChoices,
@@ -148,8 +153,8 @@ function listChannelMembers(status: PlannerContext['status'], channel: string): 
 }
 
 /**
- * Whether a revert to `mainBase` must replace the code that a class has at `version`. False if `version` is itself a revert that has
- * already restored the code of `mainBase`.
+ * Whether reverting to version `mainBase` changes the code of the class `name` at a peer that runs `version`. False if `version` is itself
+ * a revert that has already restored that code.
  */
 function hasCodeToRevert(
   log: VersionLog,
@@ -215,8 +220,8 @@ function canRevertPeer(log: VersionLog, { class: name, running, served }: PeerPr
 }
 
 /**
- * Returns the code of version `mainBase` for each class that has changed since that version. Each result names a version from which it
- * upgrades. The choice in `on` adds or removes such source versions.
+ * Returns the old code, from version `mainBase`, of each class that has changed since then. A class appears once for each version from
+ * which peers can upgrade to the old code. The `--on` option adds or removes such versions.
  */
 async function loadPreviousModules(
   context: PlannerContext,
@@ -251,8 +256,9 @@ async function draftPreviousCode(
   const { on } = choices
   const modules = await loadPreviousModules(context, place, on)
   const built = await draftUpgrade({
-    // If the state still has the layout of the old code, even a program can roll back without loss (`exact`). With `--on current`, the old
-    // code runs on newer data. In that case use the default rollback mode, which takes a snapshot.
+    // Default to the `exact` rollback mode, which needs no snapshot. It works even for a program, because the state still has the layout
+    // that the old code expects. With `--on current`, however, the old code runs on newer data. Then use the normal default, which takes a
+    // snapshot.
     back: on === 'current' ? undefined : 'exact',
     ...choices,
     ...context,

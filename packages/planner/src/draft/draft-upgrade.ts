@@ -171,9 +171,9 @@ function collectDraftHints(
 }
 
 /**
- * Drops each source version from another channel for which some class has no upgrade. A version must have the same code at all peers. So
- * peers can upgrade from such a source version only if the release upgrades every class that differs there.
- * @throws InstarError BadInput if the release requires a source version that lacks an upgrade
+ * Removes the upgrades from another channel's version if the release does not upgrade every class that differs at that version. Otherwise
+ * peers that come from that version would end up with different code than all other peers.
+ * @throws InstarError BadInput if the release must support upgrading from such a version
  */
 function dropIncompleteSourceVersions(
   built: readonly BuiltClassUpgrade[],
@@ -195,7 +195,10 @@ function dropIncompleteSourceVersions(
 
 type DescriptorSteps = NonNullable<Descriptor['steps']>
 
-/** Returns the steps of each program. It leaves out those that ask nothing of a peer, as the command of Instar 0.4.0 does. */
+/**
+ * Returns the migration steps of each program in the release. A program is left out if it has no step files and no step to run, as in
+ * descriptors from Instar 0.4.0.
+ */
 function draftReleaseSteps(built: readonly BuiltClassUpgrade[], init: DraftUpgradeInit): DescriptorSteps {
   return [...Map.groupBy(built, each => each.change.fields.newClass)].flatMap(([className, upgrades]) => {
     const [files = {}, ...others] = upgrades.map(each => each.module.builtProgram?.steps ?? {})
@@ -215,7 +218,7 @@ function lineageOf({ sourceVersion, change }: BuiltClassUpgrade, log: VersionLog
   return findClassLineage(log, change.fields.oldClass ?? '', sourceVersion)
 }
 
-/** Returns the migration steps that a peer may have to run when it upgrades from the source version of `built`. */
+/** Returns the migration steps that a peer may have to run when it upgrades from version `built.sourceVersion`. */
 function listStepsToRun(built: BuiltClassUpgrade, steps: MigrationSteps | undefined, log: VersionLog): string[] {
   const lineage = lineageOf(built, log)
   return steps && lineage
@@ -226,7 +229,10 @@ function listStepsToRun(built: BuiltClassUpgrade, steps: MigrationSteps | undefi
     : []
 }
 
-/** Adds to each class the contracts that it calls. This comes last, because a class may call a contract that the same release introduces. */
+/**
+ * Adds to each class the list of contracts that the class calls. Run this step last, because a class may call a contract that the same
+ * release introduces.
+ */
 function withCalledContracts(
   draft: Descriptor,
   built: readonly BuiltClassUpgrade[],
@@ -276,8 +282,8 @@ async function deriveClassChange(
     facts.program !== undefined &&
     known.get(generatedProgramClassName)?.bundle === defaultModuleBundleId &&
     (known.size === 1 || (facts.oldClass ?? facts.newClass) === generatedProgramClassName)
-  // If a program was first released as a folder, Instar has generated a class without routes for it. The first module that the author then
-  // writes only names the class, and describes routes that the program already has.
+  // A program that was first released as a plain folder has a generated class without routes. When the author later writes the first module
+  // for it, that module changes no behaviour. It only names the class and describes the routes that the program already has.
   if (isFirstContract) {
     const compatible = facts.kind === 'class' || facts.compatible
     return deriveChangeFromUpgradeModule(
@@ -297,8 +303,8 @@ async function deriveClassChange(
 }
 
 /**
- * Whether version `sourceVersion` already has the upgrade's new contract, instead of its old one. Returns undefined if the two contracts
- * look the same, or if the local peer lacks the code for the comparison.
+ * Returns true if version `sourceVersion` already has the upgrade's new contract, and false if it has the old contract. Returns undefined
+ * if that cannot be determined, because the two contracts look the same or the local peer lacks the code.
  * @throws InstarError BadInput if the version has neither contract
  */
 async function hasTargetContract(
@@ -327,16 +333,16 @@ function buildClassUpgrade(built: BuiltClassUpgrade, stated: DescriptorSteps, in
   const { oldClass, newClass, program } = change.fields
   const before = classesAtVersion(init.log, sourceVersion).get(oldClass ?? newClass)
   const inherited = init.base === undefined ? undefined : classesAtVersion(init.log, init.base).get(newClass)
-  // Refuse a release that omits `replicated` for a replicated program. A rollback would otherwise restore an old copy of the files at just
-  // one member of the cluster.
+  // If the running program is replicated, the new release must state `replicated` explicitly. If the author forgot it, a rollback would
+  // restore old files at just one member of the cluster.
   if (serviceTraitsOf(before).isReplicated && program !== undefined && program.replicated === undefined)
     throw createBadInputError(
       `The running version of ${newClass} is a replicated program, but the new one does not say so: add \`replicated: true\`, or \`replicated: false\` if it has left its cluster.`
     )
   const ofClass = stated.find(each => each.className === newClass)
   const steps = listStepsToRun(built, ofClass, init.log)
-  // For a revert, `back: 'exact'` is only a default. Ignore this default if migration steps must run, because only restoring a snapshot can
-  // undo them.
+  // A revert passes `back: 'exact'` only as a default. Ignore that default if migration steps must run, because the only way to undo them
+  // is to restore a snapshot.
   const rollback = chooseRollbackMode(
     change,
     init.reverts !== undefined && steps.length > 0 ? undefined : init.back,
@@ -362,8 +368,8 @@ function buildClassUpgrade(built: BuiltClassUpgrade, stated: DescriptorSteps, in
     },
     probationMs: init.probation,
     ...omitUndefined({ needs: config === undefined ? init.needs : { ...init.needs, config } }),
-    // The next stage of a roll-out starts when the trials of the current stage end. So each trial must last at least the schedule's soak
-    // time (the minimum duration of a stage).
+    // Make each trial last at least as long as the schedule's minimum duration of a stage (its soak time), because the next stage starts as
+    // soon as the trials of the current stage end.
     stableMs: Math.max(init.stable, requiredSoakMs(init.schedule.strategy)),
     ...omitUndefined({ health: change.health }),
     retirement: {
@@ -384,8 +390,8 @@ export function listTwinWarnings(log: VersionLog, lowestServed: number): string[
 }
 
 /**
- * Warns if the release supersedes a twin (an upgrade that runs the old and the new class, each with its own state). A peer that serves the
- * twin's version, but has not upgraded to it, deletes that version's state.
+ * Warns if the release supersedes a twin upgrade, in which the old and the new class each have their own state. Data is then lost at peers
+ * that already serve the twin's version but have not upgraded to it, because they delete that version's state.
  */
 function warnOfSupersededTwins(log: VersionLog): string[] {
   return (log.at(-1)?.descriptor.supersedes ?? [])
@@ -397,8 +403,8 @@ function warnOfSupersededTwins(log: VersionLog): string[] {
 }
 
 /**
- * Warns if the release retires an old version that peers still serve with a twin (the old class, running beside the new one). This happens
- * if the upgrade keeps the contract but has a transform.
+ * Warns if the release forces peers to stop serving an old version through a twin, which runs the old class beside the new one. This
+ * happens if the new upgrade has a transform but keeps the contract.
  */
 function warnOfRetiredTwins(log: VersionLog, lowestServed: number): string[] {
   const version = log.length

@@ -32,8 +32,8 @@ export interface BuiltProgram {
   /** The step files in the folder `migrations`, with their hashes; see `MigrationSteps.files`. */
   readonly steps?: MigrationSteps['files'] | undefined
   /**
-   * The migration step files that the previous release already contained. They were ordinary files there, because that release did not set
-   * `migrations`.
+   * The migration step files that the previous release already contained. That release did not set `migrations`, so Instar treated them as
+   * ordinary files.
    */
   readonly shipped?: readonly string[]
   readonly hints: readonly string[]
@@ -71,7 +71,7 @@ export interface AuthorRollOutSettings {
 export interface NamedSourceVersion {
   readonly version: number
   /**
-   * The module that upgrades from `version`, or `none` to leave the peers at `version` without an upgrade. Absent for a plain `--from
+   * The module that upgrades from `version`. The value `none` means that the peers at `version` get no upgrade. Absent for a plain `--from
    * <version>`, which says that the release's code is built on `version`.
    */
   readonly entry?: string
@@ -84,18 +84,19 @@ export interface SourceVersionOptions {
   readonly channel?: readonly string[]
   /** The versions whose data the new code can read as it is (`--reads`). */
   readonly reads?: readonly number[]
-  /** The author allows the release to stop serving this version and all older ones (`--ends`). */
+  /** The value of `--ends`. With it, the author agrees that peers stop serving this version and all older ones. */
   readonly ends?: number | undefined
   /**
-   * The values of `--had`, with which the author says that the data has already had a migration step under another name. Maps a step file
-   * to the earlier step or version number that has made the same change, or to `none` if the step is new. See {@link allOtherStepsKey}.
+   * The values of `--had`, with which the author states that a migration step has already run under another name. Each key is a step file.
+   * The value is the earlier step or the version number that made the same change, or `none` if the step is new. See
+   * {@link allOtherStepsKey}.
    */
   readonly had?: Readonly<Record<string, string>>
 }
 
 /**
- * The key in the `had` map that stands for a bare `--had none`. With that option, the author declares that all migration steps without
- * their own entry are new.
+ * The wildcard key in the `had` map. It represents `--had none` without a step name, with which the author declares that all migration
+ * steps not listed in the map are new.
  */
 export const allOtherStepsKey = '*'
 
@@ -121,7 +122,7 @@ export function createBadInputError(message: string): InstarError {
   return new InstarError('BadInput', message)
 }
 
-/** The name of the class in the module that Instar generates for a program that is released without a module. */
+/** If a program is released without a module, Instar generates a module for it. This is the name of the class in that module. */
 export const generatedProgramClassName = 'Program'
 
 /** Strips the upgrade code from a module and keeps only its new class, so that the module can be released as a patch. */

@@ -19,8 +19,9 @@ import {
 } from '@instar/core'
 import { type BuiltClass, createBadInputError } from './inputs.js'
 
-// A module contains copies of the contracts that it calls, but no version numbers. These functions match each copy to a published contract,
-// by the hashes in the descriptors. So the build needs no code of other classes, and peers never compare contracts.
+// A module contains copies of the contracts that it calls, but not their version numbers. These functions find the published contract for
+// each copy, by comparing its hash with the hashes in the descriptors. As a result, the build does not need the code of other classes, and
+// peers never have to compare contracts.
 
 /** Returns the SHA-256 hash of a contract's name and methods, as stored in `ClassUpgrade.contract`. */
 export function hashContract({ name, methods }: ContractSummary): string {
@@ -52,7 +53,8 @@ export function resolveCalledContracts(
       `Entry ${index + 1} of \`simulations\` in ${source} matches ${version === undefined ? 'no upgrade' : 'several upgrades'} whose old version peers can serve. It needs the two contracts and the model of exactly one: correct or remove it.`
     )
   })
-  // If the author releases the same upgrade a second time, it becomes a patch. The patch's simulation object replaces the one from the first release.
+  // An upgrade that the author releases a second time is treated as a patch. Its simulation object then replaces the simulation object of
+  // the first release.
   const own = upgrade.compatible
     ? replaced(facts)
         .slice(0, 1)
@@ -72,9 +74,9 @@ export function resolveCalledContracts(
 }
 
 /**
- * Refuses a module that seems to be an already published upgrade. If an upgrade's old and new contracts look the same, the build cannot
- * tell from the contracts that the upgrade has already run. It would treat the module as a new upgrade, whose transform would convert the
- * state a second time. Only the module's file name distinguishes a repeated upgrade from a new one.
+ * Refuses a module that seems to repeat an already published upgrade, because its transform would convert the state a second time. The
+ * contracts normally reveal such a repeat, but not if the upgrade's old and new contracts look the same. In that case, the only evidence is
+ * that the module has the same file name.
  * @throws InstarError BadInput
  */
 export function assertUpgradeNotRepeated(log: VersionLog, { facts, built, source }: BuiltClass, start: number): void {
@@ -123,8 +125,8 @@ function findMatchingContractIds(log: VersionLog, contract: ContractSummary): Ar
 }
 
 /**
- * Finds the published upgrades that the corrected upgrade `mended` could replace. Returns the versions up to `start` whose past simulation
- * object has the same simulation model, old contract and new contract as `mended`. The newest comes first.
+ * Finds the published upgrades that the corrected upgrade `mended` could replace. An upgrade matches if it has the same old contract, the
+ * same new contract and the same model of past simulation object. Returns the matching versions up to `start`, newest first.
  */
 function findMatchingUpgrades(
   log: VersionLog,

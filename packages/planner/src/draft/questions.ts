@@ -1,5 +1,5 @@
-// Instar cannot know from which sources an author has built a release, or which data that code reads. So it asks the author, and reports
-// all its questions together in one error.
+// Instar cannot know which version's source code a release is based on, or which versions' data the new code can read. So Instar asks the
+// author, and reports all questions together in one error.
 
 import { InstarError, isMigrationStepFileName } from '@instar/core'
 import { allOtherStepsKey, type SourceVersionOptions } from './inputs.js'
@@ -30,8 +30,8 @@ export class OpenQuestionsError extends InstarError {
 }
 
 /**
- * Calls `draft`, and returns its result if it raises no questions. Otherwise calls it again as if the author had answered yes, because an
- * answer can raise further questions.
+ * Calls `draft`, and returns its result. If `draft` throws questions for the author, calls it again as if the author had answered yes,
+ * because an answer can raise further questions. In this way, the author sees all questions at once.
  * @throws OpenQuestionsError with the questions of all rounds
  */
 export async function draftOrCollectQuestions<Choices extends SourceVersionOptions, T>(

@@ -1,6 +1,6 @@
-// Decides from which versions a release upgrades (§4). In each of its channels, the release follows one version (its base), and supersedes
-// the later versions of that channel. It can also include the changes of versions from other channels. In a network without channels, the
-// release has one base, and supersedes all versions above it.
+// Decides how a new release relates to earlier versions (§4). In each of its channels, the release directly follows one version, which is
+// called its base. It supersedes the channel's versions after that base. It can also include the changes of versions from other channels. A
+// network without channels is the simple case: the release has only one base.
 import {
   baseVersionInChannel,
   channelOf,
@@ -32,16 +32,13 @@ import {
 import { createBadInputError, type SourceVersionOptions } from './inputs.js'
 
 /**
- * The position of the new release on the upgrade path of each of its channels. The release's *base* in a channel is the version that the
- * release directly follows there.
+ * How a new release relates to earlier versions: which versions it follows, supersedes and includes. In each of its channels, the release
+ * directly follows one version, which is called its *base*.
  */
 export interface ReleasePosition {
   /** For each channel, the base version: the version that the release directly follows there. Absent in a network without channels. */
   readonly channels?: Readonly<Record<string, number>>
-  /**
-   * The base version (the version that the release directly follows) in the release's first channel. A module without `--from` upgrades
-   * from this version.
-   */
+  /** The version that the release directly follows in its first channel. A module without `--from` upgrades from this version. */
   readonly mainBase: number
   /** The versions that the release supersedes, newest first. */
   readonly supersedes: readonly number[]
@@ -60,7 +57,7 @@ export function resolveChannelNames(
   return [...named].sort((a, b) => Number(b === stableChannel) - Number(a === stableChannel) || (a < b ? -1 : 1))
 }
 
-/** Computes the position of a new version that follows the given base in each channel, including the versions that it supersedes. */
+/** Computes which versions a new release supersedes and includes. `bases` names, for each channel, the version that the release directly follows. */
 export function computeReleasePosition(
   log: VersionLog,
   bases: Readonly<Record<string, number>>,
@@ -73,11 +70,11 @@ export function computeReleasePosition(
     return { mainBase, supersedes: later.reverse(), includes: [] }
   }
   const left = entries.flatMap(([channel, base]) => listChannelUpgradePath(log, channel).filter(each => each > base))
-  // Each version in `left` may have superseded earlier versions. Supersede those earlier versions too, because peers can still run them.
+  // Also supersede the versions that the versions in `left` have themselves superseded, because some peers may still run them.
   const all = new Set(left.flatMap(each => [each, ...versionEntryOf(log, each).descriptor.supersedes]))
   const supersedes = [...all].sort((a, b) => b - a)
-  // A release supersedes a version in all of the release's channels. So if the upgrade path to a channel's base contains a superseded
-  // version, use the version before the superseded one as that channel's base.
+  // A version that the release supersedes is superseded in all of the release's channels. So the upgrade path to a channel's base must not
+  // contain such a version. If it does, move the base back to just before that version.
   for (const [channel, base] of entries) {
     const first = listUpgradePathToVersion(log, { since: 1, className: '', channel }, base).find(each => all.has(each))
     if (first !== undefined)
@@ -103,31 +100,34 @@ export function listReleaseParents({ channels = {}, mainBase, includes }: Releas
 }
 
 /**
- * Returns the versions from which a module without `--from` may be meant to upgrade, the most likely first. The release's parents (the
- * versions whose changes it contains) come before the superseded versions, because code that is written for a parent may repeat the
- * migration of a superseded version.
+ * Returns the versions from which a module without `--from` may be meant to upgrade, the most likely first. The versions whose changes the
+ * release contains come first, and the superseded versions last. Code written for one of the former could repeat a migration that a
+ * superseded version has already run.
  */
 export function listDefaultSourceVersions(place: ReleasePosition): readonly number[] {
   return [...listReleaseParents(place), ...place.supersedes]
 }
 
-/** Returns the versions on which the author says that the code is built: those that `--from` names without a module. */
+/**
+ * Returns the versions that the author has named with a plain `--from <version>`, without a module. With that option, the author states
+ * that the new code is based on this version.
+ */
 export function listNamedBaseVersions({ from = [] }: SourceVersionOptions): readonly number[] {
   return from.filter(each => each.entry === undefined).map(each => each.version)
 }
 
 /**
- * The position of a release, chosen from the author's options and the known bad versions. `hints` explain why the release supersedes
- * versions by default.
+ * A release's relation to earlier versions, as chosen from the author's options and the known bad versions. If the release supersedes
+ * versions that the author has not named, `hints` tell the author why.
  */
 export interface ChosenReleasePosition extends ReleasePosition {
   readonly hints: readonly string[]
 }
 
 /**
- * Chooses the position of a release from `--channel`, `--from` and `--supersedes`. By default, the release supersedes the bad versions that
- * `listBadVersions` returns.
- * @param promoted for a promotion, the version whose code is released again. A new channel starts from that version
+ * Chooses which versions a release follows and supersedes, from `--channel`, `--from` and `--supersedes`. By default, the release
+ * supersedes the bad versions that `listBadVersions` returns.
+ * @param promoted for `instar promote`, the version whose code is released again. A new channel starts from that version
  * @throws InstarError BadInput
  */
 export function chooseReleasePosition(
@@ -201,8 +201,8 @@ function assertVersionsExist(
 }
 
 /**
- * The upgrade path of those members of one channel that run the same version. For a channel without members, it is the path that a new
- * member would take.
+ * The upgrade path for a group of members that follow the same channel and run the same version. If a channel has no members, this is the
+ * path that a new member would take.
  */
 export interface ChannelUpgradePath {
   readonly channel: string

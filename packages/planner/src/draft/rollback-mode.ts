@@ -10,12 +10,12 @@ import { createBadInputError } from './inputs.js'
 
 /**
  * Chooses the rollback mode of a class upgrade. The default is:
- * - `copy` (restore a snapshot) for a program that is not replicated, if it has no reverse transform or runs a migration step. Many
- *   programs convert their files when they start
- * - `exact` (lose no data) for an upgrade that keeps both states up to date (a twin), an extension, or a compatible upgrade without a
- *   transform
+ * - `copy` (restore a snapshot) for a non-replicated program that lacks a reverse transform or runs a migration step. The reason is that
+ *   many programs convert their files when they start
+ * - `exact` (keep all data that the old version can store) for a twin, for an upgrade that only adds to the contract, and for an upgrade
+ *   that keeps the contract and has no transform
  * - `transform` for an upgrade with a reverse transform
- * - `none` for a new class, and for a replicated program that cannot roll back exactly
+ * - `none` for a new class, and for a replicated program that does not qualify for `exact`
  * - `copy` otherwise
  *
  * @param chosen the value of `--back`
@@ -51,7 +51,7 @@ function defaultRollbackMode(fields: ClassChange['fields']): ClassUpgrade['back'
   return !serviceTraitsOf(fields).convertsState && canRollBackExactly(fields) ? 'exact' : 'copy'
 }
 
-/** Whether a peer can roll back to the old class without losing data that the new class wrote. */
+/** Whether a peer can roll back to the old class and keep the new class's writes, as far as the old class can store them. */
 function canRollBackExactly(fields: ClassChange['fields']): boolean {
   return fields.transform === 'mapping' || (fields.oldClass !== undefined && upgradeSharesState(fields))
 }

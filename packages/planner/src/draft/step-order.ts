@@ -4,12 +4,12 @@
 import { type MigrationSteps, sortSteps } from '@instar/core'
 import { createBadInputError } from './inputs.js'
 
-/** Matches a prefix and a number, as in `V1.2`, `V1_2` or `2024-01-31`. The `2` in `001_2fa` begins a word, and is no part of the number. */
+/** Matches a prefix and a number, as in `V1.2`, `V1_2` or `2024-01-31`. In `001_2fa`, the number is only `001`, because the `2` begins a word. */
 const numberPattern = /^(\D*)(\d+(?:\.\d+|[_-]\d+(?![a-z\d]))*)/
 
 /**
- * Refuses a new migration step that would run before a step with a lower number in its name. If both steps are already published, their
- * wrong order is accepted, because their names are recorded in the peers' data.
+ * Refuses a new migration step that would run before a step with a lower number in its name. Two steps that are both published already may
+ * stay in the wrong order. They cannot be renamed, because peers have recorded their names.
  * @param earlier the steps of all earlier versions
  * @throws InstarError BadInput
  */

@@ -1,5 +1,6 @@
-// Determines which migration steps a release needs, and which further steps may already have run on the data without harming the release.
-// Each peer compares these lists with its own record of completed steps, so this module never guesses which steps have run at which peer.
+// Determines two lists of migration steps for a release: the steps that must have run on the data, and the steps that are harmless if they
+// have run. Each peer compares these lists with its own record of completed steps. So this module need not know which steps have run at
+// which peer.
 
 import {
   findClassLineage,
@@ -40,7 +41,7 @@ export interface DraftMigrationStepsInit
 }
 
 /**
- * Returns the migration steps that the descriptor lists for a release with these step files.
+ * Computes the `MigrationSteps` entry of a new release's descriptor from the release's migration step files.
  * @throws InstarError BadInput
  */
 export function draftMigrationSteps(
@@ -56,14 +57,14 @@ export function draftMigrationSteps(
   const at = (version: number): MigrationSteps => migrationStepsAtVersion(log, lineage, version)
   const { [allOtherStepsKey]: _, ...answers } = sources.had ?? {}
   const names = { had: resolveRecordedStepNames(files, earlier, answers) }
-  // A release that merges channels has several parent versions. If `--reads` names one of them, the new code can read that parent's data,
-  // but does not contain that parent's changes.
+  // A release that merges channels is based on several versions, its parents. If `--reads` names a parent, the new code can only read that
+  // parent's data, and does not contain that parent's changes.
   const onlyRead = parents.filter(each => reads.includes(each))
   const gone = builtOn
     .filter(each => !isReverted(status, each) && (!onlyRead.includes(each) || onlyRead.length === parents.length))
     .flatMap(version => {
-      // If this release supersedes `version`, the release's folder shows which step files of `version` it keeps. But the folder says
-      // nothing about step files that were already removed before `version`, so those steps are still required.
+      // If this release supersedes `version`, the author may drop step files of `version` by leaving them out of the folder. Steps whose
+      // files were already gone in `version` cannot be dropped in that way, so they stay required.
       const needed = place.supersedes.includes(version)
         ? at(version).gone.filter(each => !place.supersedes.map(legacyStepName).includes(each))
         : listRequiredMigrationSteps(at(version))
@@ -119,12 +120,12 @@ export async function loadPublishedClassWithMigrationSteps(
   return { ...module, builtProgram: builtProgram && { ...builtProgram, steps } }
 }
 
-// A peer identifies a migration step only by its name. The following questions to the author prevent two mistakes: running one change twice
-// under two names, and applying a change to data whose code does not support it.
+// A peer identifies a migration step only by its name. So the functions below ask the author questions that prevent two mistakes. One is to
+// run the same change twice under two names. The other is to apply a change to data that the running code then cannot use.
 
 /**
  * Returns the questions that the author must still answer about the migration steps of the last version in the log.
- * @param shipped the steps whose files the previous release already contained as ordinary files, because it was released without
+ * @param shipped the steps whose files the previous release already contained, but did not treat as steps, because it was released without
  *   `--migrations`
  */
 export function listMigrationStepQuestions(
@@ -153,8 +154,8 @@ export function listMigrationStepQuestions(
 }
 
 /**
- * Asks the author whether a migration step was renamed: one of the step files in `open` may be an earlier step that this release lacks. Two
- * steps are known to be different if an earlier release lists both.
+ * Asks the author whether a migration step was renamed. A rename is suspected if the release lacks an earlier step and has a step in
+ * `open`, which lists the steps that the author has not explained yet. It is ruled out if an earlier release contains both steps.
  */
 function findRenamedStepQuestion(
   log: VersionLog,
@@ -163,7 +164,7 @@ function findRenamedStepQuestion(
   earlier: readonly MigrationSteps[]
 ): ReleaseQuestion | undefined {
   const { descriptor } = versionEntryOf(log, log.length)
-  // After a revert, the author usually continues from the files of the reverted release, so compare with those too.
+  // If an earlier version is a revert, also compare with the releases that it reverted. The author usually continues to work from their files.
   const previous = [...listParentVersions(descriptor), ...descriptor.supersedes].flatMap(version => {
     const { reverts, supersedes } = versionEntryOf(log, version).descriptor
     return reverts === undefined ? version : [version, ...supersedes]
@@ -210,8 +211,8 @@ function findRenamedStepQuestion(
 }
 
 /**
- * Returns the names of a release's step files. If the release has none, returns the steps that stand for the `--migrate` commands of Instar
- * 0.3.0.
+ * Returns the names of a release's migration step files. If there are none, returns the names of its legacy steps. A legacy step represents
+ * a `--migrate` command that was published with Instar 0.3.0.
  */
 function listOwnSteps(steps: MigrationSteps): string[] {
   const files = Object.keys(steps.files).filter(isMigrationStepFileName)
@@ -219,8 +220,8 @@ function listOwnSteps(steps: MigrationSteps): string[] {
 }
 
 /**
- * A release for several channels may make the peers of one channel run a migration step that comes from another channel. This function asks
- * the author to confirm that, if the release's own folder lacks the step.
+ * Asks the author to confirm that peers should run a migration step that comes from another channel. This can happen in a release for
+ * several channels. The author is asked only about steps that are missing from the release's own folder.
  */
 function listOtherChannelStepQuestions(
   log: VersionLog,

@@ -29,19 +29,19 @@ import type { ClassChange } from './class-change.js'
 import { listDefaultSourceVersions, type ReleasePosition } from './release-position.js'
 import { type BuiltClass, createBadInputError } from './inputs.js'
 
-// Peers can upgrade to a repair (a release that supersedes bad versions) from several versions, which are called its source versions (§4).
-// Each module is written for the state of one source version. A module is reused for another source version only if both have the same
-// state layout, because equal contracts do not imply equal stored data.
+// A release that supersedes bad versions must let peers upgrade from several versions. These are called its source versions (§4). The
+// author writes each module for the state of one source version. The module is reused for another source version only if both versions
+// store their state in the same layout. Having the same contract is not enough.
 
 /** A built module with its source version. `from` is the version that the author has named for the module with `--from`. */
 export interface ModuleWithSourceVersion extends BuiltClass {
   readonly from?: number | undefined
   /**
-   * Set if `from` was inferred, and not named by the author with `--from`. `from` is then an additional version from which the main module
-   * upgrades. It comes from `--reads` or from another channel.
+   * True if Instar has inferred `from`, from `--reads` or from another channel, and the author has not named it with `--from`. This entry
+   * is then a copy of the main module that upgrades from one more version.
    */
   readonly isImplied?: boolean
-  /** The source versions from which this module must not upgrade, even if the module fits their state layout. */
+  /** The versions from which this module must not upgrade, even if it could use their state. */
   readonly notFrom?: readonly number[]
 }
 
@@ -53,8 +53,8 @@ export interface BuiltClassUpgrade {
 }
 
 /**
- * Assigns each module its source versions, from which it upgrades. A module without `--from` gets the first default source version that no
- * other module covers.
+ * Decides from which versions each module upgrades. For a module without `--from`, it takes the first version in
+ * `listDefaultSourceVersions` that no other module upgrades from.
  * @returns the upgrades, the newest source version first
  * @throws InstarError BadInput if a module has no source version
  */
@@ -93,8 +93,8 @@ export async function assignSourceVersions(
         `No peer would use ${module.source}, because another module upgrades to ${newClass} from the same version: leave one of them out.`
       )
   }
-  // An extension (an upgrade that only adds to the contract) does not change the state. So a plain class can also upgrade from a superseded
-  // extension, provided that the class has everything that the extension added.
+  // A class without upgrade code can also upgrade from a superseded version that only added to the contract, because such a version left
+  // the state unchanged. The class must contain everything that the superseded version added.
   for (const { module, sourceVersion: first } of own.filter(
     each => each.module.from === undefined && each.module.facts.kind === 'class'
   ))
@@ -119,7 +119,10 @@ export async function assignSourceVersions(
     )
 }
 
-/** Returns the priority of a module. Modules with an explicit `--from` rank highest, and modules with an implied source version rank lowest. */
+/**
+ * Returns the priority of a module among those that could upgrade from the same version. Modules with an explicit `--from` rank highest.
+ * Modules whose `from` was inferred rank lowest.
+ */
 function rankModule({ from = 0, isImplied }: ModuleWithSourceVersion): number {
   return isImplied === true ? -1 : from
 }
@@ -185,13 +188,10 @@ export function classCodeIdentity(upgrade: ClassUpgrade | undefined): unknown[] 
   return [upgrade?.bundle, listProcessBundles(upgrade?.program)]
 }
 
-// A transform belongs to one upgrade from one source version, and later releases do not inherit the transform. So if some peers' data has
-// missed a transform, the author must decide what happens to that data.
+// Later releases do not inherit an earlier release's transform. So a peer that skips a release may have data on which that transform has
+// never run. The author must decide what happens to such data.
 
-/**
- * Finds the transforms that the code of `versions` relies on, but that have not run on the state of `sourceVersion`. Returns the versions
- * that contain these transforms.
- */
+/** Returns the versions whose transform has not run on the state of `sourceVersion`, although the code of `versions` relies on that transform. */
 export function listMissingTransforms(log: VersionLog, sourceVersion: number, versions: readonly number[]): number[] {
   return [...classesAtVersion(log, sourceVersion).keys()]
     .flatMap(name => findClassLineage(log, name, sourceVersion) ?? [])
@@ -202,14 +202,14 @@ export function listMissingTransforms(log: VersionLog, sourceVersion: number, ve
     )
 }
 
-/** Whether the release `version` lists the migration of the earlier version `migration` among its required steps. */
+/** Whether the release `version` requires the data migration that version `migration` introduced, by listing it as a migration step. */
 function isMigrationListedAsStep(log: VersionLog, lineage: ClassLineage, migration: number, version: number): boolean {
   return listBaselineMigrationSteps(migrationStepsAtVersion(log, lineage, version)).includes(legacyStepName(migration))
 }
 
 /**
- * Refuses a new transform in a release that is not for the stable channel. A later promotion, which releases the same code to other
- * channels, could not include the transform.
+ * Refuses a new transform in a release that is not for the stable channel. Otherwise the transform would be lost when `instar promote`
+ * later releases the same code to other channels.
  * @throws InstarError BadInput
  */
 export function assertNoTransformOutsideStableChannel(log: VersionLog): void {
@@ -224,8 +224,7 @@ export function assertNoTransformOutsideStableChannel(log: VersionLog): void {
 }
 
 /**
- * Returns the source versions (those from which the new release upgrades) at which the release would skip a transform, or could run one
- * twice.
+ * Finds the versions from which an upgrade to the new release would skip a transform, or could run a transform twice.
  * @param log all versions, with the new release as the last
  * @param builtOn the versions on whose code the release is built
  * @param decided the source versions for which the author has named a module, or has said that the code reads their data
@@ -250,7 +249,8 @@ export function findAmbiguousSourceVersions(
     const lacked = listMissingMigrations(log, lineage, sourceVersion, builtOn).find(each => {
       const earlier = findMigrationIntroducedByVersion(log, lineage, each)
       if (isMigrationListedAsStep(log, lineage, each, version)) return false
-      // If the new module changes the contract, the module itself contains the transform for that change. The earlier transform is then not missing.
+      // An earlier transform does not count as missing if the new module changes the contract, because the module then brings its own
+      // transform for that change.
       if (kept.includes(each))
         return (
           !isMigrationListedAsStep(log, lineage, each, each) &&

@@ -52,7 +52,7 @@ export function canPeerSkipVersion(
 ): boolean {
   const found = findClassLineage(log, member.class, member.running)
   if (found === undefined || member.running >= version) return false
-  // If the old version also fails to start, the peer keeps retrying the failed new version instead of skipping it.
+  // A peer does not skip a version that it is still trying to start. It keeps trying if the old version fails to start too.
   if (member.versions.some(each => each.version === version && each.hasFailed)) return false
   const lineage = { ...found, ran: [member.running], channel: member.channel }
   const record = [
@@ -71,7 +71,8 @@ export function canPeerSkipVersion(
       unusable.add(each)
     } else if (each > version) return canFollowSkippedVersions(upgrade)
   }
-  // The log has no later version to which the peer could skip yet. Assume that a future release will allow the peer to skip this version.
+  // There is no later version to skip to yet. If `version` is the newest and has failed at this peer, assume that a future release will let
+  // the peer skip it.
   return version === log.length && describePeerFailure(member, version) !== undefined
 }
 
@@ -185,7 +186,8 @@ export function findVersionsToHaltTogether(
 type Member = Pick<PeerProgress, 'peer' | 'channel' | 'running' | 'instar' | 'selfUpdate'>
 
 /**
- * Names the members whose Instar is too old to reach the last version of the log, with the remedy for each group of them.
+ * Returns messages that name the members whose Instar is too old to install the last version of the log. Members that need the same remedy
+ * share one message.
  *
  * @param halted the versions that are halted
  */
@@ -223,10 +225,10 @@ function describeNeededUpdate(
 }
 
 /**
- * Refuses to publish the last version of the log in two cases:
- * - A temporary peer (a visitor) publishes it, and no member's Instar is new enough to store its code.
- * - The publishing peer may still roll back to a release of Instar that cannot store the version. That peer would reject the version only
- *   after it is signed, which uses up the version number.
+ * Refuses to publish the new release, which is the last version of the log, in two cases:
+ * - A temporary peer (`isVisitor`) publishes the release, and no member's Instar is new enough to store the release's code.
+ * - The release needs an update of Instar that is still on trial at the publishing peer. That peer would reject the release only after it
+ *   is signed, which would waste the version number.
  * @throws InstarError OtherRelease
  */
 export function assertPublishable(
@@ -236,8 +238,8 @@ export function assertPublishable(
 ): void {
   const { descriptor } = versionEntryOf(log, log.length)
   const members = listAllMembers(status)
-  // The copy of the code at a visitor (an author's temporary peer) is deleted when the command ends, so a member must fetch the code. But a
-  // member whose Instar is too old reads only the descriptor's outline, and fetches no code.
+  // A temporary peer deletes its copy of the code when the command ends, so at least one member must fetch the code before then. A member
+  // whose Instar is too old cannot read the whole descriptor, and so fetches no code.
   if (isVisitor && members.length > 0 && !members.some(each => satisfiesRuntime(descriptor.runtime, each.instar)))
     throw new InstarError(
       'OtherRelease',

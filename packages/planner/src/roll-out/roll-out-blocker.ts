@@ -1,5 +1,5 @@
 // Decides when `instar release` stops following a roll-out and reports a blocker (promises B and C in docs/internals/rules.md). The
-// remedies come from the advice table of the core.
+// suggested remedies come from `buildProblemAdvice` in `@instar/core`.
 import {
   buildProblemAdvice,
   buildSkipAdvice,
@@ -55,7 +55,10 @@ export interface RollOutBlocker {
   readonly isLocal?: boolean
 }
 
-/** Returns the live peers that should get a version but have not committed it, or at which it has failed after the commit. */
+/**
+ * Returns the live peers at which the roll-out of a version is unfinished. Either the peer has not committed the version yet, or the
+ * version has failed there after the commit.
+ */
 export function listPendingPeers(log: VersionLog, status: PeerStatus, version: number): readonly PeerProgress[] {
   return listLiveRollOutParticipants(log, status, version).filter(
     each => each.floor < version || describePeerFailure(each, version) !== undefined
@@ -63,14 +66,14 @@ export function listPendingPeers(log: VersionLog, status: PeerStatus, version: n
 }
 
 /**
- * Returns the peers that can delay an update of Instar. These are the live members, and the silent members at which the update has failed
- * or which are restarting for the update.
+ * Returns the members that can delay an update of Instar. These are all reachable members. An unreachable member is included if the update
+ * has failed there, or if the member is restarting for the update.
  */
 function listUpdatingPeers(status: PeerStatus, version: number): readonly PeerProgress[] {
   return (
     listAllMembers(status)
-      // Ignore committed versions. A peer announces a committed version only to report a problem of the service, and such a problem does
-      // not concern the update of Instar.
+      // Ignore the entries for committed versions. A peer announces such an entry only to report a problem of the service, and problems of
+      // the service do not affect an update of Instar.
       .map(member => ({ ...member, versions: member.versions.filter(each => each.phase !== 'committed') }))
       .filter(
         member =>
@@ -84,8 +87,8 @@ function isInstalling({ versions }: PeerProgress, version: number): boolean {
 }
 
 /**
- * The grace period before a waiting peer is reported as a blocker, as a multiple of `--timeout`. With the default timeout, this period is
- * long enough for the next wave to stop waiting for a blocked peer and start.
+ * How long the command waits before it reports that a waiting peer blocks the roll-out, as a multiple of `--timeout`. With the default
+ * timeout, this leaves the next wave enough time to start without the blocked peer.
  */
 const longTimeoutFactor = 3
 
@@ -115,7 +118,10 @@ export function findRollOutBlocker(log: VersionLog, status: PeerStatus): RollOut
   return others.length === 0 ? first : { ...first, patience: longTimeoutFactor }
 }
 
-/** Whether a peer takes a step that ends by itself. A trial that is halted, has failed, is inconclusive or needs a person may last for ever. */
+/**
+ * Whether a peer is in a phase of an upgrade that will end without anyone's help. A trial does not qualify if it is halted, has failed, is
+ * inconclusive or needs a person, because such a trial may never end.
+ */
 function isMakingProgress(status: PeerStatus, { versions }: PeerProgress): boolean {
   return versions
     .filter(({ version, phase }) => phase !== 'trial' || describeVersionHalt(status, version) === undefined)
@@ -128,8 +134,8 @@ function isMakingProgress(status: PeerStatus, { versions }: PeerProgress): boole
 /** Checks the versions that a peer must still commit, in order, and returns the first blocker. */
 function findPeerBlocker(log: VersionLog, status: PeerStatus, member: PeerProgress): RollOutBlocker | undefined {
   const { floor, running, versions } = member
-  // If the running version is stuck in its trial, only a repair (a version that supersedes it) can end that trial. If the peer has changed
-  // its channel, the next version on its upgrade path may not be such a repair.
+  // A peer that is stuck in a trial needs a version that supersedes the running one. Check whether the next version on the peer's upgrade
+  // path does so. It may not, if the peer has changed its channel.
   const [next] = listChannelUpgradePath(log, channelOf(member), running)
   const isUnrepaired = next !== undefined && !versionEntryOf(log, next).descriptor.supersedes.includes(running)
   for (const { version } of log.slice(Math.min(floor, log.length - 1))) {
@@ -149,16 +155,17 @@ function findPeerBlocker(log: VersionLog, status: PeerStatus, member: PeerProgre
       if (problem === undefined) continue
     }
     const skips = canPeerSkipVersion(log, status, member, version)
-    // Allow a grace period if the peer can skip this version, because the peer announces the skip only after it has received the later version.
+    // If the peer can skip this version, wait before reporting a blocker. The peer may not have received the later version yet, and it
+    // announces the skip only after that.
     const found = {
       ...toBlocker(log, member, problem, halt),
       ...(skips && version < log.length && !isWaitCode(problem.code) && { patience: 1 })
     }
-    // If a peer waits because of migration steps and cannot skip the version, only a new release can help. So report that blocker without a
-    // grace period.
+    // Report the blocker immediately if the peer waits because of migration steps and cannot skip the version. Waiting longer is pointless,
+    // because only a new release can help.
     if (isWaitCode(problem.code)) return problem.code === 'steps' && !skips ? { ...found, patience: 0 } : found
-    // By default, a new release does not supersede a version that the authors have resumed, or that the author's own peer is already past.
-    // So in those cases, add advice on how to skip the version.
+    // Add advice on how to skip the version if the next release would not supersede it by default. That is the case if the authors have
+    // resumed the version, or if the author's own peer has already upgraded beyond it.
     if (version === log.length && (halt !== undefined || progress?.isExcused !== true)) return found
     return { ...found, ...buildSkipAdvice(problem, toAdviceContext(log, member), skips), isLocal: true }
   }
@@ -177,7 +184,7 @@ function toAdviceContext(log: VersionLog, { running }: PeerProgress) {
 function toBlocker(log: VersionLog, member: PeerProgress, problem: Problem, error?: string): RollOutBlocker {
   const { next, remedies } = buildProblemAdvice(problem, toAdviceContext(log, member))
   const found = { peer: member.peer, error: error ?? describeRemoteProblem(problem, member.peer), next, remedies }
-  // A peer announces lost code only after two downloads have failed.
+  // Use the short grace period if the peer has lost its code, because the peer announces that problem only after two downloads have already failed.
   const patience = problem.code === 'lostCode' ? 1 : longTimeoutFactor
   if (isWaitCode(problem.code))
     return { ...found, next: `${next} The roll-out then continues.`, patience, isLocal: true }
@@ -190,10 +197,11 @@ function toBlocker(log: VersionLog, member: PeerProgress, problem: Problem, erro
 
 function mayResolveSoon({ versions, running }: PeerProgress, { code, version }: Problem): boolean {
   const { hasFailed = false, isExcused = false } = versions.find(each => each.version === version) ?? {}
-  // An inconclusive trial can still pass, for example once the program's caches are warm. A version that did much worse in a replay
-  // (`caught`) continues once the authors' `instar resume` reaches the peer.
+  // Two kinds of inconclusive results can clear by themselves. A trial can still pass, for example once the program's caches are warm. And
+  // a version that failed the replay of recent requests (`caught`) continues once the authors' `instar resume` reaches the peer.
   if (isInconclusiveCode(code)) return code === 'inconclusiveTrial' || (code === 'caught' && isExcused)
-  // If the old version also fails to start, the peer keeps retrying, because the cause may be temporary, such as a server that is down.
+  // A failure may still clear if the peer keeps trying to start the new version. The peer does that if the old version fails to start too,
+  // because the cause may then be temporary, such as a server that is down.
   return (code === 'failed' && hasFailed && running < version) || versions.some(each => each.phase === 'rollingBack')
 }
 
@@ -214,7 +222,7 @@ function findSilentPeerBlocker({ peer, lastHeardMs = 0 }: PeerProgress): RollOut
 }
 
 /**
- * Returns the blocker for a peer that is left behind, because `version` has no upgrade from the version that the peer runs. Returns
+ * Returns the blocker for a peer that cannot install `version`, because there is no upgrade from the version that the peer runs. Returns
  * undefined while the peer waits for its operator's approval.
  */
 function findLeftBehindBlocker(log: VersionLog, member: PeerProgress, version: number): RollOutBlocker | undefined {

@@ -25,7 +25,10 @@ export type PeerProgress = Omit<NeighbourStatus, 'lastHeardMs' | 'connected' | '
   readonly lastHeardMs?: number
 }
 
-/** Whether the local peer is a member that runs a service. An author's peer may instead be a temporary peer, or a member without a service. */
+/**
+ * Whether the local peer is a member that runs a service. This is not always so, because an author may publish through a temporary peer or
+ * through a member without a service.
+ */
 export function isLocalPeerServing(status: PeerStatus): boolean {
   return status.joined && hasService(status)
 }
@@ -68,7 +71,7 @@ export function listLiveServiceMembers(status: PeerStatus): readonly PeerProgres
   return listServiceMembers(status).filter(each => each.reachable)
 }
 
-/** Returns the live peers that will install a version: the peers in its channels that have an upgrade path to it. */
+/** Returns the live peers that will install a version. These peers follow one of the version's channels, and have an upgrade path to the version. */
 export function listLiveRollOutParticipants(
   log: VersionLog,
   status: PeerStatus,
@@ -94,7 +97,10 @@ export function describePeerInconclusiveResult(at: PeerProgress, version: number
   return inconclusive && describeRemoteProblem(inconclusive, at.peer)
 }
 
-/** Whether a peer with the policy `ask` waits for its operator to approve this version, or an earlier version that must be installed first. */
+/**
+ * Whether a peer cannot install `version` until its operator approves. The pending approval may be for `version` itself or for an earlier
+ * version that must be installed first. Only peers with the policy `ask` wait for approval.
+ */
 export function isAwaitingOperatorApproval(
   log: VersionLog,
   { asks, versions }: PeerProgress,
@@ -117,7 +123,7 @@ export function describeVersionHalt({ trust }: PeerStatus, version: number): str
   return halt && `Version ${version} is halted: ${halt.reason}`
 }
 
-/** Returns the newest version, up to this one, that is not an update of Instar. */
+/** Returns the newest version of the service that is not above `version`. Versions that only update Instar itself are skipped. */
 export function findLastServiceVersion(log: VersionLog, version: number): number {
   return findInstarUpdate(log, version) === undefined ? version : findLastServiceVersion(log, version - 1)
 }
@@ -138,8 +144,8 @@ export interface BadVersion {
   readonly channel: string
   readonly cause: string
   /**
-   * Whether the authors have resumed the version after all its failures and inconclusive results. If so, a new release does not supersede
-   * it by default.
+   * Whether the authors have run `instar resume` since the version last failed or was inconclusive. If so, a new release does not supersede
+   * the version by default.
    */
   readonly isResumed: boolean
 }
@@ -154,12 +160,12 @@ export function listBadVersions(log: VersionLog, status: PeerStatus, channel = s
   )
   const live = members.filter(each => each.reachable)
   const newest = newestVersionInChannel(log, channel) ?? 1
-  // A version that is already committed can fail to start because of a later version. Such a failure does not block a release, provided
-  // that all live peers have committed the earlier version.
+  // A peer may report a start failure for an older, committed version, although a later version is the cause. Ignore such a failure if all
+  // live peers have committed the older version.
   const isPassed = (version: number): boolean =>
     version < findLastServiceVersion(log, newest) && live.every(each => each.floor >= version)
-  // A failure still makes a version bad if the failed peer has since gone silent, because the version may have caused the silence.
-  // Calls that fail after the commit do not make a version bad, because any caller can provoke such failures.
+  // Count the failures of unreachable peers too, because the version may be the reason why they are unreachable. Do not count calls that
+  // fail after the commit, because any caller can provoke such failures.
   const peers = members.map(peer => ({
     ...peer,
     versions: peer.versions.filter(each => !each.failsCalls && !(each.phase === 'committed' && isPassed(each.version)))
@@ -189,7 +195,7 @@ export function findNewestStableVersion(log: VersionLog, status: PeerStatus): nu
   return listChannelUpgradePath(log, stableChannel).findLast(each => each < reverted) ?? 1
 }
 
-/** Whether a version lacks an upgrade from the version and class that this peer runs. */
+/** Whether a peer cannot install `version`, because that version has no upgrade from the class and version that the peer runs. */
 export function hasNoUpgradeForPeer(log: VersionLog, peer: PeerProgress, version: number): boolean {
   const lineage = findClassLineage(log, peer.class, peer.running)
   return lineage !== undefined && lacksUpgradeToRepairVersion(log, lineage, peer.running, version)

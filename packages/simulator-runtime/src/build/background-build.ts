@@ -21,7 +21,10 @@ export interface BackgroundStateBuildInit {
   readonly lane: SerialCommandQueue
   readonly deadlines: DeadlineScheduler
   readonly stateMapping: StateMapping
-  /** One call to the author's conversion function blocks commands, so the build fails if the call exceeds `simulationMsMax` (P2). */
+  /**
+   * The build's limits. The build fails if one call of the author's conversion function exceeds `simulationMsMax`, because commands are
+   * blocked during that call (P2).
+   */
   readonly limits: Pick<HostRuntimeLimits, 'buildSliceMs' | 'buildLastRoundMax' | 'simulationMsMax'>
   /** Returns a counter of incoming calls. While the counter stays the same, the host is idle and the build runs without pauses. */
   readonly calls: () => number
@@ -53,7 +56,10 @@ export class BackgroundStateBuild {
   readonly #cursor: ConversionCursor
   /** The position up to which the first pass over the state has read the entries. An entry that changes after it was read is marked dirty. */
   readonly #fetched: ConversionCursor
-  /** Set only while the first pass over the state is reading a chunk. It lists the changed keys whose new values may be missing from that chunk. */
+  /**
+   * The keys that have changed while the current chunk is being read, so the chunk may contain outdated values for them. Undefined while no
+   * chunk is being read.
+   */
   #missed: ByteKey[] | undefined
   readonly #pace: BackgroundThrottle
   /** The maximum pause after a time slice, as a multiple of the slice's duration. */
@@ -157,8 +163,8 @@ export class BackgroundStateBuild {
   }
 
   /**
-   * Marks the entries that a command has changed, so that they are converted again. Also marks each entry whose conversion read one of
-   * them.
+   * Marks the entries that a command has changed as dirty, so that they are converted again. Also marks every other entry whose conversion
+   * has read a changed entry.
    */
   #markDirty(layer: WriteLayer): void {
     for (const key of layer.entries.keys()) {
@@ -177,8 +183,9 @@ export class BackgroundStateBuild {
   }
 
   /**
-   * Reads the next chunk of a source state, and converts it. Commands run during the read and between the time slices. An entry that a
-   * command changes is left to a later round, so the author's function never gets an outdated value.
+   * Reads the next chunk of an old state, and converts it in time slices. Commands keep running during the read and between the slices. If
+   * a command changes an entry of the chunk, that entry is converted in a later round instead. So the author's function never sees an
+   * outdated value.
    */
   async #convertNextChunk(source: ByteKey): Promise<void> {
     const { part, isLast } = await this.#readNextChunk(source)
@@ -189,21 +196,21 @@ export class BackgroundStateBuild {
   }
 
   /**
-   * Reads the next chunk of a source state. Once the last chunk has been read, any entry that is added to that state is treated as a
-   * changed entry.
+   * Reads the next chunk of an old state. After the last chunk, entries that are added to that state are marked dirty, so a later round
+   * converts them.
    */
   async #readNextChunk(source: ByteKey): Promise<{ part: readonly Entry[]; isLast: boolean }> {
     const { store } = this.#init
     const { last } = this.#fetched
     const range = { ...toPrefixKeyRange(source), lower: last ?? source, lowerInside: last === undefined }
-    // Collect the keys whose new values the read below may miss: those of writes that have not reached the database yet, and those that
-    // commands write during the read.
+    // The read below may return outdated values for some keys, so collect those keys. They are the keys of writes that have not reached the
+    // database yet, and the keys that commands write during the read.
     const missed = (this.#missed = store.layers().flatMap(layer => [...layer.entries.keys()]))
     const { part, isLast } = await this.#pace.measureDiskAccess(() =>
       useAndClose(iterateStoredEntries(store.db, range), async entries => ({
         part: await entries.next(entriesPerChunk),
-        // Use the same iterator to check for the end, because it reads a snapshot. A new iterator would always find more entries while
-        // commands keep appending them.
+        // Check for the end with the same iterator, which reads a snapshot of the database. A new iterator would never reach the end while
+        // commands keep appending entries.
         isLast: (await entries.next(1)).length === 0
       }))
     )
@@ -229,8 +236,8 @@ export class BackgroundStateBuild {
   }
 
   /**
-   * Removes the output of the given entries from the new state. Remove the output of all changed entries before reconverting any of them.
-   * Otherwise an output key that has moved from one entry to another would look like a conflict.
+   * Removes the converted output of the given entries from the new state. Call it for all changed entries before converting any of them
+   * again. Otherwise, if one entry now writes a key that another entry wrote before, the build would report a false conflict.
    */
   #retract(keys: readonly ByteKey[], from: number, until: number): number {
     let at = from
@@ -263,8 +270,8 @@ export class BackgroundStateBuild {
       await this.#run.map(key, value, this.#cursor.hasPassed)
     } catch (error) {
       this.#assertNoReadFailure()
-      // A conflict means that two source entries wrote the same key. If the first entry has changed since its conversion, it may no longer
-      // write that key once it is converted again. In that case, retry the second entry in the next round.
+      // A conflict means that two old entries wrote the same new key. If the earlier of the two has changed since its conversion, the
+      // conflict may disappear when that entry is converted again. So retry the current entry in the next round.
       if (!isLast && error instanceof MappingKeyConflictError && this.#dirty.has(error.owner)) this.#dirty.add(key)
       else if (error instanceof MappingKeyConflictError) throw error
       else throw new Error(`the mapping of ${formatStateKey(key)} failed: ${messageOf(error)}`, { cause: error })

@@ -10,7 +10,7 @@ export class ConversionCursor {
     this.#sources = sources
   }
 
-  /** The key prefix of the state that is being converted. `undefined` when all states are done. */
+  /** The key prefix of the state that is being converted, or `undefined` once all states are converted. */
   get source(): ByteKey | undefined {
     return this.#sources[this.#source]
   }
@@ -23,7 +23,7 @@ export class ConversionCursor {
     this.#last = key
   }
 
-  /** Moves on to the next source state. Entries that are later added to the finished state are treated as changed entries. */
+  /** Moves on to the next state to convert. Entries that are later added to the finished state are marked dirty, so a later round converts them. */
   advanceToNextSource(): void {
     this.#source++
     this.#last = undefined

@@ -93,8 +93,8 @@ export class EntryConverter {
         const key = noteKey.slice(notes.length)
         const readers = this.readersOf(key)
         if (listsWrites(note) || readers.size > (readers.has(key) ? 1 : 0)) continue
-        // Reads between related entries (see `findRelatedKey`) are not tracked, so the related entry's conversion may have read this entry.
-        // If that conversion wrote anything, do not count this entry as dropped.
+        // Do not count this entry as dropped if the conversion of its related entry (see `findRelatedKey`) wrote anything. That conversion
+        // may have read this entry, and such reads are not tracked.
         const related = stateMapping.sources.length > 1 ? stateMapping.findRelatedKey(key) : undefined
         if (related === undefined || !listsWrites(db.getSync(byteKeyToBuffer(notes + related)))) yield key
       }
@@ -158,8 +158,8 @@ export class EntryConverter {
   }
 
   /**
-   * Returns the key of the old entry whose conversion wrote `written`, or `undefined` if none is recorded. Entries that keep their key are
-   * not recorded.
+   * Returns the key of the old entry whose conversion wrote `written`, or `undefined` if none is recorded. Nothing is recorded for an entry
+   * that has the same key in the new state.
    */
   #ownerOf(written: ByteKey): ByteKey | undefined {
     return this.#hasNotes ? this.#readNote(`o!${written}`)?.toString('latin1') : undefined

@@ -17,15 +17,15 @@ export interface StateMapping {
   readonly sources: readonly ByteKey[]
   /** Key prefix of the notes that record which old entry wrote which new keys. The notes are needed only during the build. */
   readonly notes: ByteKey
-  /** The initial contents of the new state. If the conversion of the old entries no longer writes a key, that key reverts to its initial value. */
+  /** The initial contents of the new state. If a repeated conversion of an entry no longer writes a key, that key is reset to its value here. */
   readonly initial: WriteLayer
   /** Returns the key of the new state that corresponds to a key of the old state. The conversion of an entry usually writes only the returned key. */
   toTargetKey(source: ByteKey): ByteKey | undefined
   /** Returns the key of the old state that corresponds to a key of the new state. */
   toSourceKey(home: ByteKey): ByteKey | undefined
   /**
-   * Returns a related key that the conversion of the entry `source` usually reads. The build need not track reads of the related key,
-   * because whenever that key changes, the build converts `source` again anyway.
+   * Returns the related key: another key that the conversion of the entry `source` usually reads. Whenever the related key changes, the
+   * build converts `source` again. So the build need not track reads of that key.
    */
   findRelatedKey(source: ByteKey): ByteKey | undefined
   apply(
@@ -42,7 +42,10 @@ export interface StateBuildKeyPrefixes {
   readonly notes: ByteKey
 }
 
-/** Returns the mapping that builds the state of a twin (a simulation object with a complete state of its own) from the previous version's state. */
+/**
+ * Returns the mapping that builds a twin's state from the previous version's state. A twin is a simulation object with a complete state of
+ * its own.
+ */
 export function createTwinStateMapping(
   map: Mapping,
   prefixes: StateBuildKeyPrefixes,
@@ -68,7 +71,7 @@ export function createRollbackStateMapping(
   prefixes: StateBuildKeyPrefixes & { readonly past: ByteKey; readonly aside: ByteKey },
   initial: WriteLayer
 ): StateMapping {
-  // A rollback swaps the roles: the new state is the source, and the old state is the target.
+  // In a rollback, the conversion runs backwards: it reads the new state and writes the old state.
   const { new: source, old: made, past, aside, notes } = prefixes
   return {
     ...createKeyTranslators({ old: source, new: made, notes }),
@@ -104,8 +107,8 @@ function replacePrefix(key: ByteKey, from: ByteKey, to: ByteKey): ByteKey | unde
 }
 
 /**
- * Returns the mapping that converts the stored entries one by one for an upgrade. The sources are the states of the old object and of the
- * future simulation object. The targets are the states of the new object and of the past simulation object.
+ * Returns the mapping that converts the stored entries one by one for an upgrade. It reads two states: those of the old object and of the
+ * future simulation object. It writes two states: those of the new object and of the past simulation object.
  */
 export async function createUpgradeStateMapping(
   db: BinaryLevelDatabase,

@@ -34,8 +34,8 @@ export class UpgradeStatePreparation {
   readonly #init: UpgradeStatePreparationInit
   readonly #newSpaces: { readonly object: string; readonly past: string }
   /**
-   * The names of the states that the host used when the build began. If the host uses different states when the build ends, the built state
-   * is unusable.
+   * The names of the states that were in use when the build began. If other states are in use when the build ends, the result of the build
+   * must be discarded.
    */
   readonly #spaces: StateMeta['spaces']
   readonly #stopping = new AbortController()
@@ -62,7 +62,7 @@ export class UpgradeStatePreparation {
     this.#build = this.#begin()
     this.ready = this.#build.then(build => build.catchUp())
     this.#updateLoop = this.#runUpdateLoop()
-    // `finish` awaits this promise only later. The handler here prevents an unhandled rejection in the meantime.
+    // Prevent an unhandled rejection, because `finish` awaits this promise only later.
     this.#updateLoop.catch(() => undefined)
   }
 

@@ -18,16 +18,16 @@ export interface TwinStateBuilderInit extends Omit<UpgradeStatePreparationInit, 
 }
 
 /**
- * Builds the state of every new twin in the plan, and then starts to serve the twin's version. A twin is a simulation object with a
- * complete state. Each twin's state is built from the previous version's, so the lowest version comes first. If the process is killed, the
- * next process starts the build again (R13).
+ * Builds the state of every new twin, and then starts to serve the twin's version. A twin is a simulation object with a complete state of
+ * its own. The twins are built in ascending order of version, because each state is built from the previous version's state. If the process
+ * is killed, the next process starts the build again (R13).
  */
 export class TwinStateBuilder {
   readonly #init: TwinStateBuilderInit
   readonly #stopping = new AbortController()
   /**
-   * The names of the states that are being built. The `meta` record does not list these states yet, but the cleanup of unlisted states must
-   * not delete them.
+   * The names of the states that are being built. The cleanup deletes states that the `meta` record does not list. It must spare these
+   * states, which are not listed there yet.
    */
   #spaces: readonly string[] = []
   #done: Promise<void> = Promise.resolve()
@@ -37,7 +37,10 @@ export class TwinStateBuilder {
     this.#init = init
   }
 
-  /** The contract versions of the twins whose state is not complete yet, so that the host cannot serve them. */
+  /**
+   * The versions of the twins that the host cannot serve yet, because their state is not complete. Each is given as the version that
+   * introduced its contract.
+   */
   get building(): readonly number[] {
     return [...this.#init.simulations.chain.building]
   }
@@ -53,7 +56,7 @@ export class TwinStateBuilder {
     this.#done = this.#buildAll().finally(() => (this.#isUnderWay = false))
   }
 
-  /** The contract versions of twins whose state is being built now, or will be built next. */
+  /** The versions of the twins whose state is being built now, or will be built next. Each is given as the version that introduced its contract. */
   get underWay(): readonly number[] {
     return this.#isUnderWay ? this.building : []
   }
@@ -130,7 +133,7 @@ export class TwinStateBuilder {
     }
   }
 
-  /** Returns the key prefix of the state from which a twin's own complete state is built. */
+  /** Returns the key prefix of the previous version's state, from which the state of the twin for `revision` is built. */
   #findDelegatePrefix(revision: number): string | undefined {
     const { code, chain } = this.#init.simulations
     const at = code.future.findIndex(each => each.revision === revision)

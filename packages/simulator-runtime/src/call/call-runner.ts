@@ -112,9 +112,11 @@ export class CallRunner {
 }
 
 /**
- * Refuses a call from a web page of another origin if any version reads HTTP headers. This prevents cross-site request forgery. All
- * versions are checked, because one call can be forwarded or mirrored to any of them. The host makes this check instead of the peer,
- * because a call that waits during an upgrade can reach newer code than the peer has seen.
+ * Prevents cross-site request forgery (CSRF): refuses a call from a web page of another origin if the code of any version reads HTTP
+ * headers. All versions are checked, because one call can be forwarded or mirrored to any of them.
+ *
+ * The check runs in the host process and not in the peer. A call that waits during an upgrade can reach newer code than the peer knew when
+ * the call arrived.
  */
 function assertUsesNoHeaders({ simulations: { code } }: HostComponents): void {
   if ([code.object, ...code.past, ...code.future].some(each => each.usesHeaders === true))

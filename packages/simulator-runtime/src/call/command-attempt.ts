@@ -28,7 +28,7 @@ export type CommandNextStep =
   | { readonly step: 'commit'; readonly changes: CommandChanges }
   /** A simulation object has failed in the middle of the call, so the method must run again without it (§7). */
   | { readonly step: 'rerun'; readonly failures: readonly SimulationFailure[] }
-  /** The error is returned and nothing is stored, so the caller can retry the command. The failed simulation objects stay in service. */
+  /** Return the error and store nothing, so that the caller can retry the command. The host keeps using the simulation objects that have failed. */
   | { readonly step: 'handBack'; readonly error: CallError; readonly failures: readonly SimulationFailure[] }
 
 /** Returns the changes to store for a failed command: only its error. Its writes, outgoing calls and timers are discarded. */
@@ -110,8 +110,8 @@ export class CommandAttempt {
         failures: staying
       }
     if (!hasFailed) return { step: 'commit', changes: { outcome, layer: this.#access.layer, sends, timers, failures } }
-    // A failed command changes nothing, so a failure to mirror it does not matter. Stop using only those simulation objects whose failure
-    // interrupted the command.
+    // The command has failed and changes nothing, so it does not matter if a simulation object failed to mirror it. Disable only the
+    // simulation objects whose failure interrupted the command itself.
     const interrupting = failures.filter(each => each.needsRerun)
     return { step: 'commit', changes: createFailedCommandChanges(outcome, interrupting) }
   }
@@ -138,8 +138,8 @@ export class CommandAttempt {
   #toError(thrown: unknown, facade: Facade): CallError {
     const error = authorErrorToCallError(thrown, facade, this.#init.method.name)
     if (!this.#scope.touchedFiles || this.#scope.isOutboxFull(error)) return error
-    // The command may have changed a program's files, which cannot be undone. So the error must not claim that the call has not run. Only a
-    // `Failed` error is returned unchanged, because the object has thrown it deliberately.
+    // The command may have changed a program's files, which cannot be undone. So mark the error as "possibly executed". Leave a `Failed`
+    // error unchanged, because the author's code has thrown it deliberately.
     return error.code === 'Failed' ? error : markAsPossiblyExecuted(error)
   }
 

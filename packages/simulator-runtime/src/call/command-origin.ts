@@ -21,8 +21,8 @@ export interface CommandOrigin {
   /** Adds a record that the command has begun. It is called only if the object is a program. */
   recordBegin?(layer: WriteLayer): void
   /**
-   * Adds a record of the outcome to the command's batch, and returns the outgoing calls to queue. The command may have run before, and its
-   * writes may then have been undone. The calls that the earlier run has already sent are left out.
+   * Adds a record of the outcome to the command's batch, and returns the outgoing calls to queue. The result omits calls that an earlier
+   * run of the same command has already sent. There can be an earlier run if that run's writes were undone.
    */
   recordOutcome?(layer: WriteLayer, outcome: SessionRequestOutcome, sends: readonly OutboxCall[]): readonly OutboxCall[]
   /** Runs when the outcome is stored. */

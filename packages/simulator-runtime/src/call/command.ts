@@ -48,7 +48,7 @@ export class CommandExecution implements CommandQueueJob {
 
   constructor(init: CommandExecutionInit) {
     this.#init = init
-    // The caller may already have stopped waiting. The handler here prevents an unhandled rejection in that case.
+    // Prevent an unhandled rejection, because the caller may already have stopped waiting for the result.
     this.answer.catch(() => undefined)
     init.origin.onQueued?.(this.answer)
   }
@@ -113,8 +113,8 @@ export class CommandExecution implements CommandQueueJob {
     if (!(outcome instanceof CallError)) simulations.noteCommand(facade.revision, layer)
     const staged = sends?.take(layer) ?? []
     const unsent = origin.recordOutcome?.(layer, outcome, staged) ?? staged
-    // Write the timers after `origin.recordOutcome`, which marks a timer as finished. A timer's command may have set the same timer again,
-    // and the opposite order would undo that new setting.
+    // Write the timers only after `origin.recordOutcome` has marked the triggering timer as finished. The command may have set that same
+    // timer again, and marking it as finished afterwards would cancel it.
     for (const [name, timer] of timers?.take(layer) ?? []) serving.timers.put(layer, name, timer)
     const queued = unsent.length === 0 ? [] : outbox.add(unsent, layer)
     store.commit(

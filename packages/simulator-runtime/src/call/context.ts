@@ -26,8 +26,8 @@ export interface RequestScope extends DelegateCallRunner, ProgramContext {
   readonly randomStream: RandomStream
   readonly isShadow: boolean
   /**
-   * True while a twin mirrors a command of another version. The original command has already queued its calls and set its timers, so the
-   * twin must not do so again.
+   * True while a twin applies another version's command to its own state. The twin must then not queue calls or set timers, because the
+   * original command has already done so.
    */
   readonly isTwinShadow: boolean
   config(facade: Facade): unknown
@@ -58,7 +58,8 @@ export class FacadeContext implements SimulationContext<Contract>, ProgramContex
   }
 
   get delegate(): never {
-    // The type `never` is assignable to whatever type the author declared for `ctx.delegate`. Only simulation objects have a delegate.
+    // Cast to `never`, because that type is assignable to whatever type the author has declared for `ctx.delegate`. Only simulation objects
+    // have a delegate.
     return (this.#delegate ??= this.#facade.delegateFor?.(this.#scope)) as never
   }
 

@@ -55,15 +55,18 @@ function resolveFacade(chain: FacadeChain, request: HostCallRequest): Facade {
 }
 
 /**
- * Finds the code that serves a version now, because the code may have been replaced since the request arrived. An interceptor (a simulation
- * object in front of the object) is bypassed, unless the request was originally addressed to an interceptor.
+ * Finds the code that serves a version now, because the code may have been replaced since the request arrived. If a simulation object now
+ * intercepts calls to that version, it is used only if the request already went to an interceptor on arrival.
  */
 export function findCurrentFacade(chain: FacadeChain, facade: Facade): Facade | undefined {
   const found = chain.facades.get(facade.revision)
   return found !== undefined && facade.interceptorRevision === undefined ? bypassInterceptor(found) : found
 }
 
-/** Returns the code that serves a version, bypassing any interceptor (a simulation object that handles calls in front of the object). */
+/**
+ * Returns the code that really serves a version. If a simulation object intercepts the calls to that version, the result is the object
+ * behind the interceptor.
+ */
 export function bypassInterceptor(facade: Facade): Facade {
   return facade.interceptorRevision === undefined ? facade : (facade.delegate ?? facade)
 }
@@ -83,14 +86,14 @@ export function createVersionNotServedError(
   const found = chain.withdrawn.get(revision)
   if (found === undefined) {
     const message = `version ${version} is not served by this host`
-    // The call may be for a newer version that was rolled back while the peer had the call queued. The peer may serve that version again
-    // later, so return a retryable error.
+    // The call may be for a newer version that was rolled back while the call waited in the peer's queue. Return a retryable error in that
+    // case, because the peer may serve that version again later.
     const isNewer = revision > Math.max(...chain.facades.keys())
     return isNewer
       ? new CallError('NotYet', { message, retryAfterMs: 250 })
       : new CallError('UnknownVersion', { message })
   }
-  // Do not send the real cause to this caller, because the cause quotes an error from another caller's call.
+  // Give only a generic reason. The real cause quotes an error from another caller's call, and could leak that caller's data.
   const reason = 'its simulation object failed'
   const message = `version ${version} is not served any more: ${reason}`
   return found.role === 'past'
@@ -135,7 +138,7 @@ export function validateRequestArguments(
     valid = valid.catch((error: unknown) => {
       throw overflowToInvalid(error)
     })
-    // The arguments are awaited only later. The handler here prevents an unhandled rejection in the meantime.
+    // Prevent an unhandled rejection, because the arguments are awaited only later.
     valid.catch(() => undefined)
   }
   return () => valid
@@ -180,7 +183,7 @@ function toJsonSchema(validator: StandardSchemaV1.Props, side: 'input' | 'output
     const schema = (validator as Partial<StandardJSONSchemaV1.Props>).jsonSchema?.[side]({ target: 'draft-2020-12' })
     return JSON.parse(JSON.stringify(schema ?? {})) as JsonSchemaDocument
   } catch {
-    // Libraries throw if JSON Schema cannot express a type, such as a date. The empty schema allows every value.
+    // Schema libraries throw for a type that JSON Schema cannot express, such as a date. Fall back to the empty schema, which allows every value.
     return {}
   }
 }

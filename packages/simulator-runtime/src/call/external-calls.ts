@@ -50,12 +50,15 @@ export interface FlowStepContext {
 export class ExternalCallManager {
   readonly #init: ExternalCallManagerInit
   #controller: AbortController | undefined
-  /** Runs the listeners of `ctx.signal` in the request's async context, so that the host can attribute their work to the request. */
+  /**
+   * Runs a function in the request's async context. The listeners of `ctx.signal` are called through it, so that the host can attribute
+   * their work to the request.
+   */
   #inRequest: (<T>(work: () => T) => T) | undefined
   #abortReason: string | undefined
   /**
-   * Aborts a query's calls to other peers. `ctx.signal` cannot do this job, because that signal aborts earlier, as a warning that the host
-   * is about to stop.
+   * Aborts a query's calls to other peers. This controller is separate from `ctx.signal`, which aborts earlier to warn the author's code
+   * that the host is about to stop.
    */
   #calls: AbortController | undefined
   #waiting = 0
@@ -143,8 +146,8 @@ export class ExternalCallManager {
   }
 
   /**
-   * Lets a flow or a query leave a call unawaited, by suppressing the call's unhandled rejection. For a command, the rejection is not
-   * suppressed, because a command must not make such a call at all.
+   * Prevents an unhandled rejection if a flow or a query does not await this call. Commands need no such protection, because they are not
+   * allowed to make these calls.
    */
   #trackCall(call: Promise<unknown>): Promise<unknown> {
     const { kind, steps } = this.#init
@@ -207,7 +210,10 @@ export class ExternalCallManager {
     this.#sends.stage(access as CommandStateAccess, call.facade.prefix, send)
   }
 
-  /** Records a call's outcome in the health statistics of its version, before the author's code can catch the error (§15). */
+  /**
+   * Reports the outcome of an outgoing call to the health statistics of the calling version. This happens before the author's code can
+   * catch and hide the error (§15).
+   */
   #count({ facade, peer, name }: PeerCall, outcome: CompletedOutgoingCall['outcome'] | undefined): void {
     if (outcome !== undefined) this.#init.onCallEnded?.({ version: facade.version, peer, method: name, outcome })
   }

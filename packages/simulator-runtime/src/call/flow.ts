@@ -153,8 +153,8 @@ export class FlowRunner {
   ): Omit<FlowStepContext, 'begin'> {
     const { commands, queries, onError } = this.#runners
     const { version, caller, hops = 0, trail = '', traceparent } = flow
-    // If the object is a program, do not pass the caller's headers to the flow's steps. A program receives those headers only when a
-    // translator (its simulation object) forwards a call.
+    // If the object is a program, do not pass the caller's headers to the flow's steps. A program may receive the caller's headers only in
+    // calls that its simulation object forwards.
     const http = serving.simulations.code.object.isProgram ? undefined : flow.http
     const headers = new StagedResponseHeaders()
     return {
@@ -223,9 +223,9 @@ interface FlowExecutionInit extends RequestExecutionInit {
  * One flow, which is a method with several steps. Each step is a separate request. Between steps, the flow can wait for other peers without
  * blocking other calls (§9).
  *
- * A flow in a session is never rerun, because its steps are not atomic as a whole. The host syncs a "begun" record to the disk before the
- * first step that may have an effect, because effects at other peers outlast a power loss here. If a retry finds this record but no
- * result, the retry fails with an unknown outcome (§12).
+ * A flow in a session is never rerun, because its steps are not atomic as a whole. Before the first step that may have an effect, the host
+ * writes a "begun" record. The record is synced to disk, because a power loss at this peer does not undo the flow's effects at other peers.
+ * If a retry finds this record but no result, the retry fails with an unknown outcome (§12).
  */
 class FlowExecution {
   readonly #settle = Promise.withResolvers<Uint8Array>()

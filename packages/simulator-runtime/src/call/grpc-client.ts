@@ -16,11 +16,14 @@ export interface GrpcUnaryResponse {
   readonly status: GrpcStatus
   readonly headers: IncomingHttpHeaders
   readonly trailers: IncomingHttpHeaders
-  /** The response message. Undefined unless the response has exactly one message of at most 4 MiB. */
+  /** The response message. Undefined if the response has no message, several messages, or a message larger than 4 MiB. */
   readonly message: Buffer | undefined
 }
 
-/** An HTTP/2 session buffers this many megabytes before Node refuses new calls on it. Node's default of 10 is only three large messages. */
+/**
+ * The memory limit of an HTTP/2 session. Above it, Node refuses new calls on the session. Node's default of 10 megabytes would hold only
+ * about three large messages.
+ */
 export const http2SessionMegabytesMax = 128
 
 /** Starts HTTP/2 without TLS on a connection, which may still be opening. Errors of the session are reported through the calls that use it. */

@@ -46,7 +46,7 @@ interface StagedHeader {
   readonly value: string
   /** The status of a redirect. */
   readonly status?: number | undefined
-  /** The version whose code has set the header, identified by the key prefix of that version's state. */
+  /** Identifies the version whose code has set the header. The value is the key prefix of that version's state. */
   readonly owner: string
   isUndone?: true
 }

@@ -9,12 +9,12 @@ import { formatFacadeName, type Facade } from '../code/facade.js'
 import { createOutOfContractError, resolveCalledContract } from '../code/call-errors.js'
 
 /**
- * The kind of code that is running. A `shadow` mirrors a command of another version. A `view` is a read-only query that a shadow makes to
- * that other version.
+ * The kind of code that is running. Besides the kinds of methods, there are two more. A `shadow` applies another version's command to its
+ * own version's state. A `view` is a read-only query with which a shadow reads that other version.
  */
 export type ScopeKind = MethodKind | 'shadow' | 'view'
 
-/** A call from this peer to another peer. It goes to a version that serves its contract (R2). */
+/** A call from this peer to another peer. The call is routed to a version that serves the called contract (R2). */
 export interface PeerCall {
   readonly facade: Facade
   readonly peer: string
@@ -120,8 +120,8 @@ export function createQueuedCall(
   // Do not wait for an asynchronous validator, because the receiver checks the arguments too.
   if (valid instanceof Promise) valid.catch(() => undefined)
   const bytes = encodeArguments({ facade, name, args })
-  // Reset the hop count, because the command's caller controls it. Otherwise that caller could send a count just below the limit. The
-  // command would succeed, but the receiver would refuse the command's outgoing call.
+  // Reset the hop count, because the command's caller could have set it to just below the limit. The command would then succeed, but the
+  // receiver would refuse the command's outgoing call for having too many hops.
   const chain = buildHopFields({ ...request, hops: 0, trail: '' }, facade.className)
   const { contractId } = resolveCalledContract(facade, contract, 'ctx.after')
   const called = { className: contract.name, version: facade.version, contractId }

@@ -1,7 +1,7 @@
 import { RequestOver } from '../code/call-errors.js'
 
-// A flow need not wait for all its calls. For example, it writes three copies and returns after two responses. The third call is then a
-// late call: it continues until its deadline, or until the host closes (§9).
+// A flow need not wait for all its calls. For example, a flow may write to three replicas and return after two of them have responded. The
+// third call then outlives the flow. Such a "late" call continues until its deadline, or until the host closes (§9).
 
 /** The estimated memory of one pending call, without its arguments. It counts against `lateCallBytesMax`. */
 const callOverheadBytes = 16 * 1024
@@ -38,8 +38,8 @@ export class PendingFlowCalls {
 }
 
 /**
- * The calls that are still pending after their flow has ended. Above a memory limit, the oldest calls are cancelled. Those calls are most
- * likely waiting for a peer that is down, and their memory use must not make this host refuse new flows.
+ * The calls that are still pending after their flow has ended. If these calls exceed a memory limit, the oldest are cancelled, because they
+ * are most likely waiting for a peer that is down. Otherwise their memory use could make this host refuse new flows.
  */
 export class LateFlowCalls {
   readonly #bytesMax: number
@@ -92,8 +92,8 @@ export function suppressUnhandledCallRejection<T>(call: Promise<T>): Promise<T> 
 }
 
 /**
- * Whether an unhandled rejection comes only from calls that the author's code has left unawaited. Such a rejection must not crash the host.
- * It arises when the author wraps a call in a promise of their own, for example with `members.map(async …)`.
+ * Whether an unhandled rejection was caused only by failed calls that the author's code did not await. Such a rejection must not crash the
+ * host. It can occur when the author's code wraps a call in a new promise, for example with `members.map(async …)`.
  */
 export function isUnawaitedCallError(reason: unknown): boolean {
   const errors: readonly unknown[] = reason instanceof AggregateError ? reason.errors : [reason]

@@ -18,8 +18,8 @@ const responseBytesMax = 4 * 1024 * 1024
  */
 const idleMs = 1000
 /**
- * The deadline that is sent to the program is this much later than the host's own deadline. Otherwise the program would time out first, and
- * a short deadline that the caller chose would count as the program's error.
+ * The margin by which the deadline sent to the program exceeds the host's own deadline. Without it, the program would time out first. A
+ * caller could then cause errors that count against the program, simply by choosing a short deadline.
  */
 const deadlineMarginMs = 250
 
@@ -125,25 +125,25 @@ function createNoResponseError(
   { http, signal }: CallOptions
 ): CallError {
   const what = `the program did not answer ${request}: ${messageOf(error)}`
-  // Some servers close the connection when a handler throws. Do not report a dropped connection as "not executed": the peer's HTTP
-  // listener would then retry a GET for many seconds.
+  // Do not report a dropped connection as "not executed". Some servers drop the connection whenever a handler throws, and the peer's HTTP
+  // listener would then keep retrying a failing GET for many seconds.
   const isDropped = http !== undefined && !signal.aborted && errorCodeOf(error) !== 'ECONNREFUSED'
   if (!isDropped) return createUpgradingError(what, isRead ? 'no' : 'unknown')
-  // Use status 502, so that the trial's health check counts this failure as an error. A request that the peer forwards to the program
-  // unchanged is counted in the same way.
+  // Use status 502, so that the trial's health check counts this failure as an error. This matches how the peer counts the same failure for
+  // requests that it proxies directly to the program.
   return new CallError('Upgrading', {
     ...createUpgradingError(what, 'unknown').detail,
     http: { status: 502, headers: [] }
   })
 }
 
-/** Returns the application's metadata from gRPC headers, without the protocol's own headers. Each name gets the prefix `mark`. */
+/** Returns the custom metadata in gRPC headers, and omits the protocol's own headers. Each name is prefixed with the string `mark`. */
 function extractGrpcMetadata(headers: IncomingHttpHeaders, mark = ''): IncomingHttpHeaders {
   const kept = Object.entries(headers).filter(([name]) => !/^(:|content-|grpc-(status|message|.*encoding)$)/.test(name))
   return Object.fromEntries(kept.map(([name, value]) => [mark + name, value]))
 }
 
-/** Loads the module on first use, so that hosts without a program do not start more slowly. */
+/** Loads `node:http` on first use, so that it does not slow down the start of hosts without a program. */
 function nodeHttp() {
   return process.getBuiltinModule('node:http')
 }

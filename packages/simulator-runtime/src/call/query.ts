@@ -88,7 +88,7 @@ function createAbandonedError(): CallError {
 }
 
 interface QueryExecutionInit extends RequestExecutionInit {
-  /** Called if an interceptor (a simulation object that handles calls in front of the object) has failed in this query. */
+  /** Called if a simulation object that intercepts calls to the object has failed during this query. */
   readonly onFailures: (failures: readonly SimulationFailure[]) => void
 }
 
@@ -153,7 +153,7 @@ export class QueryExecution {
     }
   }
 
-  /** Reports the failed interceptor (a simulation object that handles calls in front of the object), and runs the query again without it (§7). */
+  /** Reports that the simulation object which intercepts calls to the object has failed. Then runs the query again without that interceptor (§7). */
   async #rerunWithoutFailed(facade: Facade, before: readonly SimulationFailure[]): Promise<void> {
     if (this.#hasEnded) return
     const { simulations } = this.#init.serving
@@ -200,7 +200,7 @@ async function withdrawFailedSimulations(
   if (rest.length === 0) return
   const layer = new WriteLayer()
   simulations.adopt(simulations.computeRemaining(rest), layer)
-  // Ignore a failed write, because after such a failure the host stops writing its state anyway. After a restart, the host uses the failed
-  // simulation object again.
+  // Ignore a failed write, because the host then stops writing its state anyway. The only consequence is that the host uses the failed
+  // simulation object again after a restart.
   if (await store.tryCommit(layer)) simulations.reportFailures(rest)
 }

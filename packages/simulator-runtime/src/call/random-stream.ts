@@ -44,7 +44,7 @@ export class RandomStream implements Pick<ObjectContext, 'random' | 'randomBytes
 
   randomUUID(): string {
     const bytes = this.#take(16)
-    // These bits are the version and the variant (RFC 9562).
+    // Set the version and variant bits of the UUID (RFC 9562).
     bytes[6] = (bytes.readUInt8(6) & 0x0f) | 0x40
     bytes[8] = (bytes.readUInt8(8) & 0x3f) | 0x80
     return bytes.toString('hex').replace(/^(.{8})(.{4})(.{4})(.{4})/, '$1-$2-$3-$4-')

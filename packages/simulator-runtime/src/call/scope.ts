@@ -73,13 +73,13 @@ export class CallScope implements RequestScope {
   /** The instances of the author's classes, one for each version that takes part in the request. */
   readonly #instances: object[] = []
   /**
-   * The command that is currently running in each version. It serves as a lock: if a simulation object calls several commands of its
-   * delegate concurrently, they run sequentially.
+   * A mutex for each version, in the form of the promise of the version's running command. If a simulation object makes several concurrent
+   * command calls to the same version, the mutex serialises them.
    */
   readonly #busy: Array<Promise<unknown> | undefined> = []
   /**
-   * Errors that the object has thrown. If an interceptor (a simulation object in front of the object) only rethrows one of these errors,
-   * the interceptor does not count as failed.
+   * The errors that the object has thrown. A simulation object that intercepts calls to the object may rethrow these errors without
+   * counting as failed.
    */
   #thrown: WeakSet<object> | undefined
   #randomStream: RandomStream | undefined
@@ -178,8 +178,8 @@ export class CallScope implements RequestScope {
   }
 
   /**
-   * Returns the response headers, which the author's code can set. Returns undefined for a shadow method (which mirrors a command of
-   * another version) and for its queries, because the original command has already set the headers.
+   * Returns the response headers, which the author's code can set. Returns undefined while a shadow method applies a command to another
+   * version's state, and in that method's queries. The original command has already set the headers.
    */
   headersFor(facade: Facade, member: string): StagedResponseHeaders | undefined {
     this.#assertMayUseHeaders(facade, member)
@@ -195,8 +195,8 @@ export class CallScope implements RequestScope {
 
   #assertMayUseHeaders(facade: Facade, member: string): void {
     this.#assertNotEnded()
-    // In a twin upgrade, the shadow method that mirrors a command into the object's state is part of the upgrade's code. So for such a
-    // method, check the upgrade's `headers` option instead of the object's.
+    // In a twin upgrade, the code that mirrors a command into the object's state belongs to the upgrade and not to the object. So while
+    // that code runs, check the `headers` option of the upgrade.
     assertHeadersOptionDeclared(this.#role.shadow?.listener.blamed ?? facade, member)
   }
 
@@ -240,8 +240,8 @@ export class CallScope implements RequestScope {
   }
 
   /**
-   * Creates a child scope for a shadow method (which mirrors another version's command), or for that method's read-only queries. The caller
-   * must end the scope.
+   * Creates a child scope in which a shadow method, or one of its read-only queries, runs. A shadow method applies a command to another
+   * version's state. The caller must end the scope.
    */
   createChildScope(
     kind: 'shadow' | 'view',
@@ -264,11 +264,11 @@ export class CallScope implements RequestScope {
   /**
    * Applies a simulation object's time limit to a promise.
    *
-   * For a future simulation object, the limit is at most half of the caller's remaining time, so that the caller still receives a response
-   * (P2). The limit has a lower bound, so that a caller cannot make the simulation object fail by choosing a very short deadline.
+   * A future simulation object may use at most half of the caller's remaining time, so that the caller still receives a response (P2). A
+   * past simulation object may use all the remaining time, because the command cannot succeed without it.
    *
-   * A past simulation object may use all the remaining time, because the command cannot succeed without it. This limit also has a lower
-   * bound. So if the deadline is very short, the call times out first, and the simulation object does not count as failed.
+   * Both limits have a minimum. Otherwise a caller could make a simulation object fail by choosing a very short deadline. With the minimum,
+   * such a call times out first, and the simulation object does not count as failed.
    */
   withTimeLimit<T>(promise: Promise<T>, { role }: FacadeCode): Promise<T> {
     const { deadlines, simulationMsMax, remainingMs } = this.#init
@@ -288,8 +288,8 @@ export class CallScope implements RequestScope {
   }
 
   /**
-   * Runs a method with validated arguments and returns its result, which may be a promise. After a command, shadow methods mirror it in the
-   * states of other versions.
+   * Runs a method with validated arguments and returns its result, which may be a promise. If the method is a command, the shadow methods
+   * of the other versions then apply the same change to their own states.
    *
    * @param beforeShadows called with the command's result before the shadow methods run. If it throws, they are skipped.
    */
@@ -322,8 +322,8 @@ export class CallScope implements RequestScope {
   }
 
   #run(given: Facade, method: FacadeMethod, args: readonly unknown[]): unknown {
-    // Flows bypass the interceptor (a simulation object that handles calls in front of the object). If an interceptor fails, the call is
-    // rerun, which is unsafe for a half-finished flow (P2).
+    // Flows bypass any simulation object that intercepts calls to the object. If such an interceptor fails, the host runs the call again,
+    // and a half-finished flow would then repeat its steps (P2).
     const facade = method.kind === 'flow' ? bypassInterceptor(given) : given
     if (facade !== given) return facade.methods.get(method.name)?.run.apply(this.instance(facade), args as unknown[])
     if (facade.interceptorRevision !== undefined) return this.#runInterceptor(facade, method, args)
@@ -332,8 +332,8 @@ export class CallScope implements RequestScope {
   }
 
   /**
-   * Lets an interceptor (a simulation object in front of the object) handle a call to the object. If the interceptor fails, this attempt of
-   * the request ends (§7).
+   * Passes a call to the simulation object that intercepts calls to the object. If this interceptor fails, the current attempt of the
+   * request ends (§7).
    */
   async #runInterceptor(facade: Facade, method: FacadeMethod, args: readonly unknown[]): Promise<unknown> {
     try {
@@ -411,8 +411,8 @@ export class CallScope implements RequestScope {
   }
 
   /**
-   * Runs a command that a simulation object calls on its delegate (the neighbouring version that is closer to the running object). If the
-   * command fails, all its writes are rolled back, even if the simulation object catches the error (R12).
+   * Runs a command that a simulation object calls on its delegate, which is the object or simulation object behind it. If the command
+   * fails, all its writes are rolled back, even if the calling simulation object catches the error (R12).
    */
   async #runNestedCommand(
     maker: Facade | undefined,

@@ -10,15 +10,15 @@ import { validateWithSchema } from '../code/validate.js'
 import type { RandomStream } from './random-stream.js'
 
 /**
- * A command that shadow methods mirror in other versions, including its arguments and result. It is either a command that really ran, or an
- * equivalent call that the previous version's shadow method returned to describe its own change.
+ * A command to apply to the states of other versions, together with its arguments and result. At first, this is the command that really
+ * ran. Each shadow method that applies it returns equivalent commands of its own version, which are then applied to the next version.
  */
 export interface CommandToMirror {
   readonly facade: Facade
   readonly method: FacadeMethod
   readonly args: readonly unknown[]
   readonly result: unknown
-  /** The position in the request's write log just before the call. */
+  /** The savepoint in the request's write log from just before this command ran. */
   readonly mark: number
   readonly draws: SharedRandomState
 }
@@ -28,8 +28,8 @@ interface SharedRandomState {
   /** The position in the request's random stream just before the command. */
   readonly offset: number
   /**
-   * One random stream for each version, indexed by `Facade.id`. A version may run several shadow methods to mirror one command. They share
-   * the version's stream, so that they draw different values.
+   * One random stream for each version, indexed by `Facade.id`. If a version runs several shadow methods for one command, these methods
+   * share the stream. Otherwise each of them would draw the same values.
    */
   readonly streams: RandomStream[]
 }
@@ -65,12 +65,12 @@ export interface ShadowScope extends DelegateCallRunner {
  * Runs the shadow methods, which mirror a command in the states of other versions (§7).
  *
  * The command spreads outward from its own version. The two neighbouring versions run their shadow methods first. Each shadow method
- * describes its change by returning equivalent calls of its own version. The next version's shadow methods mirror those calls, and so on.
+ * returns the calls that would have the same effect in its own version. The next version's shadow methods mirror those calls, and so on.
  * The version that made the call (`maker`) is skipped.
  *
  * If a future simulation object fails, the command still succeeds. The host only stops serving that simulation object and those that depend
- * on it (P2). In two cases, the command has no effect: if a past simulation object fails (R8), or if a twin cannot mirror the command
- * toward the running object (§8).
+ * on it (P2). If a past simulation object fails, the command has no effect (R8). The command also has no effect if, in a twin upgrade, it
+ * cannot be mirrored in a version that is closer to the running one (§8).
  */
 export async function runShadowMethods(
   scope: ShadowScope,
@@ -106,7 +106,7 @@ const shadowEndedReason = 'the shadow has ended'
 
 type ShadowResult = 'opaque' | readonly Equivalent[]
 
-/** Runs one shadow method, which mirrors a command in another version. Returns `undefined` if it fails. */
+/** Runs the method with which one version mirrors a command of another version. Returns `undefined` if that method fails. */
 async function runShadowMethod(
   scope: ShadowScope,
   listener: ShadowListener,
@@ -193,8 +193,8 @@ class ShadowedCommand {
 }
 
 /**
- * Validates the equivalent calls that a shadow method returns to describe its change. They are validated even if no further version mirrors
- * them yet. Otherwise a mistake in those calls would stay hidden until a third version exists.
+ * Validates the calls that a shadow method returns to describe its effect. Only a third version would use these calls. Validate them even
+ * with two versions, because a mistake would otherwise stay hidden until that third version is released.
  */
 function validateShadowResult(facade: Facade, given: unknown): ShadowResult | Promise<ShadowResult> {
   if (given === 'opaque') return given
@@ -217,7 +217,7 @@ function validateEquivalentCall(facade: Facade, written: UncheckedCall): Equival
   if (method?.kind !== 'command') throw new TypeError(`${name} is not a command of its version`)
   const invalid = (part: string) => (problem: string) => new TypeError(`${part} of the equivalent ${name}: ${problem}`)
   const args = validateWithSchema<readonly unknown[]>(method.input, written?.args, invalid('the arguments'))
-  // The validation of the result may throw before this promise is awaited. The handler here prevents an unhandled rejection in that case.
+  // Prevent an unhandled rejection. The validation of the result below may throw, and `args` is then never awaited.
   if (args instanceof Promise) args.catch(() => undefined)
   const checked = validateWithSchema(method.output, written?.result, invalid('the result'))
   const result = written?.result
@@ -231,10 +231,7 @@ function validateEquivalentCall(facade: Facade, written: UncheckedCall): Equival
   return call
 }
 
-/**
- * Deep-copies a value before it is passed to a simulation object that mirrors or intercepts a call, so that the simulation object cannot
- * change the original (P2).
- */
+/** Deep-copies a value, so that a simulation object cannot change the original when it mirrors or intercepts a call (P2). */
 export function createDefensiveCopy<T>(value: T): T {
   return copy(value) as T
 }

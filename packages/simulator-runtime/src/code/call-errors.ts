@@ -62,7 +62,7 @@ export function createOutOfContractError(facade: FacadeCode, method: string, wha
 }
 
 /**
- * Returns the contract id and the revision (the version that introduced the contract) to use for an outgoing call to this contract.
+ * Returns how an outgoing call must identify this contract: by its id, and by the version that introduced it.
  * @throws CallError OutOfContract if the code has not declared the contract
  */
 export function resolveCalledContract(facade: FacadeCode, contract: Contract, method: string): CalledContract {
@@ -107,15 +107,16 @@ export function countsAsHealthFailure(error: CallError): boolean {
 }
 
 /**
- * Returns the outcome that a failed outgoing call adds to the health statistics of the calling version (§15), or undefined if the error is
- * not counted.
+ * Decides how the error of an outgoing call is recorded in the calling version's health statistics (§15). Returns `ok` for a success, an
+ * error code for a failure, or undefined if the call is not recorded.
  */
 export function classifyOutgoingCallError(thrown: unknown): 'ok' | CallErrorCode | undefined {
   if (!isCallError(thrown)) return undefined
   const { code, detail } = thrown
   // Count status 500 as a failure, because a program reports an unexpected exception with that status.
   if (code === 'Failed') return detail.http?.status === 500 ? 'OutOfContract' : 'ok'
-  // Count `MethodBanned` too. A receiver bans a method for a sender whose call has crashed its host, so ignoring this error would hide those crashes.
+  // Count `MethodBanned` too, because it means that an earlier call from this peer crashed the receiver's host process. Ignoring the error
+  // would hide those crashes.
   return countsAsHealthFailure(thrown) || ['InvalidInput', 'UnknownMethod', 'MethodBanned'].includes(code)
     ? code
     : undefined

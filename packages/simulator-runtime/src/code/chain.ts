@@ -2,13 +2,14 @@ import { invariant, type StateMeta } from '@instar/core'
 import type { LoadedCode } from './load-code.js'
 import { createFacade, type Facade, type FacadeCode } from './facade.js'
 
-/** Lists which versions this host serves. A façade is the code that serves one version: the object, or one of its simulation objects. */
+/**
+ * The versions that this host serves, and those that it cannot serve. Each served version has a façade, which is either the running object
+ * or a simulation object.
+ */
 export interface FacadeChain {
   readonly facades: ReadonlyMap<number, Facade>
   readonly withdrawn: ReadonlyMap<number, Withdrawn>
-  /**
-   * Versions that this host cannot serve yet, because a simulation object still has to build its own complete state (a twin upgrade, §8).
-   */
+  /** Versions that this host cannot serve yet, because the new class of a twin upgrade is still building its state (§8). */
   readonly building: ReadonlySet<number>
 }
 
@@ -18,9 +19,11 @@ interface Withdrawn {
 }
 
 /**
- * Connects each simulation object to its delegate, which serves the neighbouring version that is closer to the running object. A simulation
- * object can be an interceptor, which is placed in front of the running object. The interceptor receives all calls to that object,
- * including calls from other simulation objects (§7).
+ * Links the running object and its simulation objects into a chain. Each simulation object forwards its calls to the neighbouring version
+ * that is closer to the running object.
+ *
+ * If a simulation object is an interceptor, all calls to the running object go to the interceptor first. This includes calls from other
+ * simulation objects (§7).
  */
 export function buildFacadeChain(code: LoadedCode, meta: StateMeta): FacadeChain {
   const past = selectServable(code.past, meta.withdrawn?.past)
@@ -55,8 +58,8 @@ export function buildFacadeChain(code: LoadedCode, meta: StateMeta): FacadeChain
 }
 
 /**
- * Splits the future simulation objects into ready and not ready. A twin (a simulation object with a complete state of its own) is not ready
- * until that state is built. All later versions depend on the twin, so they are not ready either.
+ * Splits the future simulation objects into ready and not ready. In a twin upgrade, the simulation object is not ready until its own state
+ * has been built. All later versions depend on that simulation object, so they are not ready either.
  */
 function splitByReadiness(
   future: readonly FacadeCode[],

@@ -18,8 +18,8 @@ type ConfiguredVersions = Record<'past' | 'future', readonly ConfiguredCode[]> &
   Record<'object' | 'old', ConfiguredCode | undefined>
 
 /**
- * Returns the validator for the configuration values that the program in a host plan needs. While a rollback is possible, also returns the
- * validator of the old version.
+ * Returns the configuration validator of the program that a host plan names. While the peer can still roll back without data loss, the
+ * result also contains the validator of the old version.
  */
 export function collectProgramConfigValidators({ className, object, rollback }: HostPlan): ConfiguredVersions {
   const of = ({ version, program }: ObjectPlan): ConfiguredCode | undefined =>
@@ -81,8 +81,8 @@ export class ConfigResolver {
       if (code?.config === undefined) continue
       const watched = new Proxy({ ...this.#values }, { get })
       const result = runValidator(code.config, watched)
-      // The unused keys are unknown if validation failed. They are also unknown if the validator returned its input unchanged, because the
-      // class could then read any key later.
+      // Report no unused keys if validation failed, because the validator may not have read all its keys. Also report none if the validator
+      // returned its input unchanged, because the class could then read any key later.
       if (result.issues !== undefined || result.value === watched) return []
     }
     return [...unread]

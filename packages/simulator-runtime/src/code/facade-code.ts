@@ -16,7 +16,7 @@ import { deriveExtension } from '../definition/derive/derive.js'
 import type { FacadeCode, FacadeMethod, ShadowMethod, ShadowMethodTable } from './facade.js'
 import { validateWithSchema } from './validate.js'
 
-// These functions extract the parts of a bundle's default export. Each function throws a TypeError if its part is missing.
+// The following functions each extract one part of a bundle's default export. They throw a TypeError if that part is missing.
 
 /** The default export of a bundle's module. */
 export type BundleDefinition = ClassDefinition | UpgradeDefinition
@@ -108,8 +108,8 @@ function resolveOnMembersChanged({
 }
 
 /**
- * Returns the class that a module defines. For a program, the list of required configuration values comes from the host plan instead of the
- * module. The module can be outdated, because a release that only replaces the program's folder can reuse it.
+ * Returns the class that a module defines. For a program, the names of the required configuration values are taken from the host plan. The
+ * module's own list can be outdated, because a release that only replaces the program's files can reuse an earlier module.
  */
 export function resolveClassDefinition(definition: BundleDefinition, { program }: ObjectPlan): ClassDefinition {
   return program === undefined
@@ -121,8 +121,8 @@ export function resolveClassDefinition(definition: BundleDefinition, { program }
 }
 
 /**
- * Adds HTTP routes to a program that was released without a contract. The routes come from the `from` contract of the next upgrade, so that
- * the simulation object of that upgrade can call them.
+ * Adds HTTP routes to a program that was released without a contract. The next upgrade declares the program's routes in its `from`
+ * contract, and its simulation object needs to call them.
  */
 export function addRoutesFromNextUpgrade(next: BundleDefinition, object: FacadeCode): FacadeCode {
   const { from } = requireUpgradeDefinition(next)
@@ -191,8 +191,8 @@ export function buildSimulationCode(
 }
 
 /**
- * Derives the simulation object for an extension (a class whose contract only adds to the previous one). The derived simulation object runs
- * none of the author's code, so it needs neither `calls` nor a configuration.
+ * Derives the simulation object between two contracts, where the newer contract only adds to the older one. The derived simulation object
+ * runs none of the author's code, so it needs neither `calls` nor a configuration.
  */
 function deriveSimulation(
   serves: Contract,
@@ -213,7 +213,7 @@ function deriveSimulation(
   return buildFacadeCode(serves, deriveExtension(old, next)[role], place)
 }
 
-/** Pairs each contract in the code's `calls` option with the entry at the same position in the descriptor (the signed description of the upgrade). */
+/** Pairs each contract in the code's `calls` option with the entry at the same position in the signed upgrade's list of calls. */
 function matchDeclaredCalls(
   declared: readonly DeclaredCall[] = [],
   planned: readonly CalledContract[] = []
@@ -241,7 +241,7 @@ function collectShadowMethods(code: SimulationDefinition, delegate: Contract): S
   return { implementation: code.implementation as unknown as ShadowMethodTable['implementation'], shadows }
 }
 
-/** Checks that a simulation object's delegate (the code to which it forwards calls) has all the methods that the simulation object expects. */
+/** Checks that the code to which a simulation object forwards its calls has all the methods that the simulation object expects. */
 function assertDelegateServesContract(delegate: FacadeCode, contract: Contract): void {
   for (const [name, method] of Object.entries(contract.methods)) {
     const served = delegate.methods.get(name)
@@ -267,7 +267,7 @@ function buildFacadeCode(
   const prototype = code.implementation.prototype as Record<string, unknown>
   const methods = new Map<string, FacadeMethod>()
   for (const [name, method] of Object.entries(contract.methods)) {
-    // Names that begin with `$` are reserved for shadow methods (which mirror another version's commands) and for built-in methods of the runtime.
+    // Names that begin with `$` are reserved for Instar's built-in methods, and for the methods that mirror another version's commands.
     if (name.startsWith('$'))
       throw new TypeError(
         `the contract ${contract.name} has the method ${name}, but method names must not begin with $`

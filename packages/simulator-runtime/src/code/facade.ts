@@ -10,45 +10,39 @@ import type { ByteKey } from '../state/write-layer.js'
 /** The loaded code for one version (the object or a simulation object), before it is linked to its neighbouring versions. */
 export interface FacadeCode {
   readonly revision: number
-  /** The version of this code. For a simulation object, it equals `revision`, which is the version that introduced the contract. */
+  /** The version of this code. For a simulation object, it is the version that introduced the contract, so it equals `revision`. */
   readonly version: number
   readonly contract: Contract
   /** The id of the contract that this code serves. */
   readonly contractId: string | undefined
-  /** The contracts that this code may name in a call or a timer (R2). */
+  /** The contracts that this code may use to call other peers or to set timers (R2). */
   readonly calls: ReadonlyMap<Contract, CalledContract>
-  /**
-   * Set if the contract was introduced by an extension (an upgrade that only adds to the previous contract). The code may then also call
-   * the earlier contracts that its contract extends.
-   */
+  /** Set if the contract only adds to the contract before it. The code may then also call the earlier contracts that were extended in this way. */
   readonly isExtension?: true | undefined
   readonly role: 'object' | 'past' | 'future'
   /**
-   * The kind of simulation object, which determines which calls it receives (R11). For the running object itself, it is always `direct`: it
-   * receives only calls to its own version.
+   * The kind of simulation object, which determines which calls the code receives (R11). The running object always has the kind `direct`,
+   * which receives only the calls to its own version.
    */
   readonly model: SimulationModel
   readonly className: string
   readonly implementation: new (ctx: object) => object
   readonly methods: ReadonlyMap<string, FacadeMethod>
   /**
-   * The shadow methods, which mirror each command of the delegate in this simulation object's state. The delegate is the neighbouring
-   * version that is closer to the running object.
+   * The methods that update this simulation object's state after each command of its delegate. The delegate is the version to which the
+   * simulation object forwards its calls.
    */
   readonly delegateShadows: ShadowMethodTable | undefined
   /**
-   * The shadow methods that mirror each command of this version in the state of its delegate (§8). The delegate is the neighbouring version
-   * that is closer to the running object. Only twin upgrades have these methods.
+   * The methods that update the delegate's state after each command of this version (§8). The delegate is the neighbouring version that is
+   * closer to the running object. Only twin upgrades have these methods.
    */
   readonly reverseShadows: ShadowMethodTable | undefined
-  /**
-   * The author's `instead` class, which handles calls in front of the running object. Only a simulation object of the model `interceptor`
-   * has this field.
-   */
+  /** The code that handles intercepted calls in place of the running object. Present only if this simulation object is an interceptor. */
   readonly instead: FacadeCode | undefined
   /**
-   * The contract version that an interceptor simulates. It is set only on the interceptor's `instead` code, which handles calls in front of
-   * the running object.
+   * Set only if this is the code with which an interceptor handles calls in place of the running object. The value is the contract version
+   * that the interceptor simulates.
    */
   readonly interceptorRevision: number | undefined
   readonly initialize: Initialize | undefined
@@ -57,11 +51,11 @@ export interface FacadeCode {
   readonly isProgram: boolean
   /** Whether the code may read and set HTTP headers. */
   readonly usesHeaders?: boolean | undefined
-  /** The validator whose result this code gets as `ctx.config`. */
+  /** The validator of the operator's configuration. Its output becomes `ctx.config`. */
   readonly config: ClassDefinition['config']
   /**
-   * The method to run when the set of members that run one of `classNames` changes. Only the running object can have such a method, and
-   * simulation objects cannot.
+   * The method to run when the members of the network change. Only members that run one of `classNames` are considered. A simulation object
+   * never has this field.
    */
   readonly onMembersChanged?: { readonly method: string; readonly classNames: readonly string[] } | undefined
 }
@@ -80,7 +74,10 @@ export interface FacadeMethod {
 
 export type ShadowMethod = (this: object, call: object) => unknown
 
-/** A class with shadows: methods that mirror the commands of another version. Shadows are looked up by command name. */
+/**
+ * A class and its shadow methods, which mirror the commands of another version. Each shadow method is keyed by the name of the command that
+ * it mirrors.
+ */
 export interface ShadowMethodTable {
   readonly implementation: new (ctx: object) => object
   readonly shadows: ReadonlyMap<string, ShadowMethod>
@@ -88,7 +85,7 @@ export interface ShadowMethodTable {
 
 export interface DelegateCallRunner {
   /**
-   * Runs a call from the code of one version to that of a neighbouring version.
+   * Runs a call that the code of one version makes to a neighbouring version.
    *
    * @param maker the code that makes the call. Absent for read-only calls.
    */
@@ -106,19 +103,16 @@ export interface Facade extends FacadeCode {
   readonly id: number
   readonly delegate: Facade | undefined
   /**
-   * Creates `ctx.delegate`, through which a simulation object calls the next version. Absent for the object itself and for the simulation
-   * objects of twin upgrades, because they make no such calls.
+   * Creates `ctx.delegate`, through which a simulation object calls the neighbouring version that is closer to the running object. Absent
+   * for the object itself and for the simulation objects of twin upgrades, because they make no such calls.
    */
   readonly delegateFor: ((request: DelegateCallRunner) => object) | undefined
-  /**
-   * Creates a read-only view of this version. Another version's shadow methods (such as `$post`, which mirrors the command `post`) query
-   * this version through the view.
-   */
+  /** Creates a read-only view of this version. When another version mirrors a command, its shadow method uses the view to query this version. */
   readonly viewFor: (request: DelegateCallRunner) => object
   readonly prefix: ByteKey
   /** The key prefix of this version's state, plus the key prefixes of all simulation objects that forward their calls through this version. */
   readonly ownAndOuterPrefixes: readonly ByteKey[]
-  /** The neighbouring versions that must update their own state after each command of this version (§7). */
+  /** The neighbouring versions that mirror each command of this version in their own state (§7). */
   readonly shadowedBy: readonly ShadowListener[]
 }
 
@@ -127,15 +121,15 @@ export interface ShadowListener extends ShadowMethodTable {
   readonly facade: Facade
   /**
    * The simulation object that the host stops using if the shadow method fails. Usually this is `facade`, whose state the method updates.
-   * In a twin upgrade, however, a shadow method that belongs to the new version's code updates the old object's state. If that method
-   * fails, the new version's simulation object is blamed.
+   * In a twin upgrade, however, code of the new version also updates the running old object's state. If that code fails, the host stops
+   * using the new version's simulation object, and keeps the old object.
    */
   readonly blamed: Facade
 }
 
 /**
- * Creates a façade: the code that serves one version, connected to its delegate. The delegate serves the neighbouring version that is
- * closer to the running object. The stub for calling the delegate is a class with real methods, because a Proxy would make calls slower.
+ * Connects the code of one version to its delegate, which serves the neighbouring version that is closer to the running object. The stub
+ * for calling the delegate is a class with real methods, because a Proxy would make calls slower.
  */
 export function createFacade(code: FacadeCode, id: number, space: string, delegate: Facade | undefined): Facade {
   const prefix = toKeySpacePrefix(space)
@@ -143,7 +137,7 @@ export function createFacade(code: FacadeCode, id: number, space: string, delega
     ...code,
     id,
     delegate,
-    // A twin (the other version's class, running side by side) has a complete state of its own, so it never needs to call another version.
+    // In a twin upgrade, each version has a complete state of its own, so it never needs to call another version.
     delegateFor:
       delegate === undefined || code.model === 'twin'
         ? undefined

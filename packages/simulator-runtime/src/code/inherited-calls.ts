@@ -14,11 +14,12 @@ import type { FacadeCode } from './facade.js'
 const derivationCache = new WeakMap<Contract, WeakMap<Contract, Derivation | undefined>>()
 
 /**
- * Returns the converters between an earlier contract (`named`) and the contract of an extension, which only adds to that earlier contract.
+ * Returns the converters for a call that inherited code makes with an earlier contract (`named`) of its own class.
  *
- * An extension's class can inherit code that calls the earlier contract. Such calls are converted and sent under the class's own contract,
- * so that peers can retire the earlier contract. Returns undefined if `named` is declared in `calls`, or is not an earlier contract of the
- * extension.
+ * If an upgrade only adds to a contract, the new class can inherit code that still calls the earlier contract. Such calls are converted and
+ * sent with the new contract, so that peers can retire the earlier one.
+ *
+ * Returns undefined if `named` is declared in `calls`, or if the class's contract does not extend `named`.
  */
 export function findInheritedCallConverters(
   { contract, calls, isExtension }: FacadeCode,

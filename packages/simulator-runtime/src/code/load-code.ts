@@ -38,9 +38,9 @@ export interface LoadedCode {
    * For twin upgrades, the functions that build the new version's state from the previous version's. The key is the new contract version.
    */
   readonly mappings: ReadonlyMap<number, Mapping>
-  /** The functions that convert a state back to the previous version. The key is the newer version, from which the conversion starts. */
+  /** The reverse transforms, each of which converts a state back to the previous version. Each is keyed by the version that it undoes. */
   readonly reverse: ReadonlyMap<number, ReverseCode>
-  /** The `readEntry` function of the old class. Present if a rollback would let the old class run on the current state (§8). */
+  /** The old class's function for validating a stored entry. Present if the old class would use the current state unchanged after a rollback (§8). */
   readonly readByOld: ReadEntry | undefined
   /**
    * The old class, if the peer can roll back to that class without data loss. The operator's configuration must stay valid for the old
@@ -66,7 +66,8 @@ export interface UpgradeStepCode {
 }
 
 /**
- * Imports all code of a plan and checks that it is complete. If anything is missing, the upgrade fails before any call has to wait for it.
+ * Imports all code that the host plan names, and checks that the code is complete. So missing code makes an upgrade fail early, before any
+ * call is paused.
  *
  * @throws InstarError BundleLoadFailed, which names class, version and cause
  */
@@ -97,7 +98,7 @@ export async function loadHostPlanCode(plan: HostPlan, load: (ref: CodeRef) => P
     )
     if (each.model === 'twin') mappings.set(each.revision, await read(each, name, requireTwinMapping))
   }
-  // Import the old class now, because rolling back a twin upgrade reuses this process and needs the class to be loaded (§8).
+  // Import the old class now, because the rollback of a twin upgrade happens in this same process, which cannot import code later (§8).
   let readByOld: ReadEntry | undefined
   let old: LoadedCode['old']
   if (plan.rollback?.by === 'exact' && plan.rollback.isRepaired !== true) {
@@ -117,7 +118,7 @@ export async function loadHostPlanCode(plan: HostPlan, load: (ref: CodeRef) => P
   if (plan.object.program !== undefined) assertNoShadows([...past, ...future], plan)
   const steps = new Map<number, UpgradeStepCode>()
   for (const step of plan.steps)
-    // Skip the upgrade steps of a program. The peer runs a program's migrations itself, outside the host.
+    // Skip the upgrade steps of a program, because the peer runs a program's migrations outside the host process.
     if (step.isSkipped !== true && step.program === undefined)
       steps.set(
         step.to,
@@ -145,8 +146,8 @@ export async function loadUpgradeStepCode(
       await read(each, `The migration of version ${each.version}`, definition => buildMigrationCode(definition, step))
     )
   const last = earlier.pop()
-  // Skip `verify` if earlier transforms run first. `verify` compares the new state with the input of its own transform, and that input is
-  // then only an intermediate state.
+  // Skip `verify` if earlier transforms run first. `verify` compares the new state with the input of the last transform. After earlier
+  // transforms, that input is only an intermediate state, and not the old state.
   if (last !== undefined) return earlier.length === 0 ? last : { ...last, earlier, verify: undefined }
 
   return read(step, `The upgrade to version ${step.to}`, definition => buildStepCode(definition, step))
@@ -167,7 +168,10 @@ function createDefinitionLoader(load: (ref: CodeRef) => Promise<unknown>) {
   }
 }
 
-/** Checks that every simulation object can mirror the commands of its neighbours (§7). If this check fails, the peer has built an invalid plan. */
+/**
+ * Checks that the order of the simulation objects lets each one mirror the commands of its neighbours (§7). A failure means that the peer
+ * has given this host an invalid plan.
+ */
 function assertValidChainOrder(side: readonly FacadeCode[], across: readonly FacadeCode[], plan: HostPlan): void {
   const models = side.map(each => each.model)
   const other = across.map(each => each.model)
@@ -181,8 +185,8 @@ function assertValidChainOrder(side: readonly FacadeCode[], across: readonly Fac
 }
 
 /**
- * Throws if a program's simulation object has shadow methods, such as `$post`, which mirror the program's commands (§8). The program's
- * files and the simulation object's state cannot be changed together atomically.
+ * Throws if a simulation object of a program mirrors the program's commands in a state of its own (§8). That is unsafe, because the
+ * program's files and the simulation object's state cannot be changed in one atomic step.
  */
 function assertNoShadows(simulations: readonly FacadeCode[], plan: HostPlan): void {
   const shadowing = simulations.find(each => each.model === 'shadowed' || each.model === 'twin')
@@ -201,7 +205,7 @@ function buildReverseCode(definition: BundleDefinition): ReverseCode {
 }
 
 function buildStepCode(definition: BundleDefinition, step: UpgradeStep): UpgradeStepCode {
-  // This upgrade is a patch or an extension: the new class uses the old state unchanged.
+  // The upgrade only replaces the class, and the new class uses the old state unchanged. So there is no transform to run.
   if (definition.instar === 'class' && step.transform === 'none') return {}
   const { transform, entries, map, to, past, verify } = requireUpgradeDefinition(definition)
   const code: UpgradeStepCode = {
@@ -211,8 +215,8 @@ function buildStepCode(definition: BundleDefinition, step: UpgradeStep): Upgrade
   }
   switch (step.transform) {
     case 'none': {
-      // A patch can reuse the module of an earlier upgrade. Skip that module's `verify` then, because it checks the earlier upgrade's
-      // transform, which does not run now.
+      // An upgrade without a transform can reuse the module of an earlier upgrade that had one. In that case, skip the module's `verify`,
+      // because it checks the result of a transform that does not run now.
       const isReused = (transform ?? entries ?? map) !== undefined
       return isReused ? { ...code, verify: undefined } : code
     }
@@ -229,8 +233,8 @@ function buildStepCode(definition: BundleDefinition, step: UpgradeStep): Upgrade
 }
 
 /**
- * Builds the code of a migration that a release includes from another channel. The upgrade's descriptor does not record whether that
- * migration converts the whole state at once or entry by entry. So this function checks which kind the code defines.
+ * Builds the code of a migration that was first released in another channel, and that this release includes. The signed upgrade does not
+ * record whether that migration converts the whole state at once or entry by entry. So this function checks which kind the code defines.
  */
 function buildMigrationCode(definition: BundleDefinition, step: UpgradeStep): UpgradeStepCode {
   return buildStepCode(definition, {
@@ -239,13 +243,13 @@ function buildMigrationCode(definition: BundleDefinition, step: UpgradeStep): Up
   })
 }
 
-/** Adds the version of the failed step to an error, so that an upgrade through several versions can report that version. */
+/** Adds to an error the version whose upgrade step has failed. An upgrade through several versions can then report which one failed. */
 export function addFailedStepToError(step: number, error: unknown): Error {
   if (!(error instanceof InstarError)) return error as Error
   return new InstarError(error.code, error.message, { detail: { ...error.detail, step }, cause: error.cause ?? error })
 }
 
-/** Caches the imported bundle modules. Once the host has loaded its plan, this process imports no further modules. */
+/** Caches the imported bundle modules. The host imports all modules that it needs when it starts, and imports no others later. */
 export class ModuleCache {
   readonly #load: (ref: CodeRef) => Promise<unknown>
   readonly #imported = new Map<string, Promise<unknown>>()

@@ -32,8 +32,9 @@ export interface VersionsAfterFailures {
 
 /**
  * Decides which versions this host serves. If a future simulation object fails during a request, the host stops serving its version (§7).
- * The simulation object's state is then stale. The request's write batch removes that state from the `meta` record (the list of states in
- * use), so that a restarted host cannot use it.
+ *
+ * The failed simulation object's state is then stale, and a restarted host must not use it. So the same request removes that state from the
+ * `meta` record, which lists the states in use.
  */
 export class ServedVersionRegistry {
   readonly #init: ServedVersionRegistryInit
@@ -66,7 +67,7 @@ export class ServedVersionRegistry {
     return this.#served.code
   }
 
-  /** Changes which versions are served. Call this while no command runs, after `meta` has been stored. */
+  /** Changes which versions are served. Call this while no command runs, and only after the `meta` record has been written to the database. */
   serve(served: ServedVersionsConfig): void {
     this.#served = served
     this.#meta = served.meta
@@ -75,16 +76,17 @@ export class ServedVersionRegistry {
   }
 
   /**
-   * Starts to serve a version whose simulation object has finished building its state. Call this while no command runs, after `meta` has
-   * been stored.
+   * Starts to serve a version whose simulation object has finished building its state. Call this while no command runs, and only after the
+   * `meta` record has been written to the database.
    */
   complete(meta: StateMeta): void {
     this.serve({ ...this.#served, meta })
   }
 
   /**
-   * Records, in a command's write batch, that the states of the future simulation objects up to version `revision` now contain data that
-   * exists nowhere else. Until such a version has run its first command, its state can be rebuilt from the object's state.
+   * Marks the states of the future simulation objects up to version `revision` as impossible to rebuild. The mark is added to a command's
+   * write batch. Such a state can be rebuilt from the running object's state only until its version runs a command, which can write data
+   * that exists nowhere else.
    */
   noteCommand(revision: number, layer: WriteLayer): void {
     if (revision <= this.#meta.revision) return
@@ -95,7 +97,7 @@ export class ServedVersionRegistry {
     }
   }
 
-  /** Stores a change of `meta` that does not affect the served versions. Call this while no command runs. */
+  /** Stores an updated `meta` record. The update must not affect which versions are served. Call this while no command runs. */
   async storeMeta(meta: StateMeta, store: StateStore): Promise<void> {
     const layer = new WriteLayer()
     putMetaRecord(layer, { className: this.className, meta })
@@ -104,24 +106,24 @@ export class ServedVersionRegistry {
   }
 
   /**
-   * Whether the host keeps using a simulation object that has failed. If so, the command in which it failed must have no effect (R8).
+   * Whether the host keeps using a simulation object after a failure. If so, the command that caused the failure must have no effect (R8).
    *
-   * The host keeps a past simulation object, because its state cannot be rebuilt. If the object is a program, the host keeps the past
-   * simulation object only during the trial, because only a rollback can undo a program's command.
+   * The host keeps a past simulation object, because its state cannot be rebuilt. For a program, this applies only during the trial. After
+   * the trial no rollback is possible, and nothing else can undo a command that the program has run.
    */
   staysInService({ facade }: SimulationFailure): boolean {
     return facade.role === 'past' && (this.#served.onTrial || !this.code.object.isProgram)
   }
 
   /**
-   * Returns the error for a command in which a simulation object has failed, if the host keeps using that simulation object. Clients,
-   * outboxes and timers retry on this error, and health checks do not count it as a failure. The message omits the cause, which can quote
-   * secrets.
+   * Returns the error for a command that was aborted because a simulation object failed. Use it only if the host keeps using that
+   * simulation object. Clients, outboxes and timers retry on this error, and health checks do not count it as a failure. The message omits
+   * the cause, which can quote secrets.
    */
   createRetryableError({ facade }: SimulationFailure): CallError {
     const message = `${formatFacadeName(facade)} failed, so the command has no effect: try again, or ask the peer's operator to run instar status`
-    // Setting a `reason` stops the HTTP gateway from retrying. Set it only after the upgrade is committed. During the trial, retries are
-    // useful, because a rollback may soon let one succeed.
+    // Set a `reason` only after the trial, because a `reason` stops the HTTP gateway from retrying. During the trial, a retry may still
+    // succeed, because the peer may soon roll back.
     const reason = this.#served.onTrial ? undefined : 'a simulation object failed'
     return new CallError('Upgrading', { message, retryAfterMs: 1000, ...omitUndefined({ reason }) })
   }
@@ -145,7 +147,7 @@ export class ServedVersionRegistry {
     return { meta, chain: buildFacadeChain(this.#served.code, meta) }
   }
 
-  /** Stops serving the versions that have failed, and adds the updated `meta` record to the write batch `layer`. */
+  /** Stops serving the versions that have failed. Also adds the updated list of states (the `meta` record) to the write batch `layer`. */
   adopt(remaining: VersionsAfterFailures, layer: WriteLayer): void {
     const before = this.#chain
     this.#meta = remaining.meta
@@ -159,15 +161,15 @@ export class ServedVersionRegistry {
   }
 
   /**
-   * Reports failed simulation objects to the peer. If the host stops using them, call this after that decision is stored. If they stay in
-   * service, call this immediately.
+   * Reports failed simulation objects to the peer. If the host keeps using them, call this immediately. If the host stops using them, call
+   * this only after the database has stored that decision.
    */
   reportFailures(failures: readonly SimulationFailure[]): void {
     for (const failure of failures) {
       const { facade, cause } = failure
       if (facade.role === 'object') continue
-      // Leave out the call that triggered the failure (`by`) if the host has stopped serving an old version. The failure then affects all
-      // calls of that version, and not only this call.
+      // If the host has stopped serving an old version, all calls to that version are affected. So do not attribute the failure to the one
+      // call that triggered it (`by`).
       const by = facade.role === 'past' && !this.staysInService(failure) ? undefined : failure.by
       const kind = failure.lacksEquivalent ? ('opaque' as const) : undefined
       this.#init.onFailed({
@@ -185,8 +187,8 @@ export interface SimulationFailure {
   readonly facade: FacadeCode
   readonly cause: string
   /**
-   * True if the simulation object has failed through no fault of its own. It could not mirror a command, because the neighbouring version's
-   * shadow method returned `opaque` instead of equivalent calls that describe the change.
+   * True if the simulation object is not at fault. It could not mirror a command, because the neighbouring version's shadow method returned
+   * `opaque` and so did not describe the command's effect.
    */
   readonly lacksEquivalent: boolean
   /** True if the failure has interrupted the request, which must then run again without this simulation object. */
@@ -221,8 +223,9 @@ export function createSimulationFailure(
 }
 
 /**
- * Returns the failure record for a simulation object that cannot mirror a command. The cause is that the neighbouring version `by` could
- * not describe the command as an equivalent call of its own contract.
+ * Returns the failure record for a simulation object that cannot mirror a command, because the command could not be translated for it.
+ *
+ * @param by the neighbouring version whose shadow method could not express the command as calls of its own contract
  */
 export function createNoEquivalentCallFailure(facade: Facade, by: Facade, method: string): SimulationFailure {
   const cause = `${formatFacadeName(facade)} cannot follow ${method}: ${formatFacadeName(by)} has no equivalent call for it`
@@ -230,8 +233,8 @@ export function createNoEquivalentCallFailure(facade: Facade, by: Facade, method
 }
 
 /**
- * Returns the contract version that the host must stop serving when this code fails. An interceptor handles calls in front of the running
- * object. If it fails, the result is the version that the interceptor simulates, and not the object's version.
+ * Returns the contract version that the host must stop serving if this code fails. If an interceptor fails while it handles a call for the
+ * running object, the result is the version that the interceptor simulates. The host keeps serving the running object's version.
  */
 export function resolveRevisionToWithdraw(facade: FacadeCode): number {
   return facade.interceptorRevision ?? facade.revision

@@ -1,4 +1,5 @@
-// The parts of "gRPC over HTTP/2" that the peer, the host and the health check share. Messages stay encoded here.
+// The parts of "gRPC over HTTP/2" that the peer, the host and the health check share. This module handles messages only as bytes, and never
+// decodes protobuf.
 
 import type { IncomingHttpHeaders } from 'node:http2'
 import { httpStatusByGrpcStatus, type GrpcStatus } from '../contract/grpc.js'
@@ -9,8 +10,8 @@ export const grpcPrefixBytes = 5
 /** The path of gRPC's standard health check. */
 export const grpcHealthPath = '/grpc.health.v1.Health/Check'
 /**
- * The prefix that marks a response header as a gRPC trailer. When a simulation object translates a gRPC call, trailers are passed on among
- * the headers.
+ * The prefix that marks a response header as a gRPC trailer. It is needed because, when a simulation object translates a gRPC call,
+ * trailers and headers are passed on together.
  */
 export const grpcTrailerPrefix = 'instar-trailer-'
 

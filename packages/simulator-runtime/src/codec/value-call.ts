@@ -57,9 +57,9 @@ export async function openSession(
 }
 
 /**
- * The name of the built-in method with which an outbox checks whether the receiver has committed the code that serves a version, so that
- * the code is no longer on trial (§9). The method takes no arguments and returns a boolean. The receiving peer handles the method itself,
- * and only for calls from other objects.
+ * The name of the built-in method that reports whether the code that serves a version has passed its trial (§9). An outbox calls it on the
+ * receiver. The method takes no arguments and returns a boolean. The receiving peer handles the method itself, and only for calls from
+ * other objects.
  */
 export const commitCheckMethodName = '$committed'
 
@@ -69,11 +69,11 @@ export function isBuiltInMethod(method: string): boolean {
 }
 
 /**
- * The name of the built-in method that opens a session (§12). Only an outbox passes an argument. The method returns the session's name.
- * Every object has this method at every version. Contracts cannot use this name.
+ * The name of the built-in method that opens a session and returns the session's name (§12). Every object has this method at every version,
+ * and contracts cannot use this name.
  *
- * When the peer forwards the call to its host process, it replaces the arguments with two flags: whether the caller is admitted, and
- * whether the caller is an outbox.
+ * An outbox identifies itself by passing one argument. Other callers pass none. When the peer forwards the call to its host process, it
+ * replaces the arguments with two flags: whether the caller is admitted, and whether the caller is an outbox.
  */
 export const openSessionMethodName = '$open'
 

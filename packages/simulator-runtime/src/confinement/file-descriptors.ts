@@ -11,8 +11,8 @@ import { devNull } from 'node:os'
 export function maskInheritedFileDescriptors(from: number): ReadonlyArray<'ignore' | number> {
   // On systems other than Linux, a child process inherits no open files.
   const open = process.platform === 'linux' ? readdirSync('/proc/self/fd').map(Number) : []
-  // Cache the inherited descriptors, but check regular files again on every call. LevelDB keeps opening new files and, unlike Node, does
-  // not set close-on-exec on them.
+  // Cache which descriptors a child process would inherit, but check regular files again on every call. LevelDB keeps opening new files
+  // and, unlike Node, does not set close-on-exec on them.
   inheritedAtStart ??= open.filter(isInherited)
   const inherited = new Set([...inheritedAtStart, ...open.filter(each => isFile(each) && isInherited(each))])
   if (inherited.size > 0) devNullDescriptor ??= openSync(devNull, 'r')

@@ -3,7 +3,7 @@ import { realpathSync } from 'node:fs'
 import { maskInheritedFileDescriptors } from './file-descriptors.js'
 import { listPackageFolders } from './packages.js'
 
-/** Settings for a process that runs an author's code, including which files it may use besides Instar's own. */
+/** Settings for a process that runs an author's code. They include the files that the process may use in addition to Instar's own files. */
 export interface ConfinedProcessInit {
   /** The built file to run. It must call {@link lockDown} before it imports the author's code. */
   readonly module: string

@@ -34,8 +34,8 @@ interface Dependencies {
   readonly dependencies?: Readonly<Record<string, string>>
   readonly optionalDependencies?: Readonly<Record<string, string>>
   /**
-   * The dependencies of an Instar package that is bundled inside another package. Packing has moved them to the `dependencies` of the outer
-   * package.
+   * Present if this Instar package is bundled inside another package. Lists the dependencies that were moved to the outer package's
+   * `dependencies` when that package was packed.
    */
   readonly hoistedDependencies?: Readonly<Record<string, string>>
 }

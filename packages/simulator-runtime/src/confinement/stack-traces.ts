@@ -6,7 +6,7 @@ import { messageOf } from '@instar/core'
 export interface SourceTrace {
   /** The type and the message of the error. */
   readonly message: string
-  /** The URL of the innermost bundle on the stack. */
+  /** The URL of the bundle that contains the innermost stack frame of the author's code. */
   readonly url: string
   /** The frames in the author's own files, innermost first, such as `put (store.ts:12:5)`. */
   readonly stack: readonly string[]

@@ -35,7 +35,10 @@ export interface Method<
 
 /** The third argument of {@link command} and {@link flow}, for a method that clients may send to any peer. */
 export interface AnyPeer {
-  /** Each peer has its own state. Set this only if it does not matter which peer's state the method changes. */
+  /**
+   * Allows clients to send the method to any peer. Each peer has its own state, so set this only if it does not matter which peer's state
+   * the method changes.
+   */
   readonly anyPeer: true
 }
 
@@ -49,8 +52,9 @@ export interface Contract<
 }
 
 /**
- * An entry of `calls`: a contract that the code passes to `ctx.peer`, `ctx.after` or `ctx.setTimer`. The build finds the published contract
- * with the same methods and JSON Schemas. If several published contracts match, add `version` to select the right one.
+ * An entry of `calls`: a contract that the code passes to `ctx.peer`, `ctx.after` or `ctx.setTimer`. The build identifies the contract by
+ * looking for a published contract that has the same methods and JSON Schemas. If several published contracts match, add `version` to
+ * select the right one.
  */
 export type DeclaredCall = Contract | { readonly contract: Contract; readonly version: number }
 
@@ -117,7 +121,7 @@ export function defineContract<const Name extends string, Methods extends Readon
   return { name, methods }
 }
 
-/** The array of arguments that a validator accepts or returns. */
+/** Narrows a validator's input or output type to an array of arguments. */
 export type ArgumentsOf<T> = T extends readonly unknown[] ? T : never
 
 /** The methods that a class needs to implement the contract. Arguments are validated before the method runs, and results afterwards. */
@@ -130,8 +134,8 @@ export type ObjectOf<C extends Contract> = {
 }
 
 /**
- * The methods that a simulation object can call on its delegate, which is the version one step closer to the running one. The arguments are
- * validated. The results are not validated again.
+ * The methods that a simulation object can call through `ctx.delegate`, which serves the neighbouring version that is closer to the running
+ * object. The arguments are validated. The results are not validated again.
  */
 export type DelegateOf<C extends Contract> = {
   readonly [M in keyof C['methods']]: (

@@ -1,5 +1,5 @@
-// Converts the descriptors of a `.proto` file into the methods of a contract. Only the modules that the build generates for `.proto` files
-// import this module. So the protobuf library is part of the author's bundle, and a peer never loads it.
+// Converts the descriptors of a `.proto` file into the methods of a contract. This module is imported only by the code that the build
+// generates for `.proto` files. So the protobuf library is part of the author's bundle, and a peer never loads it.
 
 import type { StandardSchemaV1 } from '@standard-schema/spec'
 import protobuf from 'protobufjs/light.js'
@@ -26,8 +26,8 @@ export function grpcMethods<Methods>(descriptors: string, paths: Readonly<Record
 const closedEnums = new WeakSet<object>()
 
 /**
- * Makes protobuf.js keep the numbers that a closed enum does not define, instead of dropping them. A translator (a simulation object for a
- * program) can then see those numbers. The library has no public setting for this.
+ * Makes protobuf.js keep the numbers that a closed enum does not define, instead of dropping them. A program's simulation object can then
+ * see those numbers. The library has no public setting for this.
  */
 function makeEnumsOpen({ nestedArray }: protobuf.Namespace): void {
   for (const each of nestedArray) {
@@ -48,7 +48,8 @@ function toMethod(root: protobuf.Root, path: string): Method {
   const toArguments = (args: unknown): unknown[] => {
     if (!Array.isArray(args) || args.length > 1) throw new TypeError('a gRPC method takes one request')
     const given: unknown = args[0] ?? {}
-    // A request from a gRPC caller arrives encoded, so only decode it. Encode any other request first, because decoding fills in the default values.
+    // A request from a gRPC caller arrives as bytes, so decode it. Any other request is a plain object. Encode and then decode that object,
+    // so that its default values are filled in too.
     return [request.decode(given instanceof Uint8Array ? given : request.encode(given))]
   }
   return {
@@ -76,15 +77,16 @@ function toSide(type: protobuf.Type, isStream = false): GrpcSide {
 
 /**
  * Whether the field has explicit presence, which means that a program can tell an unset field from one with the default value. In proto2
- * and in protobuf editions, fields have explicit presence by default. A field does not count merely because its type is a message.
+ * and in protobuf editions, fields have explicit presence by default. For a field whose type is a message, the result is true only if the
+ * field is part of a oneof.
  */
 function isOptional({ partOf, hasPresence, required, resolvedType }: protobuf.Field): boolean {
   return partOf !== null || (hasPresence && !required && !(resolvedType instanceof protobuf.Type))
 }
 
 /**
- * Removes the default values of unset optional fields. Otherwise a translator (the program's simulation object) would forward those values,
- * and the program would assume that the caller had set them.
+ * Removes the default values that decoding has filled in for unset optional fields. Otherwise a simulation object would forward those
+ * values, and the program would assume that the caller had set them.
  */
 function removeUnsetFields(type: protobuf.Type, message: object, plain: object): void {
   for (const field of type.fieldsArray) {
@@ -122,8 +124,8 @@ function validateMessage(type: protobuf.Type, message: unknown): Record<string, 
   if (!isRecord(message)) throw new TypeError(`${nameOf(type)} must be an object`)
   const unknown = Object.keys(message).find(name => !Object.hasOwn(type.fields, name))
   const valueOf = ({ name }: protobuf.Field): unknown => (Object.hasOwn(message, name) ? message[name] : undefined)
-  // Refuse an unknown field if a non-optional field is also missing, because the unknown field is then probably a misspelling. Otherwise
-  // allow it, because it may belong to another version.
+  // An unknown field may belong to another version, so it is normally allowed. But refuse it if a non-optional field is missing too,
+  // because the unknown field is then probably a misspelling.
   if (unknown !== undefined && type.fieldsArray.some(each => !isOptional(each) && valueOf(each) === undefined))
     throw new TypeError(`${nameOf(type)} has no field ${unknown}`)
   for (const field of type.fieldsArray) {

@@ -11,7 +11,8 @@ type ValidationResult = StandardSchemaV1.Result<unknown>
 type Arguments = readonly unknown[]
 
 /**
- * Builds the validator of a route's only argument. The validator exposes `parts`, from which the OpenAPI document is generated.
+ * Builds the validator of a route's only argument. The result also exposes the validators of the query and the body (`parts`), because the
+ * OpenAPI document is generated from them.
  * @throws TypeError if the path is invalid
  */
 export function createRouteInputValidator(path: string, parts: RouteValidators): StandardSchemaV1<Arguments> {

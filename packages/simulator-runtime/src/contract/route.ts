@@ -75,11 +75,11 @@ export function json<T>(): StandardSchemaV1<T> {
 /** Defines a GET route, which is a query: `get('/notes/{id}', json<Note>())`. */
 export const get: RouteWithoutBody<'query'> = (path, output, options) => route('GET', path, undefined, output, options)
 
-/** Defines a DELETE route, which is a command. If a change of the program's version interrupts the request, the peer may retry it. */
+/** Defines a DELETE route, which is a command. If an upgrade or a rollback of the program interrupts the request, the peer may retry it. */
 export const del: RouteWithoutBody<'command'> = (path, output, options) =>
   route('DELETE', path, undefined, output, options)
 
-/** Defines a PUT route, which is a command. If a change of the program's version interrupts the request, the peer may retry it. */
+/** Defines a PUT route, which is a command. If an upgrade or a rollback of the program interrupts the request, the peer may retry it. */
 export const put: RouteWithBody = (path, body, output, options) => route('PUT', path, body, output, options)
 
 /** Defines a POST route, which is a command that runs at most once. */

@@ -4,7 +4,7 @@ import type { Contract, StubOf } from './contract.js'
 export interface WatchEvent<T> {
   readonly value: T
   /**
-   * True if the peer's state has been reverted since the previous event, for example by a rollback to a copy. Discard all cursors and
+   * True if the peer's state has been reverted since the previous event, for example by a rollback to a snapshot. Discard all cursors and
    * caches that come from earlier results.
    */
   readonly isReset: boolean

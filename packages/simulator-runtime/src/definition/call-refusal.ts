@@ -48,9 +48,8 @@ export class HttpFailed extends Failed {
 }
 
 /**
- * A {@link Failed} with a gRPC status. A call to a program's gRPC method throws it if the status is not `OK`. Translators (simulation
- * objects for a program) can throw it too: `throw new GrpcFailed('NOT_FOUND', 'no such article')`. A gRPC caller gets this status, text and
- * metadata.
+ * A {@link Failed} with a gRPC status. A call to a program's gRPC method throws it if the status is not `OK`. A program's simulation object
+ * can throw it too: `throw new GrpcFailed('NOT_FOUND', 'no such article')`. A gRPC caller gets this status, text and metadata.
  */
 export class GrpcFailed extends HttpFailed {
   /** @param trailers metadata, with names in lower case */

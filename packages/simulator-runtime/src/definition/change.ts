@@ -27,20 +27,26 @@ export interface Convert {
   down<New extends StandardSchemaV1, Old extends StandardSchemaV1>(from: New, to: Old, value: Value<New>): Value<Old>
 }
 
-/** Converts a whole value. Both functions must be pure and synchronous. In a call, they may throw `Disallowed`. */
+/**
+ * Converts a whole value. Both functions must be pure and synchronous. When they convert the arguments or the result of a call, they may
+ * throw `Disallowed` to refuse that call.
+ */
 export interface ValueChange<Old, New> {
   /** Converts an old value to the new type. */
   readonly up: (value: Old, convert: Convert) => New
   /** Converts a new value to the old type. */
   readonly down: (value: New, convert: Convert) => Old
-  /** Describes the data that `up` discards on purpose. Without this field, a peer refuses the upgrade if `down` cannot restore a converted entry. */
+  /**
+   * Describes the data that `up` discards on purpose. Set it to allow that loss. Otherwise a peer refuses the upgrade if `up` followed by
+   * `down` does not restore a stored entry.
+   */
   readonly loses?: string
 }
 
 /**
  * Converts the fields of an object. `up` and `down` receive the whole object, and return only the fields that they compute. Instar
- * automatically converts all other fields that both types have. A field that `up` or `down` returns unchanged counts as not computed, so
- * Instar converts it too.
+ * automatically converts all other fields that both types have. If `up` or `down` returns a field unchanged, Instar converts that field
+ * automatically too.
  */
 export interface FieldChange<Old, New, Renamed, Added extends keyof New, Removed extends keyof Old> {
   /** The new name of each renamed field, by its old name. */
@@ -53,13 +59,16 @@ export interface FieldChange<Old, New, Renamed, Added extends keyof New, Removed
   readonly up?: (value: Old, convert: Convert) => NoInfer<Computed<Old, New, Renamed[keyof Renamed] | Added>>
   /** Converts a new value to the old type. */
   readonly down?: (value: New, convert: Convert) => NoInfer<Computed<New, Old, keyof Renamed | Removed>>
-  /** Describes the data that `up` discards on purpose. Without this field, a peer refuses the upgrade if `down` cannot restore a converted entry. */
+  /**
+   * Describes the data that `up` discards on purpose. Set it to allow that loss. Otherwise a peer refuses the upgrade if `up` followed by
+   * `down` does not restore a stored entry.
+   */
   readonly loses?: string
 }
 
 /**
- * The return type of an `up` or `down` function. It must include each field that only `To` has, unless the field is declared as renamed,
- * added or removed (`Explained`). A nested object may keep its type from `From`.
+ * The return type of an `up` or `down` function. The result must include each field that `To` has and `From` lacks. The fields in
+ * `Explained` are exempt, because they are declared as renamed, added or removed. A nested object may be returned unconverted.
  */
 type Computed<From, To, Explained> = {
   readonly [Key in keyof To as Exclude<Key, keyof Declared<From> | Explained>]: To[Key]
@@ -107,11 +116,11 @@ export function change<
 }
 
 /**
- * The types of the stored JSON values. Each name in this record selects entries of the state. It is the name of a sublevel (a named section
- * of the state), a key, or a key prefix up to a `/`. Nested sublevels are joined by `/`, and `*` stands for any text without `/`. If
- * several names match an entry, the longest applies.
+ * The types of the stored JSON values. Each value in this record is the old type, or a pair of the old and the new type.
  *
- * Each value in this record is the old type, or a pair of the old and the new type.
+ * Each name in this record selects the entries that have the type. A name can be a key, a key prefix that ends before a `/`, or the name of
+ * a sublevel (a named section of the state). Nested sublevels are joined by `/`, and `*` stands for any text without `/`. If several names
+ * match an entry, the longest name applies.
  */
 export type StoredTypes = Readonly<
   Record<string, StandardSchemaV1 | readonly [old: StandardSchemaV1, next: StandardSchemaV1]>

@@ -32,9 +32,11 @@ export interface ObjectContext<Config = unknown> {
   /** The id of this peer. `ctx.peer` and `ctx.after` accept it like any other id. */
   readonly id: string
   /**
-   * True while a shadow method mirrors a command of another version. The code should then skip external effects, such as a webhook. When a
-   * twin mirrors a command, {@link after}, {@link setTimer} and {@link clearTimer} do nothing, because the original command has already
-   * made these calls.
+   * True while the code only mirrors a command of another version, in a shadow method. The code should then skip external effects, such as
+   * a webhook.
+   *
+   * In a twin upgrade, {@link after}, {@link setTimer} and {@link clearTimer} do nothing while this is true, because the original command
+   * has already called them.
    */
   readonly isShadow: boolean
   /**
@@ -44,13 +46,13 @@ export interface ObjectContext<Config = unknown> {
   header(name: string): string | undefined
   /**
    * Sets a header of the HTTP response. The header is sent only if the call succeeds. Each `Set-Cookie` adds a cookie, and any other header
-   * replaces its earlier value. This method does nothing in a shadow method (which mirrors another version's command) or in a watched
-   * query. The class must declare `headers: true`.
+   * replaces its earlier value. This method does nothing in a watched query, or while the code mirrors another version's command. The class
+   * must declare `headers: true`.
    */
   setHeader(name: string, value: string): void
   /**
-   * Redirects an HTTP caller to this URL. The rules of {@link setHeader} apply. The method continues, and subscribers and non-HTTP callers
-   * get its result.
+   * Redirects an HTTP caller to this URL. The rules of {@link setHeader} apply. The redirect does not end the running method. Subscribers
+   * and non-HTTP callers still receive that method's result.
    *
    * @param status default: 303, after which a browser loads the URL with GET
    */
@@ -68,9 +70,9 @@ export interface ObjectContext<Config = unknown> {
    */
   now(): number
   /**
-   * Returns a random number from 0 up to, but not including, 1. It comes from the request's cryptographic stream, which has a secret seed
-   * of 256 bits. All versions share that stream, and a shadow method (which mirrors a command in another version) draws the same values as
-   * the original command.
+   * Returns a random number from 0 up to, but not including, 1. Each request has its own cryptographic random stream with a secret seed of
+   * 256 bits. All versions in the request share that stream. When another version mirrors a command, its shadow method draws the same
+   * values as the command did.
    */
   random(): number
   /** Returns up to 65,536 bytes from the stream of {@link random}. They are safe for tokens, salts and keys. */
@@ -82,8 +84,8 @@ export interface ObjectContext<Config = unknown> {
    * its `calls` option, unless it is the class's own contract. The same rule applies to {@link after} and {@link setTimer}.
    *
    * - A query can only call queries.
-   * - A flow can call all methods. A call that the flow has started continues after the flow has ended, until the deadline or until the
-   *   peer switches to other code.
+   * - A flow can call all methods. A call that is still pending when the flow ends keeps running. It is cancelled at its deadline, or when
+   *   the peer switches to other code.
    * - A command cannot call other peers, because commands that wait for each other could deadlock (§9). Such a call fails with
    *   `OutgoingCallInCommand`. Use {@link after}, or make the method a flow.
    */
@@ -97,12 +99,12 @@ export interface ObjectContext<Config = unknown> {
    */
   after<C extends Contract>(peer: string, contract: C): SendsOf<C>
   /**
-   * Schedules a command or flow of this object: `ctx.setTimer('hold 7', seats, { afterMs: 60_000 }).release(7)`. Only a command can set a timer,
-   * and the timer is stored atomically with that command's changes.
+   * Schedules a command or flow of this object: `ctx.setTimer('hold 7', seats, { afterMs: 60_000 }).release(7)`. Only a command can set a
+   * timer, and the timer is stored atomically with that command's changes.
    *
    * The scheduled command takes effect once, at a version that serves `contract`. If it throws anything but `Failed`, the peer retries it.
    * A flow is retried from its start after any error. The encoded arguments are limited to 4 KiB.
-   * If no method call follows `setTimer(…)`, the running command fails with `OutOfContract`.
+   * If you call no method on the result of `setTimer(…)`, the running command fails with `OutOfContract`.
    *
    * @param name 1 to 200 characters. An existing timer with this name is replaced, even if another version set it.
    * @param contract a contract that this object serves: its own, or an older one

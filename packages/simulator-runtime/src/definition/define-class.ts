@@ -20,8 +20,8 @@ export interface ClassRelations {
   /** The other contracts that the class calls. Peers keep serving those contracts as long as any member of the network runs this class. */
   readonly calls?: readonly DeclaredCall[]
   /**
-   * Corrected copies of earlier upgrades (results of `defineUpgrade`). If peers still use the past simulation object of such an upgrade,
-   * they replace it with the corrected one.
+   * Fixes the past simulation objects of earlier upgrades. List a corrected copy of each such upgrade, as `defineUpgrade` returns it. A
+   * peer that still uses the original past simulation object replaces it with the corrected one.
    */
   readonly simulations?: ReadonlyArray<{ readonly instar: 'upgrade' }>
 }
@@ -29,9 +29,9 @@ export interface ClassRelations {
 /** The option that notifies a class when the members of the network change. */
 export interface MemberOptions<C extends Contract = Contract> {
   /**
-   * The name of a command or flow without arguments. The method runs when the object first starts, and whenever the watched members change
-   * in their ids, labels or groups. The watched members are those that run this class or a class in `calls`. The method runs like a timer
-   * with `anyVersion`, so it is called at whichever version is running.
+   * The name of a command or flow without arguments. The method runs when the object first starts, and whenever the ids, labels or groups
+   * of the relevant members change. The relevant members are those that run this class or a class in `calls`. Like a timer with
+   * `anyVersion`, the call goes to whichever version the peer runs at that time.
    */
   readonly onMembersChanged?: {
     [M in keyof TimersOf<C>]: TimersOf<C>[M] extends () => void ? M : never
@@ -71,7 +71,7 @@ export interface ClassDefinition<C extends Contract = Contract> extends ConfigOp
   readonly headers?: true
   /** See {@link MemberOptions}. */
   readonly onMembersChanged?: string
-  /** Present if the state lies in files, as a program's does. Only the build reads it. */
+  /** Present if the state is stored in files, as it is for a program. Only the build reads this field. */
   readonly directory?: object
   /** Present if the class was defined with `defineProgram`. */
   readonly program?: ProgramDefinition

@@ -52,8 +52,7 @@ export function defineProgram<C extends Contract>(
 
 /**
  * Defines the `transform` or `reverse.transform` of an upgrade as a command of the new program. The command converts the data folder
- * `{data}`, and exits with code 0. The command must change nothing else, because the peer also runs it in rehearsals (dry runs of the
- * upgrade).
+ * `{data}`, and exits with code 0. The command must change nothing else, because the peer also runs it in dry runs of the upgrade.
  */
 export function migrate(command: readonly string[]): Migration {
   const refuse = (): never => {

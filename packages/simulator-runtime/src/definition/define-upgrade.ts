@@ -48,12 +48,15 @@ export interface VerifiedStates {
 }
 
 interface CommonUpgradeInit<From extends Contract, To extends Contract> {
-  /** The contract of the old class. In a twin upgrade, pass the old class itself if that class has an initial state, a configuration, `calls` or `headers`. */
+  /**
+   * The contract of the old class. In a twin upgrade, the old class may have an initial state, a configuration, `calls` or `headers`. If it
+   * does, pass the class itself instead of its contract.
+   */
   readonly from: From | ClassDefinition<From>
   readonly to: ClassDefinition<To>
   /**
-   * Further contracts that the simulation objects call. These contracts need not be listed: `from`, `to`, those in the new class's `calls`,
-   * and, in a twin upgrade, those in the old class's `calls`.
+   * Further contracts that the simulation objects call. You need not list `from`, `to`, or the contracts in the new class's `calls`. In a
+   * twin upgrade, you need not list those in the old class's `calls` either.
    */
   readonly calls?: readonly DeclaredCall[]
   /** Checks the new state as a whole. The `readEntry` function of the new class checks only individual entries. */
@@ -61,19 +64,22 @@ interface CommonUpgradeInit<From extends Contract, To extends Contract> {
   /** How the peer decides whether the trial is successful (§15). */
   readonly health?: HealthInit<To>
   /**
-   * The names of the data that the upgrade removes on purpose, as with `--drops`. Any other data loss stops the release before the peer
-   * switches to it (R28).
+   * Names the data that the upgrade removes on purpose, like the command-line option `--drops`. If a peer detects any other data loss, it
+   * does not switch to the release (R28).
    */
   readonly drops?: readonly string[]
 }
 
 /** An upgrade that lists only its changed types. From them, Instar derives the two simulation objects, the transform and the reverse transform. */
 export interface DerivedUpgradeInit<From extends Contract, To extends Contract> extends CommonUpgradeInit<From, To> {
-  /** One `change(…)` for each type that differs. New methods, new optional fields and arguments that accept more values need no change. */
+  /**
+   * One `change(…)` for each type that differs. You need none for a new method, a new optional field, or an argument that accepts more
+   * values than before.
+   */
   readonly changes: readonly Change[]
   /**
-   * The types of the stored entries. An upgrade of a class needs this option, even if no stored type changes. Entries that it does not name
-   * are copied unchanged.
+   * The types of the stored entries. An upgrade of a class needs this option, even if no stored type changes. Entries that are not listed
+   * here are copied unchanged.
    */
   readonly stored?: StoredTypes
   /** The new name of each renamed method, by its old name. */
@@ -108,8 +114,8 @@ interface TwinUpgradeInit<
 }
 
 /**
- * An upgrade whose simulation objects serve the other version by translating calls to the running object. A transform builds the new state
- * during the upgrade.
+ * An upgrade that uses simulation objects to serve the version that the peer does not run. They translate each call into calls to the
+ * running object. A transform builds the new state during the upgrade.
  */
 interface SimulatedUpgradeInit<
   From extends Contract,
@@ -155,7 +161,7 @@ export interface UpgradeDefinition<From extends Contract = Contract, To extends 
   readonly to: ClassDefinition<To>
   readonly future?: SimulationDefinition
   readonly past?: SimulationDefinition
-  /** All contracts that the simulation objects call, besides the two of the upgrade. */
+  /** All contracts that the simulation objects call, except for the upgrade's own old and new contract. */
   readonly calls?: readonly DeclaredCall[]
   /** Present if the simulation objects may use HTTP headers. They may if the old or the new class uses headers. */
   readonly headers?: true

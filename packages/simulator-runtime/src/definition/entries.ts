@@ -4,8 +4,9 @@ import type { MappedEntry, MappingReads, MappingWrites } from './twin.js'
  * A transform that converts each entry separately (§8). Most of the new state is built while the old version still serves calls. Calls are
  * paused only to reconvert the entries that changed in the meantime, so the pause does not grow with the size of the state.
  *
- * An entry is reconverted when it changes, or when its conversion has read another entry that then changes. The entry's earlier output is
- * deleted first. No two conversions may write the same key. Each new state starts from the initial state of its class.
+ * A conversion runs again if its entry changes, or if any other entry that it has read changes. The conversion's earlier output is deleted
+ * first. No two conversions may write the same key. Before the first conversion, each new state already contains the initial entries of its
+ * class.
  */
 export interface EntriesTransform {
   /** Called for each entry of the old object's state. */

@@ -11,7 +11,7 @@ type QueryNames<C extends Contract> = {
  * descriptor. `instar upgrade build --health` can override individual settings.
  */
 export interface HealthInit<To extends Contract> {
-  /** If false, the rehearsal replays no recent requests and no stored entries. Default: true. */
+  /** Whether a peer tests the new version before the upgrade by replaying recent requests and stored entries. Default: true. */
   readonly replay?: boolean
   /** The warm-up period at the start of the trial, during which calls do not count towards the result. Default: 0. */
   readonly waitMs?: number
@@ -23,15 +23,15 @@ export interface HealthInit<To extends Contract> {
    */
   readonly onFailure?: 'back' | 'hold'
   /**
-   * The minimum number of completed calls before the peer evaluates the error rate. If the version has callers, the trial cannot succeed
-   * with fewer calls. Default: 20.
+   * The minimum number of completed calls before the peer evaluates the error rate. The trial also needs this many successful calls to
+   * succeed, unless `idleCommitMs` has passed. Default: 20.
    */
   readonly minCalls?: number
   /** The trial fails if the error rate is more than this many percentage points higher than before the upgrade. Default: 5. */
   readonly errorPercent?: number
   /**
-   * After this time, the trial can succeed even with fewer than `minCalls` calls. Default: 0, so that the peer does not wait for callers
-   * that may never come.
+   * How long the peer waits for `minCalls` successful calls. After this time, the trial can succeed with fewer calls. The default is 0, so
+   * that the peer does not wait for callers that may never come.
    */
   readonly idleCommitMs?: number
   /** A query that the peer regularly calls to test the new object. Default: none. */
@@ -46,13 +46,11 @@ export interface HealthInit<To extends Contract> {
     /** The trial fails after this many missed probe calls in a row. Default: 3. */
     readonly missesMax?: number
   }
-  /**
-   * Peers stop upgrading once this percentage of the peers that tried the version have failed. At least two must have failed. Default: 20.
-   */
+  /** The roll-out stops once the version has failed at this percentage of the peers that tried it, and at two peers or more. Default: 20. */
   readonly abortPercent?: number
 }
 
-/** The health settings in the form that the descriptor stores. The probe's arguments are JSON text. */
+/** The health settings in the form in which the signed upgrade stores them. The probe's arguments are JSON text. */
 export interface HealthDefinition extends Omit<HealthInit<Contract>, 'probe'> {
   readonly probe?: Omit<NonNullable<HealthInit<Contract>['probe']>, 'args' | 'method'> & {
     readonly method: string

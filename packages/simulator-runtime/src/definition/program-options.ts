@@ -2,31 +2,38 @@ import type { Program } from '@instar/core'
 import type { DeclaredCall } from '../contract/contract.js'
 
 /**
- * Describes a program that keeps its state in a directory. Commands run without a shell, in the folder with the program's files. The peer
- * replaces these placeholders in a command: `{data}` by the state's directory, an endpoint's name in braces by that endpoint's port,
- * `{node}` by the peer's own Node.js, and `{NAME}` by the value of a name that `config` lists.
+ * Describes a program that keeps its state in a directory. Commands run without a shell, in the folder with the program's files. A command
+ * can contain these placeholders:
+ *
+ * - `{data}`: the directory with the state.
+ * - An endpoint's name in braces: the port of that endpoint.
+ * - `{node}`: the peer's own Node.js.
+ * - `{NAME}`: the configuration value with that name, which must be listed in `config`.
  */
 export interface ProgramOptions {
-  /** The folder or `.tar.gz` with the program's files, relative to the module being built. Can also be one per platform (`linux-x64`, …). */
+  /**
+   * The folder or `.tar.gz` with the program's files, relative to the module being built. To give each platform its own files, pass a
+   * record with keys such as `linux-x64`.
+   */
   readonly files: string | Readonly<Record<string, string>>
   /** The command that starts the program. The program must stay in the foreground, and listen on its endpoints: by default `127.0.0.1:{port}`. */
   readonly run: readonly string[]
   /**
-   * The health check used at startup, during the trial and by the watchdog. It is a path that responds to GET with a 2xx status, `'grpc'`
-   * for gRPC's health service, or a command that exits with 0. The default, `'port'`, only checks the program's endpoints. A check that
-   * merely finds a port open cannot detect a frozen program.
+   * The health check that the peer runs at startup, during the trial, and to detect a frozen program. It is a path that responds to GET
+   * with a 2xx status, `'grpc'` for gRPC's health service, or a command that exits with 0. The default, `'port'`, only checks the program's
+   * endpoints. A check that merely finds a port open cannot detect a frozen program.
    */
   readonly ready?: string | readonly string[]
   /** The names of the values that the operator must set with `instar service config --set`. The program also gets them as environment variables. */
   readonly config?: readonly string[]
   /**
-   * The ports on which the program listens, by name; see docs/authoring/endpoints.md. A worker has none: `{}`. Default: one HTTP endpoint
-   * with the name `port`, or one gRPC endpoint if the contract comes from a `.proto` file.
+   * The ports on which the program listens, by name; see docs/authoring/endpoints.md. Pass `{}` for a program that listens on no port.
+   * Default: one HTTP endpoint with the name `port`, or one gRPC endpoint if the contract comes from a `.proto` file.
    */
   readonly endpoints?: Program['endpoints']
   /**
-   * The contracts of other programs that this program calls, at the addresses in the file `{members}`. Peers keep serving these contracts
-   * as long as any member runs this program.
+   * The contracts of other programs that this program calls. The program finds their addresses in the JSON file that the placeholder
+   * `{members}` names. Peers keep serving these contracts as long as any member runs this program.
    */
   readonly calls?: readonly DeclaredCall[]
   /**
@@ -35,14 +42,15 @@ export interface ProgramOptions {
    */
   readonly privateNetwork?: boolean
   /**
-   * Whether a rehearsal (a dry run of the upgrade) starts the program on a copy of the data, while the real program keeps running. Pass a
-   * command to start the copy with that command instead of `run`. The copy runs in isolation, without a network. If this is `false`, the
+   * Whether the dry run of an upgrade (the rehearsal) starts the program on a copy of the data, while the real program keeps running. Pass
+   * a command to start the copy with that command instead of `run`. The copy runs in isolation, without a network. If this is `false`, the
    * rehearsal neither starts the program nor runs the migration. Default: true.
    */
   readonly rehearse?: boolean | readonly string[]
   /**
    * Set this if the program is a cluster member, such as an etcd node, that must never lose writes it has acknowledged. All versions then
-   * share one data directory, and no rehearsal (dry run of the upgrade) starts the program. See docs/authoring/replicated-programs.md.
+   * share one data directory, and the peer does not start the program in a dry run of the upgrade. See
+   * docs/authoring/replicated-programs.md.
    */
   readonly replicated?: boolean
   /**
@@ -54,7 +62,7 @@ export interface ProgramOptions {
   readonly caughtUpMs?: number
   /**
    * A check that fails while the program has work in progress, such as a backup or a background migration. It is an HTTP path or a command.
-   * The next release waits until the check passes, but a rollback or a repair (a release that supersedes bad versions) does not wait.
+   * The next release waits until the check passes, unless that release replaces a bad version. A rollback does not wait either.
    */
   readonly settled?: string | readonly string[]
   /**
@@ -74,8 +82,8 @@ export interface ProgramOptions {
    */
   readonly migrations?: string
   /**
-   * A command that runs at each upgrade after the migration steps, and before the first start on new data. The peer does not track its
-   * progress, so the command must record what it has done.
+   * A command that runs at each upgrade, after the migration steps. It also runs before the program first starts with a new data folder.
+   * The peer does not track the command's progress, so the command itself must record what it has done.
    */
   readonly onUpgrade?: readonly string[]
   /** A command that runs after the data was restored, before the program starts. */
@@ -102,7 +110,7 @@ export interface ProcessOptions
   readonly once?: boolean
 }
 
-/** A program, as the build reads it from a module. The key `any` of `files` covers all platforms. */
+/** The options of a program, as the build reads them from a module. `files` is keyed by platform, and the key `any` stands for all platforms. */
 export interface ProgramDefinition extends Omit<ProgramOptions, 'calls'> {
   readonly files: Readonly<Record<string, string>>
   readonly config: readonly string[]

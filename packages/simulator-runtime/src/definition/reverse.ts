@@ -44,13 +44,13 @@ export interface ReverseEntries {
   /** Called for each entry of the past simulation object's state. Use it to restore data that the new object does not have. */
   readonly pastEntries?: ReverseEntry
   /**
-   * Set this if the `entries` function itself saves each entry that would lose data, by writing it to `aside`. The peer then keeps only
-   * those entries for the operator. By default, the peer keeps the whole new state.
+   * Set this if the `entries` function saves to `aside` every entry whose data the rollback would lose. After a rollback, the peer then
+   * keeps only the saved entries for the operator. By default, the peer keeps the whole new state.
    */
   readonly setsAside?: boolean
 }
 
-/** Writes the old entries for one new entry. It must always give the same result. */
+/** Converts one entry of the new state back, by writing the corresponding entries of the old state. The function must be deterministic. */
 export type ReverseEntry = (entry: MappedEntry, states: ReverseEntryStates) => void | Promise<void>
 
 /** The states that a {@link ReverseEntry} can use. The new states can be read by key, and the old state is write-only. */
@@ -59,7 +59,10 @@ export interface ReverseEntryStates {
   /** The state of the simulation object that has served the old version during the trial. Empty if there was none. */
   readonly pastState: MappingReads
   readonly oldState: MappingWrites
-  /** Write each entry that would lose data in the rollback here. The peer keeps these entries for its operator. Used only if `setsAside` is true. */
+  /**
+   * If the rollback would lose data of an entry, save the entry here. The peer keeps the saved entries for its operator. Used only if
+   * `setsAside` is true.
+   */
   readonly aside: MappingWrites
 }
 

@@ -7,8 +7,8 @@ export type CommandNames<C extends Contract> = keyof CommandsOf<C>['methods'] & 
 type ResultOf<C extends Contract, M extends keyof C['methods']> = StandardSchemaV1.InferInput<C['methods'][M]['output']>
 
 /**
- * The argument of a shadow method: a method `$m` that mirrors the other version's command `m`. The argument describes the command that has
- * just run (§7). Use `before` and `after` to query the other version as it was before and after the command.
+ * The argument of a shadow method `$m`, which mirrors the other version's command `m` (§7). It describes the command that has just run. Use
+ * `before` and `after` to query the other version as it was before and after the command.
  */
 export interface Shadowed<Delegate extends Contract, M extends CommandNames<Delegate>> {
   /** The validated arguments of the command. */
@@ -19,8 +19,8 @@ export interface Shadowed<Delegate extends Contract, M extends CommandNames<Dele
 }
 
 /**
- * A call that a shadow method (`$m`) returns to describe its change as a command of its own version. The call is never executed. It only
- * serves as the input for the next version's shadow methods. Create it with {@link callsOf}.
+ * A command that has the same effect as the work that a shadow method (`$m`) has done. The shadow method returns it, so that the next
+ * version can mirror it in turn. The command itself is never executed. Create it with {@link callsOf}.
  */
 export interface EquivalentCall<C extends Contract = Contract> {
   readonly contract: C
@@ -30,14 +30,15 @@ export interface EquivalentCall<C extends Contract = Contract> {
 }
 
 /**
- * A shadow method (`$m`) returns `opaque` if it cannot express a change as calls to its own version. The change then cannot be passed on to
- * the versions that are further from the running version. If such a version has its own state, the peer stops serving that version.
+ * A shadow method (`$m`) returns `opaque` if it cannot describe its effect as calls to its own version. Versions that are further from the
+ * running version need those calls to mirror the command. If such a version has its own state, that state would become stale, so the peer
+ * stops serving the version.
  */
 export const opaque = 'opaque' as const
 
 /**
- * The result of a shadow method, which mirrors a command of another version. It lists the calls that would have the same effect in the
- * shadow method's own version. One call is typical. An empty list means that nothing changed.
+ * The result of a shadow method, which mirrors a command of another version. The result translates that command into calls of the shadow
+ * method's own version that have the same effect. One call is typical. An empty list means that nothing changed.
  */
 export type ShadowAnswer<Serves extends Contract> = ReadonlyArray<EquivalentCall<Serves>> | typeof opaque
 

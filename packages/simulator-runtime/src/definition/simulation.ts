@@ -31,9 +31,9 @@ export interface DirectInit<Delegate extends Contract, Serves extends Contract, 
 }
 
 /**
- * A simulation object that mirrors its delegate's commands in its own state (R11, §7). The delegate is the object to which it passes its
- * calls, and is one version closer to the running version. For every command `m` of the delegate, the simulation class needs a method `$m`,
- * called a shadow. The shadow runs after the command, in the same atomic step.
+ * A simulation object that mirrors its delegate's commands in its own state (R11, §7). The delegate serves the neighbouring version that is
+ * closer to the running object. For every command `m` of the delegate, the simulation class needs a shadow method `$m`. The shadow method
+ * runs after the command, in the same atomic step.
  */
 export interface ShadowedInit<
   Delegate extends Contract,
@@ -49,9 +49,11 @@ export interface ShadowedInit<
 }
 
 /**
- * A simulation object that also intercepts all calls to its delegate (R11). The delegate is the object that serves the version one step
- * closer to the running version. An interceptor has two classes, one for the simulated version and one for the delegate's version, and both
- * share one state. It cannot refuse any of the delegate's methods, so `disallow` applies only to the simulated version.
+ * A simulation object that serves its own version, and also intercepts all calls to its delegate (R11). The delegate serves the
+ * neighbouring version that is closer to the running object.
+ *
+ * An interceptor has two classes that share one state. `implementation` handles the calls to the simulated version, and `instead` handles
+ * the intercepted calls. `disallow` applies only to the simulated version, because an interceptor cannot refuse the delegate's methods.
  */
 export interface InterceptorInit<Delegate extends Contract, Serves extends Contract, Refused> extends SimulationOptions<
   Serves,

@@ -3,7 +3,7 @@ import { findMatchingGrpcMethod, isGrpcStream, type GrpcSide } from '../contract
 import type { SimulationContext } from './context.js'
 import type { SimulationClass } from './simulation.js'
 
-/** For each route of one version, a function that serves it by calling the routes of the other version. */
+/** One function for each route of the simulated version. The function serves its route by calling the routes of the other version. */
 export type Translators<Serves extends Contract, Delegate extends Contract> = {
   readonly [M in keyof Serves['methods']]: (
     request: Parameters<ObjectOf<Serves>[M]>[0],
@@ -66,8 +66,8 @@ export function translate<Serves extends Contract, Delegate extends Contract, Gi
 }
 
 /**
- * Returns a method that forwards a gRPC call by re-encoding its messages, which has the same effect as piping the bytes. The method runs
- * only if the call must be translated later on its way to the program, by another version's simulation object.
+ * Returns a method that forwards a gRPC call unchanged, by re-encoding its messages. Normally the peer pipes such a call straight to the
+ * program, and this method does not run. It runs only if another version's simulation object must still translate the call.
  */
 function createPassThroughMethod({ grpc: own }: Method, name: string, { grpc: other }: Method) {
   const convert = (message: unknown, from?: GrpcSide, to?: GrpcSide): unknown =>

@@ -45,7 +45,7 @@ export type Mapping = (entry: MappedEntry, states: MappingStates) => void | Prom
 export interface MappedEntry {
   /** The names of the sublevels that contain the entry, outermost first. Empty if the entry is in no sublevel. */
   readonly sublevel: readonly string[]
-  /** The key within its sublevel, decoded as `utf8`. */
+  /** The key without the prefix of its sublevel, decoded as `utf8`. */
   readonly key: string
   /** The value, decoded as `json`. */
   readonly value: unknown

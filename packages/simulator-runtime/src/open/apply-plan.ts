@@ -101,7 +101,10 @@ async function buildChangedState(
     )
 }
 
-/** Runs the transforms of one upgrade step in order. The `meta` record never lists their intermediate states, so the cleanup later deletes them. */
+/**
+ * Runs the transforms of one upgrade step in order. The states between two transforms are never listed in the `meta` record, so they are
+ * later deleted as unused.
+ */
 async function runUpgradeTransforms(
   init: ApplyHostPlanInit,
   step: UpgradeStep,

@@ -95,8 +95,8 @@ function* planUpgrades(
           className,
           meta: { ...start, walked: { className: plan.className, meta: now } }
         })
-      // Retain the old state, so that the operator can restore it. If the rollback mode is `copy`, the old state is still the rollback's
-      // target, and is added to the retained states only at the commit.
+      // Add the old state to the retained states, so that the operator can restore it. In the rollback mode `copy`, this happens only at
+      // the commit, because a rollback needs the old state until then.
       const meta = plan.rollback?.by === 'copy' ? now : retainOldObjectState(now, start, nowMs)
       return writeMetaRecord(init, { className: plan.className, meta })
     }
@@ -133,12 +133,12 @@ function planUpgradeStep(
   // `prepared` is a new state that the previous host has built in advance. It can be used as it is, because no call has changed the old state since.
   const isPrepared = transform === 'entries' && prepared?.chainId === step.chainId
   const made = isPrepared ? prepared : { object: name('object', toRevision), past: name('past', fromRevision) }
-  // A program needs a separate state for the new version even without a migration, because the new version may change the files and then
-  // fail. The exception is a program that replicates its data in its own cluster: all its versions share one state.
+  // Give a program's new version a separate state even without a migration, because that version may change the files and then fail. The
+  // exception is a program that replicates its data in its own cluster: all its versions share one state.
   const isNew = program === undefined ? transform !== 'none' : program.replicated !== true
   const isSameContract = fromRevision === toRevision
   const { [String(toRevision)]: used, ...future } = meta.spaces.future
-  // After a twin upgrade, the old version is still served from the old object's state.
+  // A twin upgrade builds no state for the past simulation object. The old object's state continues to serve the old version.
   const past = transform === 'mapping' ? meta.spaces.object : made.past
   const spaces = {
     object: isNew ? made.object : meta.spaces.object,
@@ -156,8 +156,8 @@ function planUpgradeStep(
 }
 
 /**
- * If the rollback mode is `copy`, records the state from before the upgrade in the `meta` record, as the rollback's target. In a
- * multi-version upgrade, this is the state from before the first step.
+ * If the rollback mode is `copy`, notes in the `meta` record which state a rollback restores. That is the state from before the upgrade, or
+ * from before the first step of a multi-version upgrade.
  */
 async function addRollbackCopy(
   init: HostDatabaseContext,
@@ -238,8 +238,8 @@ function createMissingUpgradeError(current: number, { object }: HostPlan): Insta
 }
 
 /**
- * Returns the writes that reset an object's timers and its queued calls to itself to their values from before the upgrade. After a
- * rollback, these timers and calls must match the restored copy of the state.
+ * Returns the writes with which a rollback resets the object's timers, and the calls that the object has queued for itself. Both must
+ * return to their values from before the upgrade, so that they match the restored copy of the state.
  */
 async function buildPendingWorkUndo(db: BinaryLevelDatabase, meta: StateMeta): Promise<WriteLayer> {
   const prefix = toKeySpacePrefix(toUndoKeySpace(meta))
@@ -250,8 +250,8 @@ async function buildPendingWorkUndo(db: BinaryLevelDatabase, meta: StateMeta): P
 }
 
 /**
- * Copies every state that the new version would modify in place, so that a rollback can restore the unchanged data (§8). This applies to
- * the states of simulation objects, and to any state that the upgrade does not convert.
+ * Copies every state that the new version would modify in place, so that a rollback can restore the original data (§8). These are the
+ * states of simulation objects, and any state that the upgrade reuses without converting it.
  */
 async function copyStatesForRollback(
   init: HostDatabaseContext,

@@ -31,8 +31,8 @@ function moveMetaToPlannedVersion(
   meta: StateMeta
 ): StateMeta | undefined {
   if (object.version === meta.current) return meta
-  // Most rollbacks need a new process, which unloads the faulty code. A twin upgrade is rolled back in this process instead. A new process
-  // would gain nothing, because both classes of a twin keep running after the rollback.
+  // Most rollbacks need a new process, because only that unloads the faulty code. The exception is the rollback of a twin upgrade: both
+  // classes keep running afterwards, so a new process would gain nothing.
   if (undoneExtensions !== undefined) return undefined
   if (rollBack !== undefined)
     return rollBack === 'exact' && object.revision !== meta.revision
@@ -73,8 +73,8 @@ export function applyTwinUpgradeToMeta(meta: StateMeta, step: UpgradeStep): Stat
 
 /**
  * Returns the `meta` record after a lossless rollback (R22). If the upgrade kept the contract, the old class reuses the current state.
- * After a twin upgrade, the old version's past simulation object becomes the object again. The past simulation objects of any versions
- * between the old and the new one become future simulation objects.
+ * After a twin upgrade, the old version's past simulation object becomes the object again. If the rollback skips versions, their past
+ * simulation objects become future simulation objects.
  */
 export function applyLosslessRollbackToMeta(meta: StateMeta, object: ObjectPlan): StateMeta | undefined {
   const { version: current, chainId, revision } = object
@@ -101,8 +101,8 @@ export function applyLosslessRollbackToMeta(meta: StateMeta, object: ObjectPlan)
 }
 
 /**
- * Returns the `meta` record after a lossless rollback of extensions (upgrades that only add to a contract). The old class reuses the
- * current state, as after the rollback of a patch.
+ * Returns the `meta` record after the rollback of upgrades that have only added to the contract (extensions). The old class reuses the
+ * current state, so no data is lost.
  */
 export function applyExtensionRollbackToMeta(meta: StateMeta, object: ObjectPlan): StateMeta | undefined {
   const { revision } = object

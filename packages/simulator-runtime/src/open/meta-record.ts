@@ -86,8 +86,8 @@ export function keepOnlyCurrentState(meta: StateMeta): StateMeta {
 }
 
 /**
- * Makes the `meta` record ready for serving calls, once the state has the plan's version. If `simulations` is given, also creates the
- * missing states of these simulation objects.
+ * Prepares the `meta` record before the host serves calls. The state must already have the plan's version. If `simulations` is given, also
+ * creates the missing states of these simulation objects.
  * @throws InstarError StateDamaged or HostFailed if the record does not match the plan
  */
 export async function prepareMetaRecordForServing(
@@ -105,10 +105,10 @@ export async function prepareMetaRecordForServing(
 }
 
 /**
- * Adds and removes simulation objects to match the plan, and creates or drops their states. Also releases the copy of the old state, if the
- * plan no longer allows a rollback to that copy.
+ * Adds and removes simulation objects to match the plan, and creates or drops their states. If the plan no longer allows a rollback to the
+ * copy of the old state, that copy stops being the rollback's target.
  *
- * A failed simulation object stays out of service until a plan omits it (§7).
+ * A failed simulation object stays out of service. Its failure is forgotten only when a plan no longer lists it (§7).
  */
 async function reconcileSimulationStates(
   init: HostDatabaseContext,
@@ -124,8 +124,8 @@ async function reconcileSimulationStates(
   const past = code.past.filter(each => stillWithdrawn.past[each.revision] === undefined)
   const future = code.future
     .filter(each => stillWithdrawn.future[each.revision] === undefined)
-    // In a twin upgrade, the new state is built later, while the object serves calls. `meta` lists that state only once it is complete
-    // (§8).
+    // Skip a twin whose state is not built yet. That state is built later, while the object serves calls, and `meta` lists it only once it
+    // is complete (§8).
     .filter(each => each.model !== 'twin' || meta.spaces.future[each.revision] !== undefined)
   const isNew = (spaces: Readonly<Record<string, string>>) => (each: FacadeCode) => spaces[each.revision] === undefined
   const newPast = past.filter(isNew(meta.spaces.past))

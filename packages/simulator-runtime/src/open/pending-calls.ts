@@ -1,6 +1,6 @@
-// Each timer and queued call refers to the contract of the version that created it. If that version is a derived upgrade or an extension
-// (which only adds to a contract) and is rolled back, peers may never serve its contract again. Most of these calls use no new method or
-// field, so they can be converted to the old contract.
+// Each timer and queued call refers to the contract of the version that created it. If that version is rolled back, peers may never serve
+// its contract again, and the call could never run. This file converts such calls to the old contract, which works if they use no new
+// method or field, as most do. It handles derived upgrades, and upgrades that only add to a contract.
 
 import type { FacadeCode } from '../code/facade.js'
 import type { LoadedCode } from '../code/load-code.js'
@@ -18,8 +18,8 @@ import type { HostDatabaseContext } from './meta-record.js'
 type PendingCall = Pick<OutboxCall, 'method' | 'args'>
 
 /**
- * Converts timers and queued calls to the old contract where possible, after the rollback of a derived upgrade or of an extension (an
- * upgrade that only adds to the contract). Does nothing after other version changes. It is idempotent.
+ * After a rollback, converts timers and queued calls to the old contract where possible. This applies only if the undone upgrade was a
+ * derived upgrade, or had only added to the contract. After other version changes, the function does nothing. It is idempotent.
  */
 export async function maybeDowngradePendingCalls(
   { db, plan }: HostDatabaseContext,
@@ -38,7 +38,8 @@ export async function maybeDowngradePendingCalls(
       const send = decodeOutboxCall(value)
       if (send === undefined || !undoneIds.includes(send.contractId ?? '')) continue
       const call = await tryToConvert(convert, send)
-      // A call that has a sequence number may already have run. Its method must not change, or the receiver would not recognise the retry (§12).
+      // Do not convert a call to another method if it already has a sequence number. The call may have run, and the receiver would not
+      // recognise it as a retry under a different method (§12).
       if (call === undefined || (send.session !== '' && call.method !== send.method)) continue
       layer.entries.set(key, encodeOutboxCall({ ...send, ...call, className: plan.className, version, contractId }))
     }
@@ -52,8 +53,9 @@ export async function maybeDowngradePendingCalls(
 }
 
 /**
- * Returns a converter that rejects a call if the call uses a method or field that the rolled-back extension has added. The converter checks
- * calls with the old contract's validators, because the host no longer loads the extension's code.
+ * Returns a converter for pending calls after the rollback of an extension (an upgrade that only adds to the contract). The converter
+ * rejects each call that uses an added method or field. It detects such calls with the old contract's validators, because the host no
+ * longer loads the extension's code.
  */
 function createExtensionConverter({ contract }: FacadeCode): CallDowngrader {
   const inputs = collectArgumentValidators(contract)
@@ -61,7 +63,8 @@ function createExtensionConverter({ contract }: FacadeCode): CallDowngrader {
     const args = given as unknown[]
     const result = await inputs.get(method)?.validate(structuredClone(args))
     if (result === undefined || result.issues !== undefined) return undefined
-    // Many validators drop an unknown field without an error, so also check that validation has lost nothing.
+    // Many validators drop an unknown field without an error, so also check that the validated arguments still contain everything that the
+    // original arguments did.
     return findPathOfLostArrayItem(args, result.value as unknown[]) === undefined ? { method, args } : undefined
   }
 }

@@ -49,7 +49,7 @@ export async function restoreRetainedState({
       network,
       ...pickStateVersionFields(chosen),
       generation: stored.meta.generation + 1,
-      // Only the object's state is restored. The simulation objects have no states, so the peer serves no older versions.
+      // Restore only the object's state. The simulation objects are left without states, so the peer serves no older versions afterwards.
       spaces: { object: chosen.spaces.object, past: {}, future: {} },
       kept: rest,
       ...omitUndefined({ unique })

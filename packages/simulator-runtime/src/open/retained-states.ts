@@ -27,14 +27,14 @@ export function retainOldState(meta: StateMeta, oldState: ReplacedState, sinceMs
 
 /**
  * Makes the newest retained state of a version the target of a rollback (`meta.before`). This is needed when the authors revert a release
- * after its commit, because the commit has moved the old state from `meta.before` to the list of retained states.
+ * that the peer has already committed. By then, the commit has moved the old state from `meta.before` to the list of retained states.
  */
 export function selectRetainedStateAsRollbackTarget(meta: StateMeta, { chainId }: HostPlan['object']): StateMeta {
   const { kept = [] } = meta
   const found = kept.findLast(each => each.chainId === chainId)
   if (meta.before !== undefined || found === undefined) return meta
-  // The retained state includes the old states of past simulation objects only if the upgrade had the rollback mode `copy`. Where they are
-  // missing, use the current states of those simulation objects.
+  // The retained state may lack the states of past simulation objects, because those are saved only in the rollback mode `copy`. Replace
+  // each missing one with the simulation object's current state.
   const spaces = { ...found.spaces, past: { ...meta.spaces.past, ...found.spaces.past } }
   const before = { ...pickStateVersionFields(found), spaces }
   return { ...meta, before, kept: kept.filter(each => each !== found) }
@@ -48,8 +48,8 @@ export function retainOldObjectState(meta: StateMeta, oldState: ReplacedState, s
 }
 
 /**
- * Updates the list of retained states after this host stops serving some old versions. After a twin upgrade, an old version has a complete
- * state of its own. That state is retained, so that the operator can restore it.
+ * After a twin upgrade, the old version has a complete state of its own. When the host stops serving that version, this function adds its
+ * state to the retained states, so that the operator can restore it.
  *
  * @param served the states that are still in use for old versions, by contract version
  */
@@ -74,15 +74,18 @@ export function retainTwinStates(
   return Object.keys(still).length === 0 ? rest : { ...rest, outgrown: still }
 }
 
-/** Returns the bundle of each future simulation object in the plan, keyed by contract version. The result is stored as `StateMeta.futureBundles`. */
+/**
+ * Returns the code bundle of each future simulation object in the plan, keyed by contract version. The result is stored as
+ * `StateMeta.futureBundles`.
+ */
 export function indexFutureSimulationBundles({ future }: HostPlan): StateMeta['futureBundles'] {
   return future.length === 0 ? undefined : Object.fromEntries(future.map(({ revision, bundle }) => [revision, bundle]))
 }
 
 /**
- * Drops the state of a future simulation object if the plan now has different code for that object than the code that wrote the state.
- * Otherwise the new class of a twin upgrade could mistake an empty state for its completely built state. The states of all later contracts
- * are dropped too, because they were built from the dropped state.
+ * Drops the state of a future simulation object if that object's code has changed since the state was written. Otherwise, if the new code
+ * is a twin upgrade, its class could treat the old code's empty state as completely built. The states of all later contracts are dropped
+ * too, because they were built from the dropped state.
  */
 export function dropStaleFutureSimulationStates(meta: StateMeta, { future, steps }: HostPlan): StateMeta {
   const upgrades = steps.filter(step => step.from >= meta.current && step.toRevision !== step.fromRevision)
@@ -101,15 +104,16 @@ export function dropStaleFutureSimulationStates(meta: StateMeta, { future, steps
 }
 
 /**
- * Returns the states of past simulation objects that are unused under this plan, but will be needed again after a rollback. Such states
- * exist during the trial of a version that has a reverse transform and no past simulation object.
+ * Returns the states of past simulation objects that must be kept for a rollback, although this plan does not use them. This happens during
+ * the trial of a version that serves no older versions, but can be rolled back with a reverse transform.
  */
 export function findSimulationStatesNeededAfterRollback(
   { spaces }: StateMeta,
   { past, steps, rollback }: HostPlan
 ): StateKeyPrefixes['past'] {
   if (rollback?.by !== 'transform' || past.length > 0) return {}
-  // Omit the simulation state of the previous version. After the rollback, that version is the running object again, and needs no simulation object.
+  // Omit the past simulation object of the version that a rollback returns to. That version then runs as the object again, so it needs no
+  // simulation object.
   const { [String(steps.at(-1)?.fromRevision)]: _target, ...older } = spaces.past
   return older
 }

@@ -25,9 +25,9 @@ interface RollbackCompatibilityCheckInit {
 }
 
 /**
- * Checks that the old class could read the entries written during a trial, because the old class would reuse these entries after a rollback
- * (§8). The check runs in the background, and passes the latest value of each written key to the old class's `readEntry`. The check ends at
- * the first unreadable entry. Returns a function that stops the check.
+ * During a trial, checks that the old class can read the entries that the new class writes. This matters because a rollback hands these
+ * entries to the old class unchanged (§8). The check runs in the background, and passes the latest value of each written key to the old
+ * class's `readEntry`. The check ends at the first unreadable entry. Returns a function that stops the check.
  */
 export function startRollbackCompatibilityCheck({
   store,
@@ -35,8 +35,8 @@ export function startRollbackCompatibilityCheck({
   readEntry,
   onUnreadable
 }: RollbackCompatibilityCheckInit): () => void {
-  // The keys waiting to be checked. Values are not queued, to save memory. Each key is stored with the async context of the call that wrote
-  // it. If `readEntry` hangs on the entry, that context tells the peer which caller wrote the entry.
+  // The keys waiting to be checked. Values are not queued, to save memory. Each key maps to the async context of the call that wrote it, so
+  // that the peer can identify the responsible caller if `readEntry` hangs on that entry.
   const waiting = new Map<ByteKey, AsyncResource>()
   let timer: NodeJS.Timeout | undefined
   let isStopped = false

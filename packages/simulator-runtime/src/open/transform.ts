@@ -69,7 +69,7 @@ export async function runTransform(
   const controller = new AbortController()
   let readFailure: { readonly error: unknown } | undefined
   const onUnread = (error: unknown): void => {
-    // Ignore errors after the end of the transform.
+    // Record only the first read error, and ignore errors that occur after the transform has ended.
     if (endError === undefined) readFailure ??= { error }
   }
   const old = new TransformSourceAccess(db, onUnread, assertOpen, onRead)

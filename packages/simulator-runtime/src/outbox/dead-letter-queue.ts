@@ -38,7 +38,7 @@ export interface DeadLetterRetryResult {
 export interface DeadLetterStats {
   /** The number of dead letters whose delivery has failed. They need the operator's attention. */
   readonly undelivered: number
-  /** The number of dead letters that their receivers have declined, or that the operator has removed from the outbox. */
+  /** The number of calls that are dead letters on purpose: the receiver has declined them, or the operator has removed them from the outbox. */
   readonly deliberate: number
   /** The number of undelivered calls that were lost, because the dead-letter queue was full. */
   readonly discarded: number
@@ -74,9 +74,9 @@ const discardedKey = 'l!discarded'
 /**
  * Stores the calls that the outbox no longer tries to deliver (§9). A call moves between the outbox and this queue atomically.
  *
- * When the queue is full, it first evicts the oldest of the calls that were declined by their receivers. If none are left, it discards new
- * dead letters and counts them, so that a flood cannot displace an earlier undelivered call. A full queue never blocks commands, because
- * one unreachable receiver could then stop the service.
+ * When the queue is full, it makes space by evicting calls that their receivers have declined, oldest first. If no declined calls are left,
+ * the queue discards new dead letters and only counts them. So a flood of new dead letters cannot displace an earlier undelivered call. A
+ * full queue never blocks commands, because one unreachable receiver could then stop the service.
  */
 export class DeadLetterQueue implements DeadLetterControl {
   readonly #init: DeadLetterQueueInit
@@ -169,8 +169,8 @@ export class DeadLetterQueue implements DeadLetterControl {
   /** Queues a dead letter again if that is allowed. Returns the callback from `requeue`, or the reason why the dead letter is skipped. */
   #maybeRequeue(letter: DeadLetter, { target, evenIfRun = false }: DeadLetterRetryRequest, layer: WriteLayer) {
     const { id, mayHaveRun } = letter
-    // If the operator has removed a call or the receiver has declined it, retry the call only if the request names its id. The operator may
-    // have done a removed call's work by hand, and a call that was declined long ago could unexpectedly succeed today.
+    // Retry a removed or declined call only if the request names its id, because a bulk retry could do harm. The operator may already have
+    // done a removed call's work by hand. A call that the receiver declined long ago could unexpectedly succeed today.
     if (wasCallDeclinedOrRemoved(letter) && !('ids' in target)) return 'deliberate'
     const record = this.#init.store.read(toDeadLetterKeys(id).call)
     const send = record && decodeOutboxCall(record)

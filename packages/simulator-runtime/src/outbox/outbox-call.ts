@@ -13,8 +13,8 @@ export interface OutboxCall extends Pick<
   /** The version of the code that made the call. It stays the same, even if this peer upgrades before it sends the call. */
   readonly version: number
   /**
-   * The number of peers that the call has passed through. Its presence tells the receiver that the caller is another object. The field
-   * `trail` names the command that made the call.
+   * The number of peers that the call has passed through. The receiver recognises a call from another object by the presence of this field.
+   * The inherited field `trail` names the command that made the call.
    */
   readonly hops: number
   /** The id of the called contract. The call is routed to a version of the receiver that has this contract (R2). */
@@ -30,8 +30,8 @@ export interface StoredOutboxCall extends OutboxCall {
   /** When the call was committed, in milliseconds since 1970. */
   readonly at: number
   /**
-   * Present only for an object's call to itself that a rollback has queued again. It lists the {@link hashOutboxCall hashes} of the calls
-   * that this call's command has already sent in its rolled-back runs.
+   * The {@link hashOutboxCall hashes} of the outgoing calls that must be skipped when this call runs again, because an earlier run has
+   * already sent them. Present only if the object has queued this call for itself, and a rollback has undone its earlier run.
    */
   readonly sent?: readonly string[] | undefined
   /**
@@ -119,7 +119,10 @@ export function decodeOutboxCall(bytes: Uint8Array): StoredOutboxCall | undefine
 
 const placeholderValue = Buffer.alloc(0)
 
-/** Returns the key prefix of the placeholder entries that represent one version's outgoing calls among the writes of a running command. */
+/**
+ * Returns the key prefix for the outgoing calls that one version's code queues during a command. Until the command ends, each such call has
+ * a placeholder entry with this prefix among the command's writes.
+ */
 export function toStagedCallPrefix(prefix: ByteKey): ByteKey {
   return `o+${prefix}`
 }
@@ -153,7 +156,10 @@ export class StagedOutboxCalls {
     this.#bytes += send.args.byteLength
   }
 
-  /** Returns the calls that the command has queued and not undone, in order. Also removes their placeholder entries from the command's writes. */
+  /**
+   * Returns the calls that the command has queued and not undone, in order. Each call has a placeholder entry in the command's writes,
+   * which this method removes.
+   */
   take(layer: WriteLayer): readonly OutboxCall[] {
     const remaining: OutboxCall[] = []
     for (const [key, send] of this.#sends) if (layer.entries.delete(key)) remaining.push(send)

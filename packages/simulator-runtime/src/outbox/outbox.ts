@@ -47,8 +47,8 @@ const receiversMax = 1000
 const backoffReceiversThreshold = 100
 
 /**
- * If more receivers than this have queued calls, the maximum retry delay of calls that failed with `Disallowed` grows in proportion. The
- * threshold is lower than {@link backoffReceiversThreshold}, because these calls have a shorter retry delay, and each attempt costs two
+ * Like {@link backoffReceiversThreshold}, but for calls that have failed with `Disallowed`: if more receivers than this have queued calls,
+ * the maximum retry delay grows in proportion. This threshold is lower, because these calls are retried sooner, and each attempt costs two
  * synced writes.
  */
 const disallowedReceiversThreshold = 10
@@ -156,7 +156,7 @@ export class Outbox implements OutboxControl {
     return removed.flat().map(toQueuedCall)
   }
 
-  /** Starts to send the calls that an earlier process has left. */
+  /** Starts to send the calls that an earlier host process has left in the outbox. */
   start(): void {
     for (const delivery of this.#receivers.values()) delivery.startSending()
   }
@@ -181,7 +181,7 @@ export class Outbox implements OutboxControl {
     }
   }
 
-  /** Adds the calls that a command has queued to the command's batch. Once the batch is written, pass the result to `Outbox.committed`. */
+  /** Adds the calls that a command has queued to the command's batch. Once the batch is written, pass the result to `Outbox.markCommitted`. */
   add(sends: readonly OutboxCall[], layer: WriteLayer): readonly OutboxEntry[] {
     return sends.map(send => {
       const waiting = this.#append(send, layer)
@@ -197,8 +197,8 @@ export class Outbox implements OutboxControl {
   }
 
   /**
-   * If the running command is a call that this object has queued for itself, records in the command's batch that the call has run. A
-   * rollback can then queue the call again.
+   * Call this method for each running command. If the command comes from a call that this object has queued for itself, the method records
+   * the run in the command's batch, so that a rollback can queue the call again.
    * @returns the calls that the command may send. If the command is being rerun after a rollback, this omits the calls that its first run
    *   has already sent.
    */
@@ -245,8 +245,9 @@ export class Outbox implements OutboxControl {
   }
 
   /**
-   * Returns how full the outbox is, from 0 to 1, for a receiver with this many queued calls. The result is the highest usage among three
-   * limits: calls per receiver, total calls and total bytes.
+   * Returns how full the outbox is, from 0 to 1. The result is the highest usage among three limits: calls per receiver, total calls and
+   * total bytes.
+   * @param toPeer the number of calls that are queued for the receiver in question
    */
   #usedShare(toPeer: number): number {
     const { outboxCallsMax, outboxCallsPerPeerMax, outboxBytesMax } = this.#init.limits

@@ -8,14 +8,17 @@ interface Removal {
 }
 
 /**
- * Holds an operator's requests to remove queued calls until no delivery attempt is running. During an attempt it is unknown whether the
- * call has run, and a failed attempt would store the removed call again.
+ * Delays an operator's requests to remove queued calls until no delivery attempt is running. Removing a call during an attempt would be
+ * unsafe: the call might still run, and a failed attempt would store the call again.
  */
 export class OutboxRemovalRequests {
   readonly #pending: Removal[] = []
   #requested = new AbortController()
 
-  /** A signal that is aborted while a removal is pending, so that the sender can cut its retry delay short. */
+  /**
+   * A signal that aborts when a removal is requested, and stays aborted while the removal is pending. The send queue uses it to end its
+   * retry delay early.
+   */
   get signal(): AbortSignal {
     return this.#requested.signal
   }

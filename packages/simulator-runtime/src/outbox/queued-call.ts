@@ -22,8 +22,8 @@ export interface OutboxEntry {
   /** True while the sender waits for the receiver's response to this call. */
   isUnderWay?: boolean
   /**
-   * True while the call's outcome still has to be reported to the health statistics of the version that queued it (§15). Absent if an
-   * earlier host process has queued the call, because that process may have run different code.
+   * True if the call's outcome has yet to be reported to the health statistics of the version that queued it (§15). Calls that an earlier
+   * host process has queued are never reported, because that process may have run different code.
    */
   countsForHealth?: boolean
   /** The error code of the last attempt. */
@@ -45,15 +45,15 @@ export function createOutboxEntry(
 }
 
 /**
- * The grace period after a host starts, during which queued calls do not expire, because the peer may have been switched off. It normally
- * lasts one day. For a call that is older than a week, it lasts only one hour. Otherwise calls would never expire at a peer that restarts
- * every day.
+ * The grace period after a host starts. Queued calls do not expire during this period, because the peer may have been switched off and
+ * unable to send them. The period normally lasts one day. For a call that is older than a week, the period is only one hour, so that calls
+ * also expire at a peer that restarts every day.
  */
 const graceAfterRestart = { fullUntilAgeMs: 7 * 86_400_000, laterMs: 3_600_000 }
 
 /**
- * Whether a queued call has expired: it is too old, and this process has also retried it often enough and for long enough. Age alone is not
- * enough, because the system clock can jump, and the peer may have been switched off.
+ * Whether a queued call has expired. The call must be old enough, and this process must have retried it often enough and for long enough.
+ * Age alone does not suffice, because the system clock can jump, and the peer may have been switched off.
  */
 export function hasQueuedCallExpired(
   { attempts, ageMs, uptimeMs }: { readonly attempts: number; readonly ageMs: number; readonly uptimeMs: number },
@@ -71,7 +71,7 @@ export interface QueuedCall extends Pick<StoredOutboxCall, 'peer' | 'className' 
   readonly queuedMs: number
   /** How often this host process has tried to send the call. */
   readonly attempts: number
-  /** The error code of the last attempt of this host process. */
+  /** The error code of the last attempt that this host process has made. */
   readonly lastError?: string
   /** False if the receiver has certainly not run the call. */
   readonly mayHaveRun: boolean

@@ -26,14 +26,17 @@ export interface PerReceiverSendQueueInit extends Pick<HostRuntimeInit, 'outgoin
     error?: unknown,
     cut?: AbortSignal
   ) => Promise<void>
-  /** Whether the outbox is at least half full, either in total or for a receiver with this many queued calls. */
+  /**
+   * Whether at least half of the outbox's total capacity, or of its capacity per receiver, is used.
+   * @param calls the number of calls to count against the capacity per receiver
+   */
   readonly isHalfFull: (calls: number) => boolean
   /**
-   * Whether the outbox is so full that commands fail with `Busy`, or soon will. This checks both the total limits and the limit for a
-   * receiver with this many queued calls.
+   * Whether the outbox is so full that commands fail with `Busy`, or soon will. Checks both the total limits and the limit per receiver.
+   * @param calls the number of calls that are queued for this receiver
    */
   readonly isAlmostFull: (calls: number) => boolean
-  /** Whether this peer has rolled back or unloaded the code of a version. */
+  /** Whether this peer has abandoned a version, so that the version's code is no longer loaded. This happens after a rollback, for example. */
   readonly isUndone: (version: number) => boolean
   /** Called with 1 when this receiver's queue stops being empty, and with -1 when it becomes empty again. */
   readonly onBusy: (change: 1 | -1) => void
@@ -63,7 +66,10 @@ export class PerReceiverSendQueue {
   readonly #removals = new OutboxRemovalRequests()
   #queue: OutboxEntry[] = []
   #parked: OutboxEntry[] = []
-  /** How many later calls have been delivered since the oldest parked call failed. A parked call is held back until the receiver's trial ends. */
+  /**
+   * The number of calls that have been delivered since the oldest parked call failed. Parked calls wait for the end of the receiver's
+   * trial, while later calls overtake them.
+   */
   #deliveredSinceParking = 0
   #session: { readonly name: string; nextSeq: number } | undefined
   #isSending = false
@@ -71,8 +77,8 @@ export class PerReceiverSendQueue {
   /** The call whose sequence number was last synced to the disk. A numbered call may be sent only after that sync. */
   #synced: OutboxEntry | undefined
   /**
-   * When the receiver last rejected a call for a temporary reason (see `shouldRejectionDelayExpiry`). The time until a call expires restarts at
-   * this moment.
+   * The time at which the receiver last rejected a call for a temporary reason (see `shouldRejectionDelayExpiry`). The countdown to a
+   * call's expiry restarts at this time.
    */
   #heldAt = 0
 
@@ -91,8 +97,8 @@ export class PerReceiverSendQueue {
   }
 
   /**
-   * The call that the status reports as stalled. It is the first queued call, if that call was disallowed or has failed several times.
-   * Otherwise it is the first parked call (one that waits for the end of the receiver's trial).
+   * The call that the peer's status reports as stalled. This is the first queued call, if that call has been rejected with `Disallowed` or
+   * has failed several times. Otherwise it is the first call that waits for the end of the receiver's trial.
    */
   get stalled(): OutboxEntry | undefined {
     const { outboxAttemptsMin } = this.#init.limits
@@ -134,8 +140,8 @@ export class PerReceiverSendQueue {
     this.#isSending = true
     while (!this.#init.signal.aborted) {
       this.#removals.perform(calls => this.#clearNow(calls))
-      // Before each new call, check whether the receiver's trial has ended. If it has, the calls that were parked (held back) during the
-      // trial must be sent first.
+      // Some calls may be parked, which means that they wait for the end of the receiver's trial. Before each new call, check whether that
+      // trial has ended, because the parked calls must then be sent first.
       const [parked] = this.#parked
       if (parked !== undefined && (this.#queue[0]?.send.session ?? '') === '' && !(await this.#checkParked(parked)))
         continue
@@ -194,8 +200,7 @@ export class PerReceiverSendQueue {
           outboxSessionArguments
         )
         this.#session = { name, nextSeq: 1 }
-        // The receiver is reachable again, so reset the count of failed attempts. Keep counting only the attempts after which the call
-        // needed a new sequence number.
+        // The receiver is reachable again, so reset the count of failed attempts. Attempts that forced a new sequence number still count.
         waiting.attempts = waiting.renumbered
         return undefined
       }
@@ -203,7 +208,8 @@ export class PerReceiverSendQueue {
       waiting.isUnderWay = true
       await this.#sendCall(waiting.send, { method, args, kind: 'command', request })
       this.#reportOutcome(waiting, 'ok')
-      // If the outbox has stopped, the response cannot be recorded. The next host repeats the call and gets the stored response.
+      // If the outbox has stopped, it cannot record the response. The next host process then repeats the call, and the receiver returns the
+      // response that it has stored.
       return this.#stopped ? undefined : 'delivered'
     } catch (error) {
       return this.#stopped ? undefined : this.#handleFailure(waiting, error)
@@ -215,8 +221,8 @@ export class PerReceiverSendQueue {
     waiting.isUnderWay = false
     if (isNumbered) this.#reportOutcome(waiting, classifyOutgoingCallError(error))
     if (error instanceof CallError) recordError(waiting, error)
-    // Set `maybeRan` before the error is classified. Even a failed first attempt may have run, because the receiver itself reruns a call if
-    // its host process exits.
+    // Set `maybeRan` before `classifySendError` reads it. The flag matters even for the first attempt: the receiver reruns a call if the
+    // receiver's host process exits, so one attempt can include an earlier run.
     if (isNumbered && (!(error instanceof CallError) || error.detail.executed === 'unknown')) waiting.maybeRan = true
     if (waiting.maybeRan || (error instanceof CallError && error.code === 'DeadlineExceeded')) waiting.wasTried = true
     const { isUndone, isAlmostFull, now, limits } = this.#init
@@ -225,9 +231,9 @@ export class PerReceiverSendQueue {
       (isAlmostFull(this.size) || this.#queue.some(({ send }) => !isUndone(send.version)))
     if (shouldRejectionDelayExpiry(error, { wasTried: waiting.wasTried === true, isInTheWay })) this.#heldAt = now()
     let verdict = classifySendError(error, waiting.maybeRan)
-    // This peer has rolled back or unloaded the version that queued the call. If that version's roll-out was halted, the receiver will
-    // never serve it, so stop trying to deliver the call. The call becomes a dead letter, which the operator can retry if the receiver does
-    // get the version.
+    // Give up on a call that has blocked the outbox for too long, if this peer has abandoned the version that queued it and the receiver
+    // does not serve that version. The version's roll-out may have been halted, so the call might never be delivered. The call becomes a
+    // dead letter, which the operator can still retry.
     const isUnserved = waiting.lastError === 'NotYet' || waiting.lastError === 'Disallowed'
     if (isInTheWay && isUnserved && now() - waiting.send.at > limits.outboxUndoneMsMax) verdict = 'refused'
     if (verdict === 'retryOnce' && waiting.hasFailed) verdict = 'lost'
@@ -251,8 +257,8 @@ export class PerReceiverSendQueue {
       case 'renumber':
         if (!isNumbered) break
         waiting.renumbered++
-        // Open a new session, because the receiver may have lost the current one. Keep the session after a `Disallowed` error, however:
-        // such a call can be retried for days, and must not open a session for each attempt.
+        // Open a new session for the next attempt, because the receiver may have lost the current one. But keep the session after a
+        // `Disallowed` error. Such a call can be retried for days, and would otherwise open a new session at each attempt.
         if (waiting.lastError !== 'Disallowed') this.#session = undefined
         await this.#clearSequenceNumber(waiting)
         break
@@ -266,18 +272,21 @@ export class PerReceiverSendQueue {
   }
 
   /**
-   * Whether another failed call may be parked, which means held back until the receiver's trial ends. If most calls succeed, the failures
-   * probably come from an old bug, and not from the version on trial. Such failed calls may then fill only half of the outbox. Otherwise
-   * they could fill all of it during a long roll-out, and every command that queues a call would fail with `Busy`.
+   * Whether another failed call may be parked until the receiver's trial ends. Returns false only if most calls succeed and parked calls
+   * already fill half of the outbox. When most calls succeed, the failures probably come from an old bug, not from the version on trial.
+   * Without this limit, such calls could fill the outbox during a long roll-out, and every command that queues a call would fail with
+   * `Busy`.
    */
   get #mayPark(): boolean {
     return this.#deliveredSinceParking <= this.#parked.length || !this.#init.isHalfFull(this.#parked.length)
   }
 
   /**
-   * Asks the receiver whether it has committed the version in which the parked (held-back) calls have failed. If so, moves these calls back
-   * to the front of the queue. They also move back if the query fails permanently or the first parked call has expired, because a call can
-   * become a dead letter only from the queue.
+   * Parked calls have failed in a version that was on trial at the receiver. This method asks whether the receiver has committed the code
+   * that now serves these calls. If so, it moves the parked calls back to the front of the queue.
+   *
+   * The calls also move back if the query fails permanently, or if the first parked call has expired. This lets them become dead letters,
+   * which only calls in the queue can.
    * @returns false if the query has failed with a temporary error. In that case, the method first waits for a retry delay.
    */
   async #checkParked(first: OutboxEntry): Promise<boolean> {
@@ -286,8 +295,8 @@ export class PerReceiverSendQueue {
         this.#sendCall(first.send, { method: commitCheckMethodName, args, kind: 'query' })
       if ((await callWithCodec(commitCheckMethodName, [], ask)) !== true) {
         this.#heldAt = this.#init.now()
-        // Raise the attempt count to the minimum that expiry requires. A parked call is not retried, so it might otherwise never reach that
-        // minimum, and never expire.
+        // Count the call as having had the minimum number of attempts, because a call can expire only after that many. The call is not
+        // retried while it waits for the receiver's trial to end, so it might otherwise never expire.
         first.attempts = Math.max(first.attempts, this.#init.limits.outboxAttemptsMin)
         if (!this.#isTooOld(first)) return true
       }
@@ -298,7 +307,7 @@ export class PerReceiverSendQueue {
         return false
       }
     }
-    // Pause, to avoid a tight loop if a receiver keeps parking and releasing the same call.
+    // Pause, to avoid a tight loop if the receiver keeps reporting that its trial has ended, but then fails the same call again.
     await this.#init.pause({ attempts: 1 })
     this.#queue = [...this.#parked, ...this.#queue]
     this.#parked = []
@@ -307,8 +316,8 @@ export class PerReceiverSendQueue {
   }
 
   /**
-   * While the queue is empty, schedules another check of whether the parked (held-back) calls can be sent again. The wait runs outside
-   * `#sendAll`, so that it does not delay new calls.
+   * While the queue is empty, schedules another check of whether the receiver's trial has ended, so that the parked calls can be sent
+   * again. The wait runs outside `#sendAll`, so that it does not delay new calls.
    */
   async #pollLater(): Promise<void> {
     const [first] = this.#parked
@@ -375,8 +384,8 @@ function recordRejection(waiting: OutboxEntry, error: unknown): DeadLetterCause 
   const { isStored, executed, http } = error.detail
   // A program reports an exception as `Failed` with an HTTP status of 500 or more. It may have changed its data before the exception.
   const isException = (http?.status ?? 0) >= 500
-  // If the receiver has stored this error in the session, the error is the final outcome of all attempts. So the error alone decides
-  // whether the call may have run, whatever earlier attempts suggested (§12).
+  // An error that the receiver has stored in the session is the final outcome of all attempts. So trust its `executed` field, and discard
+  // what earlier attempts suggested about whether the call has run (§12).
   if (isStored === true) waiting.maybeRan = executed === 'unknown'
   waiting.maybeRan ||= isException
   return error.code === 'Failed' && !isException ? 'declined' : 'error'

@@ -23,13 +23,17 @@ export interface SelfCallUndoLogInit {
   readonly meta: () => StateMeta
 }
 
-/** The marker for a key that a rollback must delete. It is stored in the undo range, which holds the values that a rollback restores. */
+/**
+ * During a trial, the undo log holds the value that a rollback restores for each changed key. This empty value means that the rollback
+ * deletes the key instead.
+ */
 const deleteMark = Buffer.alloc(0)
 
 /**
  * An undo log for self-calls, the calls that an object has queued for itself. If a rollback restores a copy of the state, the queued
  * self-calls must match that copy again. So the rollback deletes the self-calls that were queued during the trial, and restores older
- * self-calls that ran during the trial. Each method adds its log entries to the given batch, in the undo range (see `toUndoKeySpace`).
+ * self-calls that ran during the trial. Each method adds its log entries to the given batch. Their keys lie in the key space that
+ * `toUndoKeySpace` names.
  */
 export class SelfCallUndoLog {
   readonly #init: SelfCallUndoLogInit
@@ -44,8 +48,9 @@ export class SelfCallUndoLog {
   }
 
   /**
-   * Records that a self-call has run, so that a rollback restores it. Returns the calls in `queued`, except those already sent by a run
-   * that was rolled back.
+   * Records that a call of the object to itself has run, so that a rollback queues the call again.
+   * @param queued the outgoing calls that this run has queued
+   * @returns the calls in `queued`, except those that an earlier, rolled-back run has already sent
    */
   recordRun(waiting: OutboxEntry, queued: readonly OutboxCall[], layer: WriteLayer): readonly OutboxCall[] {
     const { sent: before = [] } = waiting.send
@@ -53,12 +58,16 @@ export class SelfCallUndoLog {
     const undoKey = this.#undoKeyOf(waiting)
     if (undoKey === undefined || this.#init.store.read(undoKey)?.length === 0) return sends
     const sent = [...before, ...sends.filter(({ peer }) => peer !== this.#init.peer).map(hashOutboxCall)]
-    // The restored call needs a new sequence number, because its session still has a record of the run that was rolled back.
+    // Clear the sequence number of the call that a rollback will restore. With its old number, the call would look like a retry and would
+    // not run again, because the session keeps its record of the first run.
     layer.entries.set(undoKey, encodeOutboxCall({ ...waiting.send, ...noSequenceNumber, sent }))
     return sends
   }
 
-  /** Makes a rollback delete this call's dead letter, if that rollback would delete or restore the call itself. Call this method before `removed`. */
+  /**
+   * Records that the outbox has turned a self-call into a dead letter. If a rollback would delete or restore the call, the rollback must
+   * also delete the dead letter, so this method adds that deletion to the log. Call it before `recordRemoved`.
+   */
   recordGivenUp(waiting: OutboxEntry, layer: WriteLayer): void {
     const undoKey = this.#undoKeyOf(waiting)
     if (undoKey === undefined || this.#init.store.read(undoKey) === undefined) return
@@ -67,8 +76,8 @@ export class SelfCallUndoLog {
   }
 
   /**
-   * Records that the dead letter `id` was queued again. If a rollback is set to delete that dead letter, this makes the rollback delete the
-   * requeued call too.
+   * Records that the dead letter `id` was queued again. If a rollback would have deleted that dead letter, it will now delete the requeued
+   * call too.
    */
   recordRetried(waiting: OutboxEntry, id: string, layer: WriteLayer): void {
     const prefix = this.#undoPrefix()

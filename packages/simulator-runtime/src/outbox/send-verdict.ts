@@ -22,16 +22,17 @@ export type SendVerdict = 'delivered' | 'refused' | 'retry' | 'retryOnce' | 'ren
 export function classifySendError(thrown: unknown, maybeRan: boolean): SendVerdict {
   if (!(thrown instanceof CallError)) return 'retry'
   const isDisallowedForNow = thrown.code === 'Disallowed' && mayBeFixedByCodeChange(thrown)
-  // Park the call (hold it until the receiver's trial ends) only if it has certainly not run. If an earlier attempt may have run, retry
-  // with the same sequence number. The retries continue until the receiver returns the error that it has stored for that number.
+  // The call has failed in code that the receiver may still replace. If the call has certainly had no effect, park it until the receiver's
+  // trial ends. If an earlier attempt may have run, retry with the same sequence number instead, until the receiver returns the outcome
+  // that it has stored for that number.
   if (!isDisallowedForNow && mayBeFixedByCodeChange(thrown))
     return !maybeRan || thrown.detail.isStored === true ? 'park' : 'retry'
   const isTemporary = isRetryable(thrown.code) || thrown.code === 'DeadlineExceeded' || isDisallowedForNow
   // The receiver has stored this temporary error as the outcome for the call's sequence number. So a retry with the same number would only
   // get the same error again.
   if (isTemporary && thrown.detail.isStored === true) return thrown.detail.executed === 'no' ? 'renumber' : 'lost'
-  // If the call has certainly not run, clear its sequence number while it waits. If the call kept its number, a restarted sender would have
-  // to assume that it may have run. The sender would then have to abandon the call if the receiver had evicted the session meanwhile.
+  // If the call has certainly not run, clear its sequence number until the next attempt. After a restart, the sender must assume that any
+  // call with a number may have run. It would have to abandon such a call if the receiver had evicted the session meanwhile.
   const later = maybeRan || thrown.detail.executed === 'unknown' ? 'retry' : 'renumber'
   if (isRetryable(thrown.code) || isDisallowedForNow) return later
   const final = thrown.detail.executed === 'unknown' ? 'retryOnce' : 'refused'
@@ -39,12 +40,12 @@ export function classifySendError(thrown: unknown, maybeRan: boolean): SendVerdi
     case 'SessionLost':
       return maybeRan ? 'lost' : 'renumber'
     case 'AnswerTooOld':
-      // Only `answerTooLarge` proves that the call has taken effect. For the other reasons, the call was interrupted or rolled back, or its
-      // outcome is unknown.
+      // Of this error's possible reasons, only `answerTooLarge` proves that the call has taken effect. The other reasons mean that the call
+      // was interrupted or rolled back, or that its outcome is unknown.
       return thrown.detail.reason === responseTooLargeReason ? 'delivered' : 'lost'
     case 'NotAdmitted':
-      // The sender's certificate may have expired, so retry until it is renewed. A stored error is different: the receiver then did run
-      // this call, and a further call that the receiver made was not admitted. Such an error is final.
+      // Retry, because the sender's certificate may have expired and may soon be renewed. But do not retry if the receiver has stored the
+      // error in the session. The receiver has then accepted this call, and the error comes from a nested call that the receiver made.
       return thrown.detail.isStored === true ? final : later
     case 'MethodBanned':
       // The receiver has temporarily banned this caller from the method because of an earlier call. Retry, because the ban will expire.
@@ -66,15 +67,15 @@ export function classifySendError(thrown: unknown, maybeRan: boolean): SendVerdi
 }
 
 /**
- * Whether the receiver has rejected a call for a temporary reason. Such reasons are a ban, a missing certificate, a version that the
- * receiver does not serve yet, and a failure in code that the receiver has not committed. The expiry of such a call is postponed. Otherwise
- * an attacker could make the calls of other callers expire, by making the sender forward a harmful input, or by delaying the receiver's
- * upgrade.
- * @param wasTried whether the receiver may have started the call. If so, the call itself may have caused the ban. It must then expire
- *   normally, or it would block the calls behind it forever.
- * @param isInTheWay true if two conditions hold. First, the sender has rolled back or unloaded the version that queued the call. Second,
- *   newer calls wait behind the call, or the outbox is almost full. The receiver may never get that version, so such a call must also
- *   expire normally.
+ * Whether to postpone a call's expiry, because the receiver has rejected the call for a temporary reason. These reasons are a ban, a
+ * missing certificate, a version that the receiver does not serve yet, and a failure in code that the receiver has not committed.
+ *
+ * Without the postponement, an attacker could make other callers' calls expire. The attacker would only have to get the sender banned by
+ * making it forward a harmful input, or to delay the receiver's upgrade.
+ * @param wasTried whether the receiver may have started the call. If so, a ban does not postpone the expiry. The call itself may have
+ *   caused the ban, and would block the calls behind it forever.
+ * @param isInTheWay whether the call comes from a version that the sender has abandoned, and also blocks newer calls or an almost full
+ *   outbox. If so, the call does not wait longer for the receiver to serve that version, which may never happen.
  */
 export function shouldRejectionDelayExpiry(
   thrown: unknown,
@@ -88,9 +89,11 @@ export function shouldRejectionDelayExpiry(
 }
 
 /**
- * Whether the call has failed in code that the receiver may still replace, so that a later attempt could succeed. The receiver marks such
- * an error with a retry time. An error that the receiver has stored in the session needs no retry time, because the failing code may have
- * been replaced since. But a stored error qualifies only if the call has certainly had no effect.
+ * Whether the call has failed in code that the receiver may still replace, so that a later attempt could succeed. There are two cases.
+ *
+ * - A new error qualifies if it has a retry time, with which the receiver marks such failures.
+ * - An error that the receiver has stored in the session qualifies if the call has certainly had no effect. It needs no retry time, because
+ *   the failing code may have been replaced since the error was stored.
  */
 function mayBeFixedByCodeChange({ code, detail: { executed, retryAfterMs, isStored } }: CallError): boolean {
   return isImplementationError(code) && (isStored === true ? executed === 'no' : retryAfterMs !== undefined)

@@ -12,7 +12,7 @@ import { toPrefixUpperBound } from '../state/view.js'
 import { sampleStateEntries, type BufferKeyRange } from './sample-entries.js'
 
 export interface StateCopyInit extends Pick<BackgroundStateBuildInit, 'store' | 'calls' | 'signal'> {
-  /** The directory of the state. `to` is the directory of the copy and must not exist yet. */
+  /** `from` is the directory of the state to copy. `to` is the directory of the copy, and must not exist yet. */
   readonly from: string
   readonly to: string
   readonly onProgress: (progress: StateCopyProgress) => void
@@ -37,7 +37,7 @@ export interface CopiedState extends StateCopyProgress {
   readonly meta: StateMeta
 }
 
-/** The copy pauses after this many entries or bytes. */
+/** The copy works in chunks of at most this many entries or bytes, and pauses after each chunk. */
 const entriesPerChunk = 256
 const bytesPerChunk = 256 * 1024
 

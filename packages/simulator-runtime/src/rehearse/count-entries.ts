@@ -2,8 +2,8 @@
 // transform, so it does not slow down a real upgrade. It reads the old and new states and the transform's bookkeeping records from the
 // database, so its memory use does not grow with the state.
 //
-// The name of a sublevel can be private data, such as a user's name. So a loss is reported only under a name that the authors have
-// declared, or under `entries`.
+// The name of a sublevel can be private data, such as a user's name. So the report names a collection only if the authors have declared
+// that it may lose entries. All other losses are reported together, under the name `entries`.
 
 import {
   isDeclaredLoss,
@@ -51,8 +51,8 @@ async function findLosses(
   { declared }: DataCountRequest
 ) {
   const { entries, guarded, sizes } = await countKeySpaceEntries(db, old, declared)
-  // A whole-state transform may merge many entries into one, so compare sizes instead of counts. Report lost entries only if the new state
-  // has less than one byte for each old entry that had to be preserved.
+  // A whole-state transform may merge many entries into one, so a lower count does not prove a loss. Compare sizes instead. Report a loss
+  // only if the number of bytes in the new state is lower than the number of old entries that had to be preserved.
   const bytesMin = Math.max(1, guarded)
   if (run === undefined && (await hasAtLeastBytes(db, made.object, bytesMin))) return { entries, losses: [] }
   const left = new Map(sizes)
@@ -74,8 +74,8 @@ function toLoss(name: string, before: number, after: number): DataLoss {
 }
 
 /**
- * Counts the entries of a key space, in total and for each collection whose loss the authors have declared. The result's `guarded` is the
- * number of entries that must not be lost: those that belong neither to a declared collection nor to transient data.
+ * Counts the entries of a key space. The result has the total, and a count for each collection in `declared`, which the authors allow to
+ * lose entries. Its field `guarded` counts the entries that must not be lost: all except those of declared collections and transient data.
  */
 async function countKeySpaceEntries(db: BinaryLevelDatabase, space: string, declared: readonly string[]) {
   const sizes = new Map<string, number>()
@@ -116,8 +116,8 @@ async function* listKeysWithData(db: BinaryLevelDatabase, space: string): AsyncG
 }
 
 /**
- * Whether an entry holds real data. A top-level entry with the value `0`, `[]` or `{}`, such as `size: 0`, does not: even an object that
- * was never used can have such an entry.
+ * Whether an entry holds real data. Returns false for a top-level entry with the value `0`, `[]` or `{}`, such as `size: 0`, because even
+ * an object that was never used can have such an entry.
  */
 function holdsData(key: ByteKey, value: Buffer): boolean {
   return /[!:/]/.test(stripKeySpacePrefix(key)) || !blankValues.some(blank => blank.equals(value))

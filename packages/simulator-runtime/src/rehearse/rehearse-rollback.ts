@@ -12,7 +12,8 @@ export interface RollbackRehearsalResult {
   readonly pauseMs: number
   readonly entries: number
   /**
-   * The number of entries that differ from the state before the upgrade. An author can declare that a rollback loses some data.
+   * The number of entries that differ from the state before the upgrade. It need not be 0, because an author can declare that a rollback
+   * loses some data.
    */
   readonly differs: number
 }
@@ -47,7 +48,7 @@ export async function rehearseStateRollback(init: RollbackRehearsalInit): Promis
 }
 
 /**
- * If a reverse transform has failed in a rehearsal, returns an error that explains that the peer could not roll back. Returns other errors
+ * Wraps the error of a rehearsed reverse transform in a message that says that the peer would be unable to roll back. Returns other errors
  * unchanged.
  */
 export function toRollbackRehearsalError(error: unknown, back: HostPlan): Error {

@@ -11,7 +11,7 @@ import { toPrefixKeyRange } from '../state/view.js'
 /** The result of passing stored entries to the `readEntry` functions of new code. */
 export interface EntryReplayResult {
   readonly readCount: number
-  /** The entries that the new code rejects although the running code accepts them: their count, and the key and error of the first one. */
+  /** Describes the entries that the running code accepts but the new code rejects: how many there are, and the key and error of the first one. */
   readonly refused?: { readonly count: number; readonly key: string; readonly error: string }
 }
 
@@ -20,8 +20,8 @@ interface EntryReplayInit {
   readonly spaces: StateKeyPrefixes
   readonly code: LoadedCode
   /**
-   * Loads the code that the peer runs now. It is called only after the new code has rejected an entry. The running code may be faulty, and
-   * loading it needlessly could disturb the rehearsal of the version that repairs it.
+   * Loads the code that the peer runs now. This happens lazily, only after the new code has rejected an entry. The reason is that the
+   * running code may be faulty, and loading it could disturb the rehearsal of a version that fixes the fault.
    */
   readonly loadRunning: () => Promise<LoadedCode>
   /** The time limit of the replay. Entries that are not reached by then are skipped. */

@@ -1,7 +1,9 @@
-// Picks a sample of a state's entries. Entries of one kind share a key prefix, such as a sublevel or `user:`, and the sample must not miss
-// a small collection that sorts after a large one. So the search takes a few entries from a range of keys, and splits the rest of that
-// range at the first byte in which its keys differ. Both halves go to the end of a queue. Without a limit, this breadth-first search
-// returns every entry exactly once.
+// Picks a sample of a state's entries. Entries of one collection share a key prefix, such as a sublevel or `user:`. Simply taking the first
+// entries would miss a small collection that sorts after a large one.
+//
+// So the sample is a breadth-first search over key ranges. Each step takes a few entries from a range. It splits the rest of the range in
+// two, at the first byte in which the keys differ, and adds both halves to a queue. If the search runs to its end, it returns every entry
+// exactly once.
 
 import { useAndClose } from '@instar/core'
 import type { BinaryLevelDatabase, LevelSnapshot } from '@instar/disk/level'

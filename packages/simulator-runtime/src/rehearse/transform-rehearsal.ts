@@ -32,7 +32,10 @@ export interface TransformRehearsalInit extends Pick<
 
 /** The results of a rehearsal. Times are in milliseconds. Sizes are the bytes of keys and values. */
 export interface TransformRehearsalResult {
-  /** The time spent in transforms. Callers would wait only for `pauseMs`, which is shorter if part of the work can run in advance. */
+  /**
+   * The total time spent in transforms. In a real upgrade, callers would wait only for `pauseMs`, which is shorter if part of the work can
+   * run before the pause.
+   */
   readonly transformMs: number
   readonly pauseMs: number
   readonly entries: number
@@ -70,7 +73,8 @@ export class TransformRehearsal {
   }
 
   /**
-   * Runs the upgrade once. It includes the author's function `verify`, a check of every new entry, and the rollback.
+   * Rehearses the upgrade once. The rehearsal also runs the author's `verify` function, checks every new entry, and tests the reverse
+   * transform if there is one.
    *
    * @throws InstarError TransformFailed, TransformTimeout, DiskFull, StateDamaged, Stopped
    */
@@ -88,7 +92,8 @@ export class TransformRehearsal {
   }
 
   /**
-   * Passes the existing entries to the new code; see `replayEntries`. It runs no upgrade, so the copy may be a sample.
+   * Checks that the new code can read the existing entries; see `replayStoredEntries`. This check runs no upgrade, so a copy with only a
+   * sample of the entries is enough.
    *
    * @throws InstarError BundleLoadFailed, DiskFull, StateDamaged, Stopped
    */
@@ -152,8 +157,8 @@ export class TransformRehearsal {
   }
 
   /**
-   * Checks that each version that the peer will serve can read its state. If the replay has already checked a state, its entries are
-   * counted, but not checked again.
+   * Checks that each version that the peer will serve can read its state. If `replay` has already checked a state, this method only counts
+   * that state's entries.
    */
   async #verifyStates(
     place: DatabaseWithDirectory,
@@ -176,8 +181,8 @@ export class TransformRehearsal {
   }
 
   /**
-   * Estimates how much of the transform's duration passes while calls still run, before the upgrade pauses them (§8). An entry-by-entry
-   * transform does most of its work in that phase.
+   * Estimates how many milliseconds of the transform would run in the background, before a real upgrade pauses calls (§8). An
+   * entry-by-entry transform does most of its work in the background.
    */
   #estimateWorkBeforePauseMs({ transformMs, read }: TransformStopwatch, { current }: StateMeta): number {
     const [step, next] = this.#init.plan.steps.filter(each => each.from >= current)

@@ -14,7 +14,7 @@ export interface SessionRecordHeader {
   readonly use: number
 }
 
-/** The status that a session record stores for a request: that it has begun, or its outcome. */
+/** What a session record stores about a request: either the fact that the request has begun, or the request's outcome. */
 export type SessionRecordContent =
   | readonly [kind: 'opened' | 'begun' | 'undone']
   | readonly [kind: 'answer', answer: Uint8Array, head?: HttpResponseHead]
@@ -24,7 +24,7 @@ export type SessionRecordContent =
 
 /** The stored record of one request. Format: `u48 doneBelow | u48 use | MessagePack [version, method, ...content]`. */
 interface SessionRecord extends SessionRecordHeader {
-  /** The object's version when the request ran. After a rollback to an earlier version, this shows that the request's effects were lost (§8). */
+  /** The object's version when the request ran. A rollback to an earlier version uses it to find the requests whose effects are lost (§8). */
   readonly version: number
   readonly method: string
   readonly content: SessionRecordContent
@@ -98,8 +98,8 @@ async function forEachSessionEntry(
 }
 
 /**
- * Returns the writes that mark stored responses as undone, for the requests whose effects a rollback loses. A retry of such a request gets
- * an error. Rerunning the request is not safe, because it would repeat its calls to other peers.
+ * Finds the requests whose effects a rollback loses, and returns the writes that mark their stored responses as undone. A retry of such a
+ * request gets an error. Rerunning the request is not safe, because it would repeat its calls to other peers.
  * @param version the version that the peer rolls back to. Responses from later versions are marked.
  */
 export async function markResponsesAsRolledBack(db: BinaryLevelDatabase, version: number): Promise<WriteLayer> {
@@ -123,8 +123,8 @@ export async function markResponsesAsRolledBack(db: BinaryLevelDatabase, version
 }
 
 /**
- * The `reason` of an `AnswerTooOld` error if the original response was too large to store. It is the only reason of that error that proves
- * that the request has taken effect.
+ * The `reason` that an `AnswerTooOld` error has if the original response was too large to store. Unlike the error's other reasons, this one
+ * proves that the request has taken effect.
  */
 export const responseTooLargeReason = 'answerTooLarge'
 
@@ -158,7 +158,10 @@ interface RecordGroup {
 
 const groupSuffix = '+'
 const memberHeadBytes = 10
-/** A group larger than this gets no more records. Groups must stay small, because a single needed record keeps its whole group on disk. */
+/**
+ * Once a group is larger than this, no more records are added to it. Groups must stay small, because a group cannot be deleted while any of
+ * its records is still needed.
+ */
 const groupBytesMax = 16 * 1024
 const sessionNameStart = 2
 const sessionNameEnd = 34
@@ -200,8 +203,8 @@ export class SessionRecordGroups {
   /**
    * Adds a request's record to `layer`. The request must have no earlier record.
    *
-   * @param nextBatch the writes that already wait for the next batch. The record may join a group of records in them, so the caller must
-   *   commit `layer` before any other code runs.
+   * @param nextBatch the writes of earlier commands that are waiting to be stored. The record may be appended to a database entry among
+   *   these writes. So the caller must commit `layer` before any other code runs.
    */
   append(seq: number, record: Buffer, layer: WriteLayer, nextBatch: WriteLayer): void {
     const newest = this.#newest

@@ -28,8 +28,8 @@ export interface IncomingSessionRequest extends Pick<
 }
 
 /**
- * The quota against which a session counts. Sessions that an admitted peer opens for its outbox have a quota of their own. Strangers can
- * make that peer open many other sessions by calling its flows, and those sessions must not evict the outbox's session.
+ * The quota against which a session counts. The sessions of an admitted peer's outbox have a separate quota. Otherwise strangers could get
+ * those sessions evicted, by calling methods that make the admitted peer open many other sessions.
  */
 export type SessionQuotaKind = 'stranger' | 'admitted' | 'admittedOutbox'
 
@@ -54,12 +54,13 @@ export interface SessionRequestPermit {
   /** Registers the request's pending response, so that a retry that arrives while the request runs can wait for it. */
   setPendingResponse(answer: Promise<Uint8Array>): void
   /**
-   * Adds the request's outcome to `layer`, the batch that stores the command's effects. `nextBatch` holds the writes that already wait for
-   * the next batch, so that several records can share a database entry; see {@link SessionRecordGroups.append}.
+   * Adds the request's outcome to `layer`, the batch that stores the command's effects.
+   * @param nextBatch the writes of earlier commands that are waiting to be stored. If it is given, the outcome can share a database entry
+   *   with their outcomes; see {@link SessionRecordGroups.append}.
    */
   keep(outcome: SessionRequestOutcome, layer: WriteLayer, nextBatch?: WriteLayer): void
   committed(): void
-  /** Releases the request without storing an outcome. A retry can then run the request, unless `begin` was called. */
+  /** Releases the permit without storing an outcome. A retry can then run the request, but only if `begin` was never called. */
   drop(): void
 }
 
@@ -85,7 +86,7 @@ interface IdleSessionCounts {
 }
 
 interface SessionOwner extends IdleSessionCounts {
-  /** The counts of idle sessions and records, summed over all callers that have the same kind of quota as this caller. */
+  /** The totals of idle sessions and their records for this caller's {@link SessionQuotaKind}. All callers of that kind share this object. */
   readonly pool: IdleSessionCounts
   /** The number of the caller's sessions, including those with running requests. */
   names: number
@@ -239,7 +240,8 @@ export class SessionTable {
       },
       keep: (outcome, layer, nextBatch) => {
         const content = toSessionRecordContent(outcome, this.#limits.keptAnswerBytesMax)
-        // If `begin` wrote a record, the outcome must overwrite it. The outcome then cannot share a database entry with other records.
+        // If `begin` has already written a record for this request, the outcome must overwrite that record. So do not pass `nextBatch`,
+        // which would let the outcome join other records in a shared database entry.
         this.#write(session, seq, method, content, layer, hasBegun ? undefined : nextBatch)
       },
       committed: () => {
@@ -325,7 +327,7 @@ function hashCaller(caller: string): string {
   return hash('sha256', caller).slice(0, tagDigits)
 }
 
-/** Marks records for deletion once the caller has received their responses. */
+/** Marks a request's record for deletion if the caller has received the response to that request. */
 function markStale({ kept, stale, doneBelow }: Session): void {
   for (const seq of kept) {
     if (seq >= doneBelow) continue

@@ -1,7 +1,10 @@
 import { setImmediate as nextTurn, setTimeout as wait } from 'node:timers/promises'
 
 export interface BackgroundThrottleInit {
-  /** Returns a counter of incoming calls. While no calls arrive, the work runs without pauses. Without this function, the work always pauses. */
+  /**
+   * Returns the number of incoming calls so far. The throttle skips its pauses while this number does not change. If this option is
+   * omitted, the throttle always pauses.
+   */
   readonly calls?: () => number
   /** Returns whether the database's compaction lags behind its writes. More writes would soon stall the database, which would also block commands. */
   readonly isLagging?: () => boolean
@@ -61,8 +64,8 @@ export class BackgroundThrottle {
     const before = performance.eventLoopUtilization()
     const result = await access()
     const { active, idle } = performance.eventLoopUtilization(before)
-    // Incoming calls also keep the thread busy during the disk access. So count only the share of the busy time that is estimated to belong
-    // to this step.
+    // Part of the thread's busy time during the disk access was spent on incoming calls. Estimate that part from the load of the process,
+    // and charge only the rest to this step.
     this.#step.busyMs += active * (1 - this.#load)
     this.#step.waitedMs += idle
     return result
@@ -70,8 +73,8 @@ export class BackgroundThrottle {
 
   /**
    * Pauses after a step of the work, and always yields to the event loop. The pause grows with the step's work and with the load of the
-   * process. It lasts at least as long as the step has waited for the disk, so that a slow disk is free for calls at least half of the
-   * time.
+   * process. The pause also lasts at least as long as the step has waited for the disk. So calls can use a slow disk for at least half of
+   * the time.
    * @param tookMs how long the step has blocked calls, not counting {@link measureDiskAccess}
    * @param factorMax the maximum ratio of pause to work. A pause can be longer while the database's compaction lags.
    */
@@ -113,8 +116,8 @@ export class BackgroundThrottle {
     const before = performance.eventLoopUtilization()
     await this.#wait(this.#owedMs)
     const { idle, active, utilization } = performance.eventLoopUtilization(before)
-    // If this pause lasted longer than requested, shorten later pauses by at most 1 ms in total. Otherwise the next steps would run without
-    // any pauses.
+    // If this pause lasted longer than requested, deduct the excess from later pauses. Deduct at most 1 ms, because the next steps would
+    // otherwise run without any pauses.
     this.#owedMs = Math.max(-1, this.#owedMs - idle - active)
     this.#load += (Math.min(utilization, loadMax) - this.#load) * Math.min(1, (idle + active) / loadWindowMs)
   }

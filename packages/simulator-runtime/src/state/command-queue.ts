@@ -1,4 +1,7 @@
-/** A job that must run alone. The promise of `start` resolves when the next job may begin, which can be before this job's result is on the disk. */
+/**
+ * A job that must run alone. `start` returns a promise that resolves when the next job may begin. This job's result may not be on the disk
+ * yet at that time.
+ */
 export interface CommandQueueJob {
   start(): Promise<void>
 }

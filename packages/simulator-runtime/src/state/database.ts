@@ -57,9 +57,9 @@ export async function flushLogToTables(db: BinaryLevelDatabase): Promise<void> {
 }
 
 /**
- * The number of level-0 tables at which compaction counts as lagging. LevelDB begins a merge when there are 4 such tables, delays each
- * write by 1 ms when there are 8, and stops all writes when there are 12. Each merge rewrites much of the older data, so building a state
- * is faster if many tables accumulate for one merge.
+ * Compaction counts as lagging once LevelDB has this many level-0 tables. LevelDB begins a merge at 4 such tables, delays each write by 1
+ * ms at 8, and stops all writes at 12. The limit is close to 12 because each merge rewrites much of the older data, so a few large merges
+ * build a state faster than many small ones.
  */
 const newTablesMax = 10
 

@@ -20,16 +20,17 @@ export function stripKeySpacePrefix(key: ByteKey): ByteKey {
 }
 
 /**
- * Returns the key prefix of the bookkeeping records that track how old entries were converted while the state `space` is built. These
- * records are deleted later, together with unused states.
+ * While the new state `space` is built, bookkeeping records track how each old entry was converted. Returns the key prefix of these
+ * records. They are deleted later, together with unused states.
  */
 export function toBuildBookkeepingPrefix(space: string): ByteKey {
   return toKeySpacePrefix(`${space}.notes`)
 }
 
 /**
- * Returns the name of the key space in which a reverse transform saves the entries that would lose data in the rollback. The peer keeps
- * these entries for the operator. `space` is the state that the reverse transform builds.
+ * Returns the name of the key space for entries that a reverse transform cannot convert without losing data. The transform saves these
+ * entries there for the operator.
+ * @param space the key space of the state that the reverse transform builds
  */
 export function toSetAsideKeySpace(space: string): string {
   return `${space}.lossy`
@@ -48,8 +49,8 @@ export function createKeySpaceNamer(
 }
 
 /**
- * Returns the name of the undo range: the key space from which a rollback restores the object's timers and its queued calls to itself. The
- * range holds their values from before the trial. An empty value marks a key that did not exist then. The host deletes the range once a
+ * Returns the name of the undo range. This key space holds the values that the object's timers and its queued calls to itself had before
+ * the trial, so that a rollback can restore them. An empty value marks a key that did not exist then. The host deletes the range once a
  * rollback is no longer possible.
  */
 export function toUndoKeySpace({ spaces }: StateMeta): string {
@@ -73,7 +74,7 @@ export function collectReferencedKeySpaces(meta: StateMeta): ReadonlySet<string>
  * Deletes all states in the database for which `isNamed` returns false. It deletes the entries in chunks, with pauses in between, and stops
  * when `signal` aborts.
  *
- * @param isNamed called immediately before a state would be deleted
+ * @param isNamed returns whether a state must be kept. It is called immediately before that state would be deleted.
  */
 export async function deleteUnusedKeySpaces(
   db: BinaryLevelDatabase,
@@ -81,7 +82,7 @@ export async function deleteUnusedKeySpaces(
   options: {
     readonly signal: AbortSignal
     readonly pause: (tookMs: number) => Promise<void>
-    /** Wraps each write, for example in `StateStore.runBackgroundWrite`. It is needed if commands write to the database at the same time. */
+    /** A wrapper that runs each write, such as `StateStore.runBackgroundWrite`. Pass one if commands write to the database at the same time. */
     readonly aside?: (write: () => Promise<void>) => Promise<void>
   }
 ): Promise<number> {

@@ -113,7 +113,7 @@ export class CommandStateAccess extends RevocableAccess implements StateAccess {
     return this.entriesWithOverlay(emptyLayer, range, reverse, limit)
   }
 
-  /** Returns a mark: a savepoint in this command's writes, for use with {@link rollBack}. */
+  /** Creates a savepoint in this command's writes. Pass the returned mark to {@link rollBack} to undo all later writes. */
   mark(): number {
     this.#undo ??= []
     return this.#undo.length
@@ -148,8 +148,8 @@ export class CommandStateAccess extends RevocableAccess implements StateAccess {
 }
 
 /**
- * The database access of a shadow method, which mirrors a command in another version. It wraps the command's access, but can be revoked
- * separately if the shadow method times out (P2).
+ * The database access of a shadow method. A shadow method applies the effect of another version's command to its own version's state. This
+ * class wraps the command's access, so that a shadow method that times out can lose its access while the command continues (P2).
  */
 export class ShadowMethodStateAccess extends RevocableAccess implements StateAccess {
   readonly #command: CommandStateAccess

@@ -1,6 +1,6 @@
-// A rollback never deletes acknowledged writes. `StateMeta.unique` marks each state with writes that no other state has. Once such a state
-// is out of use, the host moves it to the folder `aside`, where only the operator deletes it. The mark protects the state until the move is
-// on disk, so a crash only repeats the move.
+// A rollback never deletes acknowledged writes. So `StateMeta.unique` marks each state that holds writes which exist in no other state.
+// When a marked state is no longer used, the host exports it to the folder `aside`, where only the operator can delete it. The mark is
+// removed only after the export is on disk. After a crash, the host simply repeats the export.
 
 import { isUtf8 } from 'node:buffer'
 import { open, type FileHandle } from 'node:fs/promises'
@@ -30,8 +30,8 @@ const partialSuffix = '.partial'
 const freeBytesMin = 32 * 1024 * 1024
 
 /**
- * Marks states that hold writes of `version` which exist in no other state. When a marked state goes out of use, it is exported for the
- * operator instead of just being deleted.
+ * Marks states as holding the only copy of writes that `version` has made. When a marked state is no longer used, it is exported for the
+ * operator before it is deleted.
  */
 export function markStatesWithUniqueWrites(meta: StateMeta, spaces: readonly string[], version: number): StateMeta {
   return { ...meta, unique: { ...Object.fromEntries(spaces.map(space => [space, version])), ...meta.unique } }
@@ -44,8 +44,8 @@ export function clearUniqueWritesMark({ unique = {}, ...meta }: StateMeta, space
 }
 
 /**
- * Lists the states that are no longer in use but hold writes that exist in no other state. Each is paired with the version that made those
- * writes.
+ * Lists the unused states that must be exported for the operator, because they hold writes that exist in no other state. Each state is
+ * paired with the version that made those writes.
  */
 export function listStatesToSetAside({ unique = {}, ...meta }: StateMeta): Array<[space: string, version: number]> {
   const used = collectReferencedKeySpaces(meta)

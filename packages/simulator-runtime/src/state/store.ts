@@ -41,7 +41,10 @@ export class StateStore {
   /** True if the next batch must be synced, even if the class does not require it. */
   #syncNext = false
   #backgroundWriteCount = 0
-  /** True if a background write has run since the last batch began. Such a write may be unsynced, even if the class requires synced writes. */
+  /**
+   * True if a background write has run since the last batch began. Background writes may be unsynced, so a synced batch that follows one
+   * must also sync LevelDB's older log files.
+   */
   #hasBackgroundWrite = false
   commits = 0
 

@@ -13,10 +13,10 @@ export interface UnusedStateCleanerInit {
   readonly meta: () => StateMeta
   /** Returns whether a state is still being built. Such a state must not be deleted, although `meta` does not list it yet. */
   readonly isBuilding: (space: string) => boolean
-  /** Returns a counter of incoming calls. The deletion pauses only while calls arrive. */
+  /** Returns the number of incoming calls so far. The deletion is throttled only while this number keeps changing. */
   readonly calls: () => number
   readonly setsAside: boolean
-  /** Called after a state's data has been exported for the operator (set aside). It must remove that state from the `meta` record. */
+  /** Called after a state has been exported for the operator. The callback must remove that state from the `meta` record. */
   readonly onSetAside: (space: string) => Promise<void>
   readonly log: HostLog
 }
@@ -85,8 +85,8 @@ export class UnusedStateCleaner {
     const { signal } = this.#stopping
     const before = this.#protectedSpaces
     this.#protectedSpaces = new Set(collectReferencedKeySpaces(meta()))
-    // If this write fails, the `meta` record on disk may be outdated and still refer to the previously protected states. So keep protecting
-    // those states from deletion.
+    // This empty commit waits until the current `meta` record is stored. If it fails, the record on disk may still refer to the previously
+    // protected states, so keep protecting those states from deletion.
     if (!(await store.tryCommit(new WriteLayer()))) for (const space of before) this.#protectedSpaces.add(space)
     const isNamed = (space: string): boolean => this.#protectedSpaces.has(space) || isBuilding(space)
     const pace = new BackgroundThrottle({ calls, signal })

@@ -40,7 +40,7 @@ export interface NodeCall {
   /** The version of the called contract, or 0 if the receiver has no such contract. */
   readonly version: number
   readonly method: string
-  /** Empty for a timer. */
+  /** The arguments of the call. The list is empty for a timer. */
   readonly args: readonly unknown[]
   /** The methods that led to the call, such as `Store.put`. */
   readonly trail: string
@@ -149,7 +149,7 @@ export class TestNetwork {
     return this.until(new Promise(resolve => this.#clock.after(ms, resolve)))
   }
 
-  /** Runs the network until a promise has settled, such as that of {@link begin}. */
+  /** Runs the network until the given promise has settled. The promise can come from {@link begin}, for example. */
   async until<T>(promise: Promise<T>): Promise<T> {
     const waiting = { isOver: false }
     const end = (): boolean => (waiting.isOver = true)
@@ -280,8 +280,9 @@ export class TestNetwork {
     const attempt = (): void =>
       void this.#attempt(from, call, endMs).then(resolve, (error: unknown) => {
         const mayRetry = error instanceof CallError && isRetryable(error.code) && error.detail.executed === 'no'
-        // Retry with a probability of only 50 %. A real peer retries until the deadline, but giving up early lets a test see the same error
-        // without simulating a long outage. Calls from the outbox are not retried here, because the outbox retries them itself.
+        // Retry with a probability of only 50 %. A real peer retries until the deadline, so it reports this error only after a long outage.
+        // Giving up early lets a test see the error without such an outage. Calls from the outbox are not retried here, because the outbox
+        // retries them itself.
         const retries =
           mayRetry && call.request === undefined && this.#nextRandom(`retry ${from.name} ${call.peer}`) < 0.5
         if (!retries) return reject(error)
@@ -355,8 +356,8 @@ export class TestNetwork {
   }
 
   /**
-   * Waits until the hosts are idle. A host writes at the end of an event loop iteration, so two iterations without a write show that no
-   * write is pending.
+   * Waits until the hosts are idle. A host writes its batch at the end of an event loop iteration. So if two iterations pass without a
+   * write, no write is pending.
    */
   async #waitUntilIdle(): Promise<void> {
     for (;;) {
@@ -365,8 +366,8 @@ export class TestNetwork {
       await nextTurn()
       if (writes !== this.#writes) continue
       if ([...this.#nodes.values()].filter(node => node.isWorking()).length === 0) return
-      // A node's work, such as hashing a password, may be queued in Node's thread pool. A file access goes through the same queue, so
-      // waiting for it lets that work advance.
+      // A test node may be waiting for Node.js's thread pool, for example to hash a password. File accesses use the same pool, so waiting
+      // for a file access gives that work time to advance.
       await Promise.allSettled([sleep(1), access(this.#init.directory)])
     }
   }

@@ -32,8 +32,8 @@ interface TestNodeEnvironment extends Pick<HostRuntimeInit, 'outgoing' | 'now'> 
 }
 
 /**
- * The number of polls (about two seconds) after which a running call is considered hung, unless it is waiting for another node. The limit
- * counts polls instead of time, because a timeout would fail correct calls on a busy machine.
+ * A running call is considered hung after this many polls, which take about two seconds in total. A call that waits for another node is
+ * exempt. The limit counts polls instead of time, because a timeout would fail correct calls on a busy machine.
  */
 const busyPollsMax = 2000
 

@@ -73,8 +73,8 @@ export interface TestObjectInit {
   readonly durability?: 'os' | 'disk'
   readonly transformMs?: number
   /**
-   * Keeps a copy of the old state until an upgrade is committed, so that `rollBack` can restore it. Twin upgrades get no copy, because they
-   * need none. With `ifNeeded`, patches and extensions get no copy either.
+   * If set, a copy of the old state is kept until the upgrade is committed, so that `rollBack` can restore it. A twin upgrade needs no
+   * copy, so none is made. With `ifNeeded`, the copy is also skipped for patches and extensions.
    */
   readonly keepBefore?: boolean | 'ifNeeded'
   readonly overrides?: Partial<
@@ -130,7 +130,7 @@ export function createTestObject(init: TestObjectInit): Promise<TestObject> {
 export class TestObject {
   /** The progress reports of all hosts that this object has started. */
   readonly progress: HostStartupProgress[] = []
-  /** The value of `ctx.id`: `overrides.peer`, or `self`. */
+  /** The value of `ctx.id`. It is `overrides.peer` if that option is set, and otherwise the string `'self'`. */
   readonly id: string
   #members: readonly ClassMembers[]
   readonly #init: TestObjectInit
@@ -207,12 +207,12 @@ export class TestObject {
     return decodeValue(answer)
   }
 
-  /** Returns this object's first version that has the contract to which another test object's call is addressed. @hidden */
+  /** Given a call from another test object, returns this object's first version that has the called contract. @hidden */
   versionFor({ contractId }: OutgoingCall): number | undefined {
     return this.#plans.findRevisionByContractId(contractId)
   }
 
-  /** Whether the object serves this version: it has begun to serve the version's contract (see `introduce`), and has not stopped (see `retire`). */
+  /** Whether the object currently serves this version's contract. Serving begins with `introduce` or an upgrade, and ends with `retire`. */
   serves(version: number): boolean {
     const { lowest, highest } = this.#servedVersions
     return version >= this.#plans.revisionOf(lowest) && this.#plans.revisionOf(version) <= highest
@@ -297,12 +297,15 @@ export class TestObject {
     return this.#switchHost({ highest: Math.max(this.#servedVersions.highest, version) })
   }
 
-  /** Stops serving a version to which the object has not upgraded. */
+  /** Stops serving this version and all newer ones. This undoes `introduce`, so the object must not have upgraded to the version yet. */
   withdraw(version: number): Promise<StateMeta> {
     return this.#switchHost({ highest: Math.min(this.#servedVersions.highest, version - 1) })
   }
 
-  /** Builds as much as possible of the state for the upgrade to this version, while calls continue. {@link upgrade} uses the result. */
+  /**
+   * Builds the new state for the upgrade to this version in advance, as far as that is possible while calls continue. {@link upgrade} uses
+   * the result.
+   */
   prepare(version: number, signal: AbortSignal = new AbortController().signal): Promise<void> {
     return this.#host.prepare(
       this.#plans.buildPlan(computeServedVersionsAfterUpgrade(this.#servedVersions, version)),
@@ -341,13 +344,13 @@ export class TestObject {
   }
 
   /**
-   * Rolls back to the version before the upgrade. This requires the option `keepBefore`, except after a twin upgrade, a patch or an
-   * extension. Set `by` to `transform` to run the upgrade's reverse transform instead, or to `copy` to restore a retained copy of the old
-   * state.
+   * Rolls back to `version`, the version before the upgrade. By default, this needs the copy of the old state that the option `keepBefore`
+   * creates. A twin upgrade, a patch and an extension need no such copy.
+   * @param by overrides the default: `transform` runs the upgrade's reverse transform, and `copy` restores a retained copy of the old state
    */
   rollBack(version: number, by?: 'transform' | 'copy'): Promise<StateMeta> {
     return this.#switchHost(
-      // After a rollback with a reverse transform, stop serving the newer version, as a real peer does.
+      // If `by` is given, as for a rollback with a reverse transform, also stop serving the newer version. A real peer does the same.
       { current: version, onTrial: false, ...omitUndefined({ highest: by === undefined ? undefined : version }) },
       by ?? this.#plans.selectRollbackMode(version + 1)
     )

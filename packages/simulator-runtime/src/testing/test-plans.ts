@@ -32,7 +32,7 @@ export interface TestObjectServedVersions {
   readonly before: number
 }
 
-/** Returns the served versions after an upgrade. */
+/** Returns the versions that a test object runs and serves after its upgrade to `version`. */
 export function computeServedVersionsAfterUpgrade(
   served: TestObjectServedVersions,
   version: number
@@ -99,8 +99,8 @@ export class TestHostPlanBuilder {
   }
 
   /**
-   * Returns the revision (contract version) of this class whose contract has this id, or `undefined` if there is none. The id comes from
-   * another test object's call.
+   * Given the contract id in a call from another test object, returns the version of this class that introduced that contract. Returns
+   * `undefined` if this class has no such contract.
    */
   findRevisionByContractId(contractId: string | undefined): number | undefined {
     const contract = contractsById[Number(contractId)]
@@ -143,7 +143,10 @@ export class TestHostPlanBuilder {
     return revision > 1 && this.#definitionOf(revision)?.instar === 'class'
   }
 
-  /** Returns the contract ids of the extensions after version `low`, up to and including version `high`. */
+  /**
+   * Returns the contract ids of the extensions after version `low`, up to and including version `high`. An extension is a version that only
+   * adds to the previous contract.
+   */
   #listExtensions(low: number, high: number): string[] {
     const revisions = this.#distinctRevisions.filter(each => each > low && each <= high)
     const extensions = revisions.filter(each => this.#isExtension(each))
@@ -163,8 +166,8 @@ export class TestHostPlanBuilder {
   }
 
   /**
-   * Returns the host plan's entry for a past simulation object. If later classes provide a replacement for that simulation object, the
-   * newest replacement is used. Otherwise the code comes from the upgrade that first defined it.
+   * Returns the host plan's entry for a past simulation object. Its code normally comes from the upgrade that first defined it. If later
+   * classes provide replacements for that code, the newest replacement is used.
    */
   #pastPlan(revision: number, current: number): SimulationPlan {
     const left = this.#nextRevision(revision)
@@ -181,7 +184,7 @@ export class TestHostPlanBuilder {
     return { ...toCodeRef(left), ...this.#contracts(revision, this.#definitionOf(left)?.calls), model }
   }
 
-  /** Returns the fields of a host plan that identify the contract of this revision, and the contracts that its code calls. */
+  /** Returns the host plan's fields about contracts: the id of this revision's own contract, and the ids of the contracts that its code calls. */
   #contracts(
     revision: number,
     calls: readonly DeclaredCall[] = []
@@ -307,8 +310,8 @@ export function areSameContracts(a: Contract, b: Contract): boolean {
 }
 
 /**
- * Returns the revision of each version. A version's revision is the number of the latest version, up to and including itself, that changed
- * the contract (§6).
+ * Returns the revision of each version. The revision is the number of the version that introduced this version's contract (§6). For
+ * example, a patch has the same revision as the version before it.
  */
 export function computeContractRevisions(versions: TestVersions): readonly number[] {
   const revisions: number[] = []

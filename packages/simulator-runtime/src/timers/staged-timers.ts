@@ -69,8 +69,8 @@ export class StagedTimers {
       }
     }
     this.#unusedStubs.set(stub, facade)
-    // Mark the stub as used as soon as a method is accessed, before the method is called. If evaluating the arguments throws, the call
-    // never happens, and the host must not report that the author forgot it.
+    // Mark the stub as used as soon as the author's code accesses a method, and not only when it calls the method. Otherwise an exception
+    // in the method's arguments would prevent the call, and the host would wrongly report that the author forgot to call a method.
     return new Proxy(stub, {
       get: (_stub, method: string) => {
         if (Object.hasOwn(stub, method)) this.#unusedStubs.delete(stub)
@@ -80,7 +80,7 @@ export class StagedTimers {
   }
 
   /**
-   * Checks that the author's code called a command on every stub that `ctx.setTimer` returned.
+   * Checks that the author's code has completed every `ctx.setTimer(…)` by calling a method on the returned stub.
    *
    * @param only limits the check to the code of this version
    * @throws CallError OutOfContract
@@ -105,8 +105,8 @@ export class StagedTimers {
   }
 
   /**
-   * Returns the timer changes that the command has made and not undone, in order. Also removes their placeholder entries from the command's
-   * writes.
+   * Returns the timer changes that the command has made and not undone, in order. Each change has a placeholder entry in the command's
+   * writes, which this method removes.
    */
   take(layer: WriteLayer): readonly TimerChange[] {
     return [...this.#changes].filter(([key]) => layer.entries.delete(key)).map(([, change]) => change)

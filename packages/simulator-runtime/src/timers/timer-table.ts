@@ -36,7 +36,7 @@ export class TimerTable {
 
   /**
    * Returns the stored summary of all timers.
-   * @param layer writes that are not committed yet
+   * @param layer uncommitted writes, which take priority over the stored summary
    */
   summary(layer?: WriteLayer): TimerSummary {
     const bytes = this.#read(summaryKey, layer)
@@ -75,8 +75,8 @@ export class TimerTable {
   }
 
   /**
-   * Records the hashes of the calls that a timer's run has queued, if a rollback would repeat that run. The repeated run then skips these
-   * calls. Call this method after calling `put` for the same timer.
+   * A rollback can make a timer run again. This method records the hashes of the calls that the first run has queued, so that the second
+   * run skips them. It does nothing if a rollback would not repeat the run. Call it after calling `put` for the same timer.
    */
   markSent(layer: WriteLayer, { name, dueMs }: StoredTimer, hashes: readonly string[]): void {
     const meta = this.#meta()
@@ -106,8 +106,8 @@ export class TimerTable {
   }
 
   /**
-   * Writes a key. If the current trial can be rolled back to a copy of the state, also saves the key's original value in the undo range,
-   * from which the rollback restores it.
+   * Writes a key. If a rollback would restore a copy of the state, also saves the key's original value, so that the rollback can restore
+   * the key too (see `toUndoKeySpace`).
    */
   #write(layer: WriteLayer, key: ByteKey, value: Buffer | null): void {
     const meta = this.#meta()

@@ -8,7 +8,7 @@ export interface StoredTimer {
   readonly revision: number
   readonly method: string
   readonly args: Uint8Array
-  /** The caller under whose name the timer's command runs. `toTimerCallerName` derives it from the caller that set the timer. */
+  /** The caller name with which the timer's command runs. It is `timer of X` if the caller X has set the timer; see `toTimerCallerName`. */
   readonly caller: string
   readonly dueMs: number
   /** The period of a recurring timer, or 0. */
@@ -21,7 +21,10 @@ export interface StoredTimer {
   readonly nextMs: number
   /** The system time when this record was written. Used to correct the timer if the clock is set back. */
   readonly writtenMs: number
-  /** The hashes of the calls that this timer has already queued, in a run that a rollback has undone. The repeated run skips these calls. */
+  /**
+   * The hashes of the calls that this timer has queued in an earlier run. If a rollback undoes that run, the timer runs again and skips
+   * these calls.
+   */
   readonly sent?: readonly string[]
 }
 
@@ -44,8 +47,8 @@ export const timerLimits = {
 const retryBackoff = { retryMinMs: 1000, retryMaxMs: 600_000 }
 
 /**
- * Whether at least five attempts in a row have failed. With backoff, five attempts take about half a minute. The code requires more than
- * five `attempts`, because the latest attempt may still be running.
+ * Whether at least five attempts in a row have failed. With backoff, five attempts take about half a minute. The comparison is `> 5`,
+ * because `attempts` includes the latest attempt, which may still be running.
  */
 export function isTimerFailingRepeatedly(timer: StoredTimer | undefined): timer is StoredTimer {
   return timer !== undefined && timer.attempts > 5
@@ -71,8 +74,8 @@ export function scheduleNextTimerRun(timer: StoredTimer, nowMs: number): StoredT
 }
 
 /**
- * Corrects a timer that was written while the system clock was ahead. A timer that was set with a delay starts that delay again from now. A
- * recurring timer moves back by a whole number of intervals.
+ * Corrects a timer after the system clock has been set back. A timer that was set with a delay starts that delay again from now. A
+ * recurring timer's due time moves back by a whole number of intervals.
  */
 export function correctTimerForClockJump(timer: StoredTimer, nowMs: number): StoredTimer {
   const { everyMs, isDate, attempts } = timer

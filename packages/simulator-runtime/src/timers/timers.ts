@@ -22,7 +22,8 @@ import type { HostRuntimeInit } from '../host-types.js'
 // 2. The peer calls each timer's command as the timer's `caller`, and passes the timer's name in place of the arguments.
 //
 // The timer is removed atomically with the command's effects. So the command takes effect once, and any failure leads to a retry.
-// A flow has no single commit. Its timer is removed after it has returned, so the flow runs at least once.
+// A flow, which is a method with several steps, is not atomic. Its timer is removed only after the flow has returned, so the flow runs at
+// least once.
 
 /** Describes a timer without its arguments. */
 export type TimerInfo = Pick<StoredTimer, 'name' | 'revision' | 'method' | 'caller' | 'nextMs' | 'everyMs' | 'attempts'>
@@ -47,10 +48,10 @@ export interface TimerControl {
    * Returns a batch of due timers for the given contract versions, earliest first. A retry is scheduled for each returned timer, so the
    * timer becomes due again if the peer fails to run it.
    *
-   * @param running the names of the timers whose flows still run. They are not due.
+   * @param running the names of the timers whose multi-step methods (flows) are still running. These timers are not returned.
    */
   takeDue(revisions: readonly number[], running?: readonly string[]): Promise<DueTimers>
-  /** Returns the next timers, at most `countMax`. */
+  /** Returns the timers that are due first, at most `countMax` of them. */
   list(countMax: number): Promise<readonly TimerInfo[]>
   /** Removes the selected timers and returns how many were removed. */
   clear(selection: TimerSelection): Promise<number>
@@ -74,8 +75,8 @@ export class TimerManager implements TimerControl {
   #nextMs = Infinity
   #reported: readonly number[] = []
   /**
-   * The method name and member-list hash for which the `onMembersChanged` timer was last set. It caches `members` of the stored timer
-   * summary, and is updated before the write is stored.
+   * The method name and the hash of the member list for which the `onMembersChanged` timer was last set. This is a cached copy of
+   * `TimerSummary.members`. It is updated immediately, before the new summary is stored.
    */
   #members: string | undefined
 
@@ -110,7 +111,10 @@ export class TimerManager implements TimerControl {
     this.#report([...new Set([...this.#reported, timer.revision])])
   }
 
-  /** Looks up a timer that `takeDue` handed out. @throws CallError Failed if a command has since replaced or cleared the timer */
+  /**
+   * Returns the timer with this name, which `takeDue` has returned earlier.
+   * @throws CallError Failed if a command has since replaced or cleared the timer
+   */
   requireTakenTimer(name: string): StoredTimer {
     const timer = this.#table.get(name)
     if (timer === undefined || timer.attempts === 0) throw createTimerGoneError()
@@ -140,9 +144,9 @@ export class TimerManager implements TimerControl {
   }
 
   /**
-   * Sets the timer that runs `onMembersChanged`, unless it was last set for the same method and the same members. The timer is stored
-   * atomically with a hash of the members. Because this stored hash is compared, the method also runs for changes that happened while the
-   * host was down. It also runs again if a rollback has undone its previous run.
+   * Sets the timer that runs `onMembersChanged`, if the members or the method have changed since that timer was last set. Changes are
+   * detected with a hash of the members, which is stored atomically with the timer. So the method also runs for changes that happened while
+   * the host was down, and runs again if a rollback has undone its previous run.
    * @param watched the method's name and the hash of the current members, or undefined if the running class has no such method
    */
   syncMembersTimer(watched: { readonly method: string; readonly hash: string } | undefined): void {
@@ -171,8 +175,8 @@ export class TimerManager implements TimerControl {
    */
   withoutRepeatedCalls(layer: WriteLayer, timer: StoredTimer, queued: readonly OutboxCall[]): readonly OutboxCall[] {
     const sends = omitAlreadySentCalls(queued, timer.sent)
-    // Record only the calls to other peers as sent. A rollback undoes the object's calls to itself, even delivered ones, so the repeated
-    // run must send those again.
+    // Record only the calls to other peers as sent. A rollback undoes the object's calls to itself, even delivered ones. So if the timer
+    // runs again after a rollback, it must send those calls again.
     const toOthers = sends.filter(({ peer }) => peer !== this.#init.peer)
     if (toOthers.length > 0) this.#table.markSent(layer, timer, toOthers.map(hashOutboxCall))
     return sends
@@ -252,8 +256,8 @@ export class TimerManager implements TimerControl {
       const layer = new WriteLayer()
       const result = await work(layer)
       await new Promise<void>((resolve, reject) => store.commit(layer, resolve, reject))
-      // Report which versions have timers only after all writes are stored, because the peer may stop serving an old version as soon as it
-      // has no timers left.
+      // Wait until the writes are stored before reporting which versions have timers. The peer may stop serving an old version as soon as
+      // that version is reported to have no timers.
       if (this.#revisions().join() !== this.#reported.join()) this.#report(this.#revisions())
       return result
     })

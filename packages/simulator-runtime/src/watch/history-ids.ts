@@ -33,9 +33,9 @@ export class SubscriptionHistoryIds {
   readonly #ids: Map<number, string>
 
   /**
-   * Loads the stored history ids.
-   * @param isServed whether the host serves a revision (contract version). The ids of unserved revisions are deleted, because such a
-   *   revision may later be served again without its earlier data.
+   * Loads the stored history ids, and deletes the ids of contract versions that the host no longer serves. If such a version is served
+   * again later, it may lack its earlier data, so its subscribers must get a new id.
+   * @param isServed whether the host serves a contract version
    */
   constructor(store: StateStore, isServed: (revision: number) => boolean) {
     const stored = JSON.parse(store.read(historyKey)?.toString() ?? '[]') as Array<[number, string]>

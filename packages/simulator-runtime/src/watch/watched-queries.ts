@@ -18,8 +18,8 @@ export interface WatchedQueryResult {
   /** The query's encoded result. */
   readonly bytes: Uint8Array
   /**
-   * A random id that changes when the state is rolled back or restored. Subscribers are then notified that the state has returned to an
-   * earlier point (a reset).
+   * A random id that changes when the state is rolled back or restored. A new id tells subscribers that the state has returned to an
+   * earlier point.
    */
   readonly history: string
   /** The names of the headers that the query has read, sorted. */
@@ -40,8 +40,9 @@ interface ConcurrentWrites {
 
 const missedKeysMax = 1024
 /**
- * A pseudo key that represents the list of members in the index of read keys. It lies inside the key range of the states. So a query run
- * that is treated as having read all keys also becomes stale when the members change.
+ * A pseudo key that stands for the member list: a query that uses the members is recorded as having read this key. The key lies inside the
+ * key range of the states on purpose. A query with too many reads is recorded as having read that whole range, and must also become stale
+ * when the members change.
  */
 const membersKey = allStatesKeyRange.lower
 
@@ -61,7 +62,7 @@ export class WatchedQueryTracker {
   /**
    * Runs a query with `call`, and returns an encoded {@link WatchedQueryResult}.
    *
-   * @throws CallError InvalidInput if the method is no query, Disallowed if it calls another peer, and the errors of `call`
+   * @throws CallError InvalidInput if the method is not a query, Disallowed if it calls another peer, and the errors of `call`
    */
   async run(
     id: number,
@@ -75,8 +76,8 @@ export class WatchedQueryTracker {
     const missed: ConcurrentWrites = { keys: new Set(), isEverything: false }
     this.#running.add(missed)
     try {
-      // Reject calls to other peers only after the query has ended. If the error were thrown inside the query, the author's code could
-      // catch it, or an intercepting simulation object would be blamed for it.
+      // A watched query must not call other peers. Throw that error only after the query has ended. Inside the query, the author's code
+      // could catch the error, or a simulation object that forwards the query would be blamed for it.
       const bytes = await call({ ...request, reads }).finally(() => assertNoPeerCalls(name, reads))
       const { keys, ranges, headers, inputs } = reads
       if (inputs.has('members')) keys.add(membersKey)

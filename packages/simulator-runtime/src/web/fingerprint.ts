@@ -30,8 +30,8 @@ export function fingerprintContract(contract: Contract): string {
 }
 
 /**
- * Returns the candidates with this fingerprint. If there are none, returns the candidates whose contracts differ from the wanted one only
- * in custom validation code, such as `refine`.
+ * Returns the items whose contract has the fingerprint `wanted`. If there are none, returns the items whose contract differs from the
+ * wanted contract only in custom validation code, such as `refine`.
  */
 export function filterByFingerprint<T extends { readonly fingerprint?: string }>(
   all: readonly T[],

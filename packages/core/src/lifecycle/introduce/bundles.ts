@@ -45,8 +45,8 @@ export function ensureScheduleBundles(turn: StepContext, { strategy }: Schedule)
 }
 
 /**
- * Fetches the code for all platforms, if this peer is an archive (it keeps all bundles for other peers) or a member without a service. The
- * code then stays available after the author's peer has left.
+ * Fetches the bundles of all platforms for other peers, so that the code stays available after the author's peer has left. Only two kinds
+ * of peer do this: a peer that is configured as an archive, and a member without a service.
  */
 export function ensureArchiveBundles(turn: StepContext): void {
   if (!turn.state.config.archive && !turn.state.isWithoutService) return

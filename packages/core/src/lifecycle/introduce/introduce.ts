@@ -62,9 +62,11 @@ import { buildLocalPeerAttributes, scheduleThrottleMs } from '../schedule/schedu
 import { buildSchedulePeerInputs, recordAwaitedPeers, totalWaitedMs } from '../schedule/schedule-peers.js'
 
 /**
- * Moves each pending version from `known` to `introduced`, so that the peer serves it before upgrading (§2). The peer fetches the code,
- * tests it in a scratch process, and waits for its wave. The peer then loads the code into its host, and monitors the code
- * for a probation period. Each version depends on its predecessor, so a failed version blocks all later versions, unless the peer skips it (R4).
+ * Moves each pending version from the phase `known` to `introduced`, so that the peer serves the version before upgrading to it (§2). The
+ * peer fetches the code, tests it in a temporary process, and waits for its wave. The peer then loads the code into its host, and monitors
+ * the code for a probation period.
+ *
+ * Each version depends on the one before it. So a failed version blocks all later versions, unless the peer skips it (R4).
  */
 export function introduceVersions(turn: StepContext): void {
   const { state } = turn
@@ -80,15 +82,18 @@ export function introduceVersions(turn: StepContext): void {
 }
 
 /**
- * Restarts the introduction of a version that has missed its probation, once its code can be loaded. Otherwise unmonitored code would enter
- * the host, and other peers would rely on a probation that never happened.
+ * Introduces a version again if its code was not loaded for the whole probation, and can be loaded now. Otherwise the host would load code
+ * that was never monitored, and other peers would rely on a probation that never happened.
  */
 function repeatMissedProbations(turn: StepContext): void {
   for (const { version, phase, missedProbation } of turn.state.versions.values())
     if (missedProbation && !isSwitchingPhase(phase) && !isUnloaded(turn, version)) setPhase(turn, version, 'known')
 }
 
-/** Whether the code of this version stays out of the host, because of failures or because no simulation object can serve it now. */
+/**
+ * Whether the host currently runs without this version's code. Either a simulation object that the version needs was unloaded after
+ * failures, or no simulation object can serve the version now.
+ */
 function isUnloaded(turn: StepContext, version: number): boolean {
   const { versions, running } = turn.state
   const needed = [...versions.values()].filter(each => each.version > running && each.version <= version)
@@ -165,7 +170,8 @@ function advanceIntroduction(turn: StepContext, progress: VersionProgress): void
   if (progress.phase === 'introducing') {
     maybeMarkBuildAsSlow(turn, progress)
     progress.reason = findLoadingBlocker(turn, version) ?? describeHostRetryDelay(turn)
-    // Peers of other classes wait until this peer serves the version, even if the version does not change this peer's class.
+    // If this peer has no code to load, or cannot load it, mark the version as introduced anyway. Peers of other classes wait for that
+    // phase, even if the version does not change this peer's class.
     if (upgrade === undefined ? isBlockedByFailure(turn, version) : skipsProbation(turn, version)) {
       progress.missedProbation = true
       setPhase(turn, version, 'introduced')
@@ -201,8 +207,11 @@ function isBlockedByFailure(turn: StepContext, version: number): boolean {
 }
 
 /**
- * Begins to load the version into the host if three conditions hold. The trust and health checks pass (P1), the wave of this peer
- * has begun (§2b), and the machine has enough resources.
+ * Begins to load the version into the host, once all of these conditions hold:
+ *
+ * - The trust and health gates are open (P1).
+ * - This peer's wave has begun (§2b).
+ * - The machine has enough resources.
  */
 function maybeBeginLoading(turn: StepContext, progress: VersionProgress, upgrade: ClassUpgrade | undefined): void {
   if (turn.now.monoMs < progress.retryMonoMs) return wakeAtMonotonicTime(turn, progress.retryMonoMs)
@@ -210,8 +219,8 @@ function maybeBeginLoading(turn: StepContext, progress: VersionProgress, upgrade
   const gate = findLoadingBlocker(turn, progress.version)
   const loads = gate === undefined && upgrade !== undefined && !skipsProbation(turn, progress.version)
   const wait = loads ? checkLoadingWave(turn, progress, upgrade) : undefined
-  // Reset the timeouts of the waits for earlier peers. A gate that is closed here probably blocks those peers too, so the delay must not
-  // count against them.
+  // While this peer cannot load the version anyway, reset the timeouts for the peers of earlier waves. Whatever blocks this peer probably
+  // blocks those peers too, so they must not time out because of it.
   if (!loads) progress.loading = undefined
   progress.wait = wait && { kind: wait.kind, for: wait.waitsFor.slice(0, announcedAwaitedPeersMax) }
   const reason = gate ?? wait?.reason
@@ -232,8 +241,8 @@ function checkMachine(turn: StepContext, progress: VersionProgress, step: Prefli
 }
 
 /**
- * Whether the peer is still cancelling a host switch to a superseded version. That switch may yet succeed. Until it ends, the peer does not
- * know from which version the next upgrade starts (§4).
+ * Whether the peer is still cancelling a switch to a superseded version. The switch may succeed despite the cancellation. So until the
+ * switch ends, the peer does not know from which version its next upgrade will start (§4).
  */
 function isSourceVersionUncertain(state: PeerState, version: number): boolean {
   const { versions, running } = state
@@ -254,7 +263,8 @@ function startRehearsal(turn: StepContext, progress: VersionProgress): void {
     // These plans run in order on one state, which is initially empty. The first plan runs the old version and also serves the new version.
     // The second plan upgrades. A third plan tests the rollback, if the upgrade has a reverse transform.
     plans: [
-      // Omit the old version if the patch repairs it. Otherwise the bad old code could fail the patch's rehearsal.
+      // Omit the plan for the old version if the new version is a patch that repairs it. Otherwise the bad old code could make the patch's
+      // rehearsal fail.
       ...(isRepairingPatch(state, version) ? [] : [old]),
       buildHostPlan(state, { object: version, high: version, low: before, rollBack: false }, 0),
       ...planRollbackTest(state, version, before, old)
@@ -301,7 +311,7 @@ function advanceProbation(turn: StepContext, progress: VersionProgress, probatio
   if (isUnloaded(turn, progress.version)) progress.missedProbation = true
   progress.reason = `watching the new code for crashes for ${formatDuration(probationMs)}`
   const { probes, missedBefore } = progress.probation
-  // After a missed probe, the probation continues until a later probe succeeds, or until further misses make the version fail.
+  // If a probe has failed, extend the probation. It then ends when a later probe succeeds, or when so many probes have failed that the version fails.
   if (probes.missed > 0 && !missedBefore && !progress.missedProbation) return
   if (turn.now.monoMs < endsAt) wakeAtMonotonicTime(turn, endsAt)
   else if (turn.state.host.status === 'up') {
@@ -327,7 +337,7 @@ export function isTwinBeingBuilt({ host, log, lineage }: PeerState, version: num
  */
 const builtBytesPerMsMin = 100
 
-/** Marks a twin's build as slow if it takes too long, so that other peers stop waiting for this peer (§1). The build itself continues. */
+/** Marks a twin as slow if it takes too long to build its state, so that other peers stop waiting for this peer (§1). The build itself continues. */
 function maybeMarkBuildAsSlow(turn: StepContext, progress: VersionProgress): void {
   const { state, now } = turn
   if (!isTwinBeingBuilt(state, progress.version) || !maybeMeasureMachineResources(turn, progress.version, Infinity))
@@ -405,11 +415,11 @@ function decideLoadingWave(
   const pauses = hasWaves(schedule.strategy)
 
   function statusOf({ peer, phase = 'known', reachable, isBlocked }: RemotePeerAttributes): WaveStatus {
-    // If the schedule has no waves, a failure does not pause the roll-out. The next peer replaces the failed one in the order, until the
-    // health gate closes.
+    // If the schedule has no waves, a single failure does not pause the roll-out. The next peer in the order takes the failed peer's
+    // position. This continues until so many peers have failed that the health gate closes.
     if (isFailurePhase(phase)) return !pauses ? 'gone' : isBlocked ? 'unfit' : 'failed'
     if (isStoppedPhase(phase) || phase === 'diverged') return 'gone'
-    // A peer that has skipped its probation does not serve the version, so it does not count as passed.
+    // Do not count a peer as `passed` if it has skipped the probation, because such a peer does not serve the version.
     if (phase === 'committed' || (comparePhases(phase, 'introduced') >= 0 && !unproven.has(peer))) return 'passed'
     const hasCode = comparePhases(phase, 'rehearsing') >= 0
     const allowedMs = hasCode ? state.config.timing.introduceGraceMs + probationMs : downloadGraceMs(turn)

@@ -33,7 +33,7 @@ const hostMemoryBytes = 64 * 1024 * 1024
 /** Checks whether this machine has enough resources for the next step of a version, and records what is missing. */
 export function runPreflightCheck(turn: StepContext, progress: VersionProgress, step: PreflightStep): PreflightResult {
   const result = evaluatePreflight(turn, progress, step)
-  // A passed check clears a recorded resource shortage only if the shortage blocked this same step.
+  // Clear a recorded resource shortage only if the check has passed for the same step that the shortage had blocked.
   if (result === 'clear' && progress.lack?.step === step) progress.lack = undefined
   return result
 }
@@ -49,8 +49,8 @@ export function recheckResourceShortage(turn: StepContext, progress: VersionProg
 function evaluatePreflight(turn: StepContext, progress: VersionProgress, step: PreflightStep): PreflightResult {
   const { state, now } = turn
   const { version } = progress
-  // If the installed Instar release is too old, skip the resource check. The operator must update Instar and restart the peer (§16). A
-  // release on trial does not count, because the peer may roll it back.
+  // If the version needs a newer Instar, report that instead of checking the resources. The operator must update Instar and restart the
+  // peer (§16). Ignore a release of Instar that is still on trial, because the peer may roll it back.
   const [entry, release] = [versionEntryOf(state.log, version), committedInstarRelease(state)]
   if (needsNewerInstar(entry, release))
     return { lacks: `it needs Instar ${entry.descriptor.runtime}, and this peer runs ${release}: update Instar here` }
@@ -170,8 +170,9 @@ function countConcurrentNewStates({ walk, log, lineage }: PeerState, version: nu
 }
 
 /**
- * Whether a step builds a new state on the disk. A twin builds its state when the version is first loaded; any other state is built during
- * the upgrade. With `back: 'copy'`, and for most programs, the upgrade also needs a copy of the old state (§8).
+ * Whether a step needs disk space for a new state (§8). A twin builds its state when the version is loaded. All other states are built
+ * during the upgrade. An upgrade also needs the space if it keeps a copy of the old state, as it does with `back: 'copy'` and for most
+ * programs.
  */
 function buildsState(upgrade: ClassUpgrade, step: PreflightStep): boolean {
   const { transform, back } = upgrade

@@ -72,14 +72,15 @@ const inconclusiveRetries = { retryMinMs: 60_000, retryMaxMs: 3_600_000 }
 const sampleAttemptsMax = 3
 
 /**
- * Starts a dry run of the version's transform if one is needed, and returns why the upgrade must wait for it. Returns undefined if no dry
- * run is needed, or if a gate blocks the upgrade anyway.
+ * Starts a rehearsal of the version's transform if one is needed. Returns the reason why the upgrade must wait for that rehearsal. Returns
+ * undefined if no rehearsal is needed, or if a gate blocks the upgrade anyway.
  */
 export function rehearseBeforeUpgrade(turn: StepContext, progress: VersionProgress): ReasonOrText | undefined {
   const reason = maybeRehearse(turn, progress)
   const doubt = describeInconclusiveVersion(turn.state, progress)
   if (doubt === undefined) return reason
-  // If the version is stopped, report that instead. An approval by the operator would not let it continue.
+  // If the version is also stopped, for example by a halt, report the stop instead of the inconclusive rehearsal. Approving the rehearsal
+  // would not let a stopped version continue.
   return (
     findVersionStop(turn.state, progress.version)?.reason ?? embedReasonInSentence(doubt, clause => `it is ${clause}`)
   )
@@ -137,7 +138,10 @@ function findSampleRequest(
   return upgrade && buildSampleReplayRequest(state, version, hasReadEntry === true && upgrade.transform === 'none')
 }
 
-/** Returns the last rehearsal on the current state, if it has measured the upgrade's pause and disk space. */
+/**
+ * Returns the result of the last successful rehearsal on the current state. Returns undefined if that rehearsal only replayed samples,
+ * because it has then measured neither the upgrade's pause nor its disk space.
+ */
 export function findFullRehearsal(
   state: Readonly<PeerState>,
   progress: VersionProgress
@@ -161,11 +165,11 @@ export interface RehearsalHostPlans {
   readonly roundTrip?: RollbackTestPlans
   /** Set if the rehearsal also replays recent reads or stored entries. */
   readonly replays?: true
-  /** Set if the rehearsal also counts the data. */
+  /** Set if the rehearsal also counts the rows, files or entries before and after the migration, to detect a loss of data. */
   readonly counts?: DataCountRequest
-  /** Set if the rehearsal only replays samples: of the entries, and of recent queries. */
+  /** Set if the rehearsal only replays a sample of the stored entries and of recent queries. */
   readonly isSample?: true
-  /** Set if a rehearsal with `isSample` replays no stored entries. */
+  /** Set if a rehearsal that replays only samples (`isSample`) leaves out the stored entries. */
   readonly skipsEntries?: true
   readonly stateVersion: number
 }
@@ -247,8 +251,9 @@ export function recordStateRehearsal(turn: StepContext, progress: VersionProgres
       count: mergeWithPreviousDataCount(count, before?.count, buildDataCountRequest(state, version))
     })
     const { routes = [], ...kept } = replay ?? { reads: 0, differences: [] }
-    // If an earlier replay has blocked the release, only a replay that covers the same routes can lift the block. This does not apply if
-    // the earlier replay read only stored entries, because a rehearsal that the operator starts reads all entries of a class.
+    // An earlier replay may have blocked the release because some routes responded worse. A new replay lifts that block only if it has
+    // tested those routes again. The exception is a block that came only from reading stored entries, because a rehearsal that the operator
+    // starts reads all entries of a class.
     const missesRoute = last?.differences.some(each => each.isCaught && !routes.includes(each.route)) === true
     if (
       before !== undefined &&
@@ -262,7 +267,7 @@ export function recordStateRehearsal(turn: StepContext, progress: VersionProgres
       Object.assign(rehearsal, { retryMonoMs, cause: undefined, passed: undefined })
       return
     }
-    // If an inconclusive rehearsal is retried and the retry is skipped, the result stays inconclusive.
+    // If the retry of an inconclusive rehearsal was skipped, keep the inconclusive result, and try again later.
     if (doubt === undefined && skipped !== undefined && rehearsal.doubt !== undefined) {
       rehearsal.retryMonoMs = now.monoMs + computeBackoffMs(inconclusiveRetries, ++rehearsal.attempt)
       return
@@ -301,8 +306,9 @@ function maybeSkipSample(turn: StepContext, progress: VersionProgress, cause: Re
 const stagesWithNewProgram = new Set<SwitchStage | undefined>(['opened', 'transforming', 'transformed'])
 
 /**
- * After an inconclusive rehearsal, uses the outcome of the real switch to find out whether the program had failed to start only because the
- * rehearsal isolates it. If so, the peer does not ask its operator again when a later rehearsal is inconclusive for the same cause.
+ * Finds out whether an inconclusive rehearsal was a false alarm. A program can fail to start in a rehearsal only because the rehearsal
+ * isolates it. The outcome of the real switch shows whether that was so. After a false alarm, the peer no longer asks its operator when a
+ * later rehearsal is inconclusive for the same cause.
  */
 export function diagnoseRehearsalFromSwitch(
   turn: StepContext,
@@ -312,10 +318,11 @@ export function diagnoseRehearsalFromSwitch(
   const doubt = rehearsal.passed?.doubt
   if (doubt === undefined) return
   if (outcome.ok) setIsolationCauses(turn, doubt)
-  // The old release did not restart either, so the problem was real, and not caused by the rehearsal's isolation. Discard the rehearsal.
-  // Otherwise a successful start after the problem is fixed would wrongly suggest that the isolation was the cause.
+  // The old release did not restart either, so the rehearsal had found a real problem. Discard the rehearsal's result. Otherwise the switch
+  // would succeed once the problem is fixed, and the peer would wrongly conclude that the rehearsal was a false alarm.
   else if (!outcome.restored) rehearsal.passed = undefined
-  // The old release was stopped for the switch, and has started again. So it failed in the rehearsal only because of the rehearsal's isolation.
+  // The old release did not start in the rehearsal, but it has just restarted outside the rehearsal. So only the rehearsal's isolation had
+  // kept it from starting.
   else if (doubt === 'bothFail' && outcome.transient !== true && stagesWithNewProgram.has(outcome.stage))
     setIsolationCauses(turn, doubt)
 }

@@ -66,7 +66,10 @@ export function setUpdatePhase(
   entries.push(toUpdateEntry(state, progress))
 }
 
-/** Tries a failed update again. Its record repeats the marks of the resume, because `restoreUpdates` reads them there. */
+/**
+ * Resumes an update of Instar, and retries it if it has failed. The details of the resume are copied into the update's own journal entry,
+ * because `restoreUpdates` reads them from that entry after a restart.
+ */
 export function resumeUpdate(turn: StepContext, version: number): void {
   const progress = Object.assign(
     ensureUpdateProgress(turn, version),

@@ -32,7 +32,7 @@ import { effectivePolicy, setHoldOnAllVersions } from '../../state/policy.js'
 /** The bundles and states that a clean-up would keep now. */
 export interface RetainedData {
   readonly bundles: NeededBundles
-  /** The generation numbers of the old states to keep, or `all` if the host has not listed its old states yet. */
+  /** The ids (`generation`) of the state backups to keep. The value is `all` if the host has not listed its backups yet. */
   readonly states: readonly number[] | 'all'
 }
 
@@ -79,7 +79,7 @@ export function recordCleanUpDone({ state, now }: StepContext, id: number): void
   state.clean.dueMonoMs = now.monoMs + state.config.timing.cleanEveryMs
 }
 
-/** The bundles that the peer must keep. `because` gives the operator the reason, as a part of a sentence. */
+/** The bundles that the peer must keep. `because` is a clause that tells the operator why. */
 interface NeededBundles {
   readonly bundles: ReadonlySet<string> | 'all'
   readonly because: string
@@ -121,9 +121,9 @@ function computeNeededBundles(state: Readonly<PeerState>, now: Now): NeededBundl
 }
 
 /**
- * Returns the bundles that contain the old contracts of extensions. Only extensions above version `lowest` whose own bundle is in `kept`
- * count. A new peer needs these bundles to serve version `lowest`. They may not be kept otherwise, because a repair can start from a
- * version that no peer serves any more.
+ * Returns the bundles with the old contracts that extensions build on. An extension counts if it is above version `lowest`, and its own
+ * bundle is in `kept`. A new peer needs these bundles to serve version `lowest`. They must be listed separately, because a repair can
+ * extend a version that no peer serves any more.
  */
 function listExtendedBundles(log: VersionLog, lowest: number, kept: ReadonlySet<string>): string[] {
   return log
@@ -136,9 +136,13 @@ function listExtendedBundles(log: VersionLog, lowest: number, kept: ReadonlySet<
 }
 
 /**
- * Returns the class upgrades that the channels need: the newest upgrade of each channel, the upgrades on each member's upgrade path, and
- * the releases with migrations that a member has not run. So a channel that stays on an old version does not force peers to keep all
- * releases of the other channels.
+ * Returns the class upgrades that the channels need:
+ *
+ * - the newest upgrade of each channel
+ * - the upgrades on each member's upgrade path
+ * - the upgrades with migrations that a member has not run yet
+ *
+ * Other releases need not be kept, even if one channel stays on an old version.
  */
 function listUpgradesNeededByChannels(state: Readonly<PeerState>): ClassUpgrade[] {
   const { log, roster } = state
@@ -176,8 +180,8 @@ function listUpgradesNeededByChannels(state: Readonly<PeerState>): ClassUpgrade[
 }
 
 /**
- * Data of version `floor` may still need migration steps whose files `version` no longer contains. Returns the earlier releases that
- * contain those steps.
+ * Returns the earlier releases that contain migration steps which `version` has deleted. Only the steps that data of version `floor` may
+ * still need are considered.
  */
 function listSourcesOfDeletedSteps(
   { log, halted }: Readonly<PeerState>,
@@ -189,13 +193,16 @@ function listSourcesOfDeletedSteps(
     { ...migrationStepsAtVersion(log, lineage, version), files: {} },
     listBaselineMigrationSteps(migrationStepsAtVersion(log, lineage, floor))
   )
-  // Also keep a halted release, because peers take the migration step from that release again if it is resumed.
+  // Search both with and without the halted releases. If a halted release is resumed, peers will take the migration step from that release again.
   return gone.flatMap(name =>
     [halted, new Set()].flatMap(stopped => findLastReleaseWithMigrationStep(log, lineage, name, version, stopped) || [])
   )
 }
 
-/** Describes the old code that this peer keeps only for another member, and names that member. Undefined if there is no such member. */
+/**
+ * Describes the old code that this peer keeps only because another member may still need it. The text names that member. Returns undefined
+ * if there is no such member.
+ */
 export function describeCodeKeptForMember(state: Readonly<PeerState>): string | undefined {
   const [lowest] = listVersionsNeededByMembers(state)
   if (lowest === undefined || lowest.version >= state.running - 1) return undefined
@@ -216,9 +223,10 @@ function findMissingInformation(state: Readonly<PeerState>, now: Now): string | 
 const isolatedGraceMs = 86_400_000
 
 /**
- * Returns how long a peer that reaches no other peer keeps all bundles. Afterwards, the peer uses its stored announcements to decide which
- * bundles to remove. Outdated announcements are safe to use: the lowest version that a peer needs never decreases, so at worst this peer
- * keeps too many bundles. The wait is shorter if no other peers are known.
+ * Returns how long a peer keeps all bundles if it cannot reach any other peer. The delay is shorter if the peer knows no other peers.
+ *
+ * After the delay, the peer decides from its stored announcements which bundles to remove. These may be outdated, but that is safe. The
+ * lowest version that another peer needs never decreases, so at worst this peer keeps too many bundles.
  */
 function bundleRemovalDelayMs(state: Readonly<PeerState>, now: Now): number {
   const knowsNoPeers = runsStandalone(state) && listAdmittedPeers(state, now).length === 0
@@ -230,7 +238,7 @@ function describeIsolation(state: Readonly<PeerState>, now: Now): string {
   return `this peer has not reached another one since its start; after ${words} without an answer, it relies on stored announcements`
 }
 
-/** A version that a peer can still need, and the reason. */
+/** A version that some peer may still need, and the reason why. */
 interface NeededVersion {
   readonly version: number
   readonly because: string
@@ -284,7 +292,7 @@ function retainedStates(state: Readonly<PeerState>, wallMs: number): readonly Ol
   const { keepMs, bytesMax } = effectivePolicy(state).oldStates
   const newestFirst = [...(state.oldStates ?? [])].sort((a, b) => b.generation - a.generation)
   const retained: OldStateBackup[] = []
-  // The state from before an upgrade stays during the trial, whatever its size.
+  // During a trial, keep the state from before the upgrade even if it exceeds the size limit.
   const trial = state.versions.get(state.running)
   let bytes = 0
   for (const each of newestFirst) {
@@ -342,8 +350,8 @@ export function abortStateRestore({ state, entries }: StepContext): void {
 }
 
 /**
- * Returns the version to run after a backup is restored. Several versions can share the code that wrote the backup. This function picks the
- * newest of those versions that the object has run.
+ * Returns the version to run after a backup is restored. Several consecutive versions can have the same code as the version that wrote the
+ * backup. The result is the newest of them that this peer has already reached.
  */
 function versionAfterRestore({ log, running, versions }: PeerState, lineage: ClassLineage, code: number): number {
   let version = code

@@ -80,8 +80,8 @@ export function retireVersionsBelow(turn: StepContext, low: number, cause: Reaso
 }
 
 /**
- * Retires a version and all older ones at the operator's command. If one of these versions was already retired because of a failure, the
- * command acknowledges the failure, and the status stops reporting it.
+ * Retires a version and all older ones at the operator's command. Some of these versions may already have been retired because of a
+ * failure. The command acknowledges such failures, so that the status stops reporting them.
  */
 export function retireByOperatorCommand(turn: StepContext, newest: number): void {
   const { state, entries } = turn
@@ -97,8 +97,8 @@ export function retireByOperatorCommand(turn: StepContext, newest: number): void
 }
 
 /**
- * Retires one version. A version that this peer has skipped keeps its phase instead of becoming `retired`, so that a revert never rolls
- * back to it.
+ * Retires one version. If this peer has skipped the version, the peer stops serving it, but does not set the phase `retired`. Otherwise a
+ * revert could roll back to the skipped version.
  */
 function retireVersion(turn: StepContext, version: number, cause?: Reason): void {
   if (isVersionSkippedByThisPeer(turn.state, version)) turn.entries.push({ type: 'served', low: version + 1 })
@@ -106,7 +106,7 @@ function retireVersion(turn: StepContext, version: number, cause?: Reason): void
   turn.state.lowest = version + 1
 }
 
-/** If the peer has skipped `version`, raises the lowest served version to the next one. Returns whether it did. */
+/** If this peer has skipped `version`, sets the lowest served version to `version + 1` and returns true. Otherwise returns false. */
 function advancePastSkipped({ state, entries }: StepContext, version: number): boolean {
   if (!wasVersionSkipped(state, version)) return false
   state.lowest = version + 1
@@ -138,7 +138,7 @@ interface PeerBehind {
   readonly peer: string
   /** The lowest version that the peer can still run, according to its last announcement. */
   readonly floor: number
-  /** The wall clock time at which a silent peer stops delaying retirement, because its certificate expires. Usually Infinity. */
+  /** The wall clock time at which the peer's certificate expires. From then on, the peer no longer delays the retirement. Usually Infinity. */
   readonly countsUntilMs: number
 }
 
@@ -188,8 +188,8 @@ function computeRetirementStatus(
       reason: `${peers} may still run it (${names}): it is served until every peer has upgraded`
     }
   }
-  // Objects and timers call a contract, and not a version. If the next upgrade keeps the contract, the next version can serve their calls,
-  // so they do not block the retirement.
+  // Objects and timers address their calls to a contract, and not to a version. So they do not block the retirement if the next version has
+  // the same contract, because the next version can serve their calls.
   const called = next.compatible
     ? undefined
     : (findCallerBlocker(state, version, now) ?? findTimerBlocker(state, version))
@@ -204,8 +204,8 @@ function computeRetirementStatus(
 }
 
 /**
- * Whether another peer still needs a version to be served. A peer of another channel may stay behind for years, so such a peer counts only
- * if the next upgrade changes the contract.
+ * Whether another peer still needs this peer to serve `version`. A peer of another channel may stay behind for years. So such a peer needs
+ * the version only if the upgrade `next` changes the contract.
  */
 function needsVersion(
   { log, lineage }: PeerState,
@@ -226,7 +226,8 @@ function findCallerBlocker(state: PeerState, version: number, now: Now): string 
   const { log, lineage, running } = state
   if (lineage === undefined) return undefined
   const contractId = findContractIdAtVersion(log, lineage, version)
-  // If a repair has restored this contract, a newer version serves the contract's callers, so they do not block the retirement.
+  // A repair may have returned to this version's contract. The repair then serves the contract's callers, so these callers do not block the
+  // retirement.
   if (contractId === findContractIdAtVersion(log, lineage, lowestRunnableVersion(state))) return undefined
   if (isCallerOfContract(log, { lineage, floor: lowestRunnableVersion(state), running }, contractId))
     return "this peer's class calls its contract: it is served until a release ends these calls"
@@ -259,8 +260,8 @@ function toPeerBehind({ announcement: { peer, floor }, admission }: RosterEntry)
 }
 
 /**
- * Returns the deadline for retiring a version. Calls to the version pass through the simulation objects of later versions, so the version
- * must be retired as soon as any of those is. The result is therefore the earliest of their retirement dates.
+ * Returns the deadline for retiring a version. Calls to this version pass through the simulation objects of later versions. So this version
+ * cannot be served any longer than those versions, and the result is the earliest of all their retirement dates.
  */
 function retirementDeadlineMs(state: PeerState, version: number, upgrades: readonly PathUpgrade[]): number | undefined {
   const dates: number[] = []
@@ -275,8 +276,8 @@ function retirementDeadlineMs(state: PeerState, version: number, upgrades: reado
 }
 
 /**
- * Returns the class upgrades that have replaced a served version, in ascending order. This function scans the whole version log, so call it
- * once and pass the result on.
+ * Returns the class upgrades after the lowest served version, up to the running version, in ascending order. This function scans the whole
+ * version log, so call it once and pass the result on.
  */
 function listPathUpgrades({ log, lineage, lowest, running }: PeerState): PathUpgrade[] {
   if (lineage === undefined) return []
@@ -303,7 +304,7 @@ function servingMs({ downtime }: Readonly<PeerState>, { monoMs }: Now): number {
   return monoMs - downtime.ms
 }
 
-/** Adds the time since the previous lifecycle step to the service's downtime, unless a host was running. */
+/** If no host is running, adds the time since the previous lifecycle step to the service's downtime. */
 export function accumulateDowntime({ state, now }: StepContext): void {
   const { downtime, host } = state
   // Other peers cannot call while the roster is being loaded.
@@ -372,7 +373,7 @@ export function toUnusedTimeEntry(state: Readonly<PeerState>, version: number, q
   }
 }
 
-/** Restores a version's quiet time (its time without calls) from the journal. The peer's downtime is not included. */
+/** Restores from the journal for how long a version has had no calls. The peer's downtime is not included. */
 export function replayUnusedTime(
   state: PeerState,
   entry: Extract<JournalEntry, { type: 'quiet' }>,

@@ -50,8 +50,8 @@ export function listPeersAwaitedBySchedule(
 
 /**
  * Returns the minimum interval between two schedule evaluations that read the data of every peer. The interval grows with the network, up
- * to one second at 10,000 known peers. This throttling is safe, because an outdated decision never starts an upgrade. It only delays the
- * announcement that a failure has paused this peer.
+ * to one second at 10,000 known peers. This throttling is safe, because an outdated decision never starts an upgrade. At worst, this peer
+ * announces a little later that a failure has paused its upgrade.
  */
 export function scheduleThrottleMs({ roster }: Readonly<PeerState>): number {
   return Math.min(Math.floor(roster.size / 100) * 10, 1000)
@@ -81,8 +81,9 @@ export function buildLocalPeerAttributes(
 }
 
 /**
- * Whether this peer is so early that no other peer's wait for it can have timed out. Other peers wait `unreadyPeerGraceMs` for a peer to
- * get ready, and `upgradeStartTimeoutMs` for the peer to start its upgrade. Neither wait can begin before the release was built.
+ * Whether the release is so recent that no other peer can have given up waiting for this peer. Other peers wait `unreadyPeerGraceMs` for a
+ * peer to get ready, and `upgradeStartTimeoutMs` for it to start its upgrade. Both timeouts begin, at the earliest, when the release is
+ * built.
  */
 function isPunctual(
   { log }: Readonly<PeerState>,

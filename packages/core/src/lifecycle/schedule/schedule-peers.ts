@@ -65,8 +65,8 @@ export function buildSchedulePeerInputs(
 }
 
 /**
- * Returns all peers that the schedule waits for. A schedule sees only a sample of the peer ids in each `PeerCountRow`. If the schedule has
- * named all peers of a sample, it is assumed to wait for every peer in that row.
+ * Returns all peers that the schedule waits for. The schedule cannot name them all, because each `PeerCountRow` shows it only a sample of
+ * the row's peer ids. So if the schedule waits for every peer in a row's sample, the result includes all peers of that row.
  */
 export function expandAwaitedPeerSamples(
   state: Readonly<PeerState>,
@@ -76,7 +76,8 @@ export function expandAwaitedPeerSamples(
 ): readonly string[] {
   const { waitsFor = [], blockedBy = [], counts = [] } = progress.schedule ?? {}
   const peers = new Set([...waitsFor, ...blockedBy])
-  // Use the rows as the schedule saw them. Since then, a dishonest peer may have changed its attributes to join a row of honest peers.
+  // Use the rows from the time of the schedule's evaluation, and not the current rows. Since then, a dishonest peer may have changed its
+  // attributes to join a row of honest peers.
   const sampled = counts.filter(({ count, named }) => count > named.length && named.every(peer => peers.has(peer)))
   const lists = queryRollOutPeers(state, now, buildScheduleQueries(state, progress, inputs).rows)
   for (const { class: name, groups, labels, running, reachable, place, phase = null, hasFailed } of sampled) {
@@ -87,8 +88,9 @@ export function expandAwaitedPeerSamples(
 }
 
 /**
- * Whether a peer keeps its position in the roll-out order. A silent peer keeps its position if it has tried the version. If the peer went
- * silent during a probation, it keeps the position only for `introduceGraceMs`.
+ * Whether a peer keeps its position in the roll-out order. A reachable peer always does. An unreachable peer keeps its position if it has
+ * begun the upgrade, or if the version has failed there. If it became unreachable during a probation, it keeps the position only for
+ * `introduceGraceMs`.
  */
 function keepsRollOutPosition(
   { isReachable, isInGrace, announcement }: AdmittedPeerSnapshot,
@@ -112,7 +114,7 @@ function listFirstPeers(
   )
 }
 
-/** Returns a test of whether another peer has kept this peer waiting for longer than the timeout for its phase. */
+/** Returns a function that tests whether another peer has timed out, given that peer's phase and the time for which this peer has waited for it. */
 function createTimeoutCheck(state: Readonly<PeerState>, version: number) {
   const upgradeMs = peerWaitTimeoutMs(state, version, 'trial')
   return (phase: Phase | undefined, ms: number) =>
@@ -136,7 +138,7 @@ function buildScheduleQueries(
   const overstays = createTimeoutCheck(state, version)
   const { chainId } = versionEntryOf(log, version)
   const { parameter, isExcused } = createFailureClassifier(state, version)
-  // Hide the peers whose failure or inconclusive result a resume has cleared, so that schedules do not see them.
+  // Hide a peer from the schedules if a resume has cleared its failure or its inconclusive result.
   const classOf = (peer: AdmittedPeerSnapshot) =>
     isExcused(peer) ? undefined : findRollOutClassName(log, peer.lineage, version)
   const isMember = (peer: AdmittedPeerSnapshot): boolean =>

@@ -28,8 +28,9 @@ export function startMonitoringAfterCommit(turn: StepContext, version: number, w
     return stopMonitoringAfterCommit(turn)
   const earlier = state.afterCommit
   if (earlier?.watch.failure !== undefined && earlier.version < version) {
-    // The previous version was found unhealthy after its commit, so the trial has only shown that the new version is no worse. Reuse the
-    // baseline from before the previous version. Otherwise an equally bad version would clear the failure.
+    // The previous version turned out to be unhealthy after its commit, so it is a poor baseline for the new version. Compare the new
+    // version with the statistics from before the previous version instead. Otherwise an equally bad version would pass, and clear the
+    // failure.
     watch.before = earlier.watch.before
     watch.outgoing.before = earlier.watch.outgoing.before
     watch.answersBefore = earlier.watch.answersBefore
@@ -39,8 +40,8 @@ export function startMonitoringAfterCommit(turn: StepContext, version: number, w
 }
 
 /**
- * Evaluates the newest call statistics of a committed version. Rejected calls and high latency only make a trial inconclusive. After the
- * commit they count as failures, because a failure can no longer cause a rollback.
+ * Evaluates the newest call statistics of a committed version. During a trial, rejected calls and high latency lead only to an inconclusive
+ * result. After the commit, they count as a failure, because a failure can no longer cause a rollback.
  */
 export function evaluateHealthAfterCommit(turn: StepContext, version: number, watch: TrialMonitor): void {
   const policy = resolveTrialHealthPolicy(turn.state, version)

@@ -1,5 +1,6 @@
-// A changed container without a health check may still be migrating its data when the trial begins. A second start could skip the rest of
-// that migration. So the journal records this *first start*, and an interrupted one never counts as finished (R25):
+// When an upgrade changes a container, the container may migrate its data as it starts. Without a health check, that migration may still be
+// running when the trial begins. This period is called the *first start*. If it is interrupted, the next start could skip the rest of the
+// migration. So the journal records the state of each first start, and an interrupted one never counts as finished (R25):
 //
 //     running → finished: the trial can commit
 //             → interrupted → undone: the peer returns to the snapshot, and upgrades again
@@ -20,18 +21,15 @@ import type { StepContext } from '../../state/step-context.js'
 import { findClassUpgrade } from '../../version-log/version-log.js'
 import { appendTrialEntry, toFirstStartJournalFields } from './trial-journal.js'
 
-/**
- * The reason that is shown while a commit, a backup or a restart waits for the end of a first start, the period in which a program may
- * still be migrating its data.
- */
+/** The reason that is shown while a commit, a backup or a restart must wait, because a newly upgraded program may still be migrating its data. */
 export const firstStartWaitReason: Reason = {
   code: 'firstStart',
   words: 'a changed service has no health check, and may be migrating its data until its start timeout has passed'
 }
 
 /**
- * Records the state of a version's first start, the period in which the program may still be migrating its data. The journal entry is
- * written before the entry that marks the version as running.
+ * Records whether a version's first start is running, interrupted, undone or over. During a first start, the program may still be migrating
+ * its data. This journal entry is written before the entry that marks the version as running.
  */
 export function recordFirstStartState(
   turn: StepContext,
@@ -46,8 +44,8 @@ export function recordFirstStartState(
 }
 
 /**
- * Records that a switch has begun a first start, the period in which the program may migrate its data. If an earlier attempt was
- * interrupted, the state stays `interrupted`, because the data may be partly migrated.
+ * Records that a new version's first start has begun, during which the program may migrate its data. If the first start of an earlier
+ * attempt was interrupted, it stays marked as `interrupted`, because the data may be partly migrated.
  */
 export function beginFirstStart(turn: StepContext, progress: VersionProgress, writesOutside: boolean): void {
   if (progress.firstStart === 'interrupted') return
@@ -56,8 +54,8 @@ export function beginFirstStart(turn: StepContext, progress: VersionProgress, wr
 }
 
 /**
- * Records the end of the running version's first start, the period in which the program may still be migrating its data. Does nothing if no
- * first start is in progress.
+ * Records how the running version's first start has ended. During a first start, the program may still be migrating its data. Does nothing
+ * if no first start is in progress.
  */
 export function endFirstStart(turn: StepContext, outcome: 'finished' | 'interrupted' | 'stopped'): void {
   const progress = turn.state.versions.get(turn.state.running)
@@ -67,8 +65,8 @@ export function endFirstStart(turn: StepContext, outcome: 'finished' | 'interrup
 }
 
 /**
- * Handles a switch that has changed the state's version, but has not reported success. The new version's processes have exited, possibly in
- * the middle of a data migration. So the version's first start counts as interrupted.
+ * Handles a switch that did not report success, although the stored state is already at the new version. The new version's processes have
+ * exited, possibly in the middle of a data migration. So record that the version's first start was interrupted.
  */
 export function assumeFirstStartInterrupted(turn: StepContext, progress: VersionProgress): void {
   const { log, lineage } = turn.state
@@ -79,9 +77,9 @@ export function assumeFirstStartInterrupted(turn: StepContext, progress: Version
 }
 
 /**
- * Ends an upgrade attempt after the peer has stopped using that attempt's data. Returns whether the upgrade may be retried, which depends
- * on how often the version's first start was interrupted. At the limit, the interruption count is reset, so that a later `resume` starts
- * from zero.
+ * Ends an upgrade attempt, once the peer no longer uses the data of that attempt. Returns whether the upgrade may be retried. It may not if
+ * the version's first start has been interrupted `upgradeAttemptsMax` times. In that case, the interruption count is reset, so that a later
+ * `resume` starts from zero.
  */
 export function closeUpgradeAttempt(turn: StepContext, progress: VersionProgress): boolean {
   const mayRetry = progress.interruptions < turn.state.config.timing.upgradeAttemptsMax
@@ -91,7 +89,7 @@ export function closeUpgradeAttempt(turn: StepContext, progress: VersionProgress
   return mayRetry
 }
 
-/** Describes the interruptions of a version so far. */
+/** Returns a reason that says how often the version's first start has been interrupted. */
 export function describeFirstStartInterruptions({ interruptions }: VersionProgress): Reason {
   const times = interruptions > 1 ? ` ${interruptions} times` : ''
   return { code: 'interrupted', words: `its first start was interrupted${times}, possibly in a migration` }

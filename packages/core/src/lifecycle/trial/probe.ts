@@ -50,8 +50,10 @@ function maybeProbe(turn: StepContext, progress: VersionProgress): void {
 }
 
 /**
- * Returns the versions that the peer probes now. The list has the service's version on trial, or else its next version. The list also has
- * any update of Instar that has passed its rehearsal or is on trial.
+ * Returns the versions that the peer probes now:
+ *
+ * - the service's version on trial, or the next version if there is no trial
+ * - each update of Instar that has passed its rehearsal or is on trial
  */
 function listProbedVersions({ state }: StepContext): readonly VersionProgress[] {
   const updates = [...state.update.versions.values()].filter(each => each.phase === 'trial' || each.isRehearsed)
@@ -82,9 +84,9 @@ export function lacksProbeBaseline(turn: StepContext, progress: VersionProgress)
 }
 
 /**
- * Passes the probe's baseline on to a repair that replaces a version on trial, because such a repair runs no baseline probe of its own. A
- * trial ignores a probe that already failed before the upgrade. If the replaced trial ignores its probe, and the repair has the same probe,
- * the repair's trial ignores the probe too.
+ * A trial ignores a probe that was already failing before the upgrade. A repair that replaces a version on trial cannot test that, because
+ * it sends no probe before its upgrade. So the repair inherits the result: if the replaced trial ignores its probe, and the repair has the
+ * same probe, the repair's trial ignores it too.
  */
 export function inheritProbeBaseline({ state }: StepContext, repair: number): void {
   const methodOf = (version: number) => resolveTrialHealthPolicy(state, version).probe?.method

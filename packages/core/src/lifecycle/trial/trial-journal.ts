@@ -29,10 +29,10 @@ export function appendTrialEntry(turn: StepContext, version: number, fields: Tri
 }
 
 /**
- * Begins the trial of a version, and writes its baseline to the journal.
+ * Begins the trial of a version, and writes the trial's baseline to the journal.
  * @param crashesBefore how often the previous version has crashed recently
- * @param replaced the previous version's trial, if the new version is a repair that cuts that trial short. Undefined if the operator has
- *   approved that trial
+ * @param replaced the unfinished trial of the previous version, if the new version is a repair that ends that trial early. Undefined if the
+ *   operator had approved that trial
  */
 export function beginTrial(
   turn: StepContext,
@@ -43,8 +43,8 @@ export function beginTrial(
   const { state, now } = turn
   const { version, probe, probation } = progress
   if (state.lineage === undefined || progress.phase !== 'trial') return
-  // If the old code was already crashing, it may have caused the crashes during the probation of the new simulation object. Ignore those
-  // crashes. Otherwise a repair could fail its trial before its first call.
+  // Crashes during the probation normally count towards the trial. Ignore them if the old code was already crashing, because the old code
+  // may have caused them. Otherwise a repair could fail its trial before its first call.
   const { crashes, lastCrash } = probation.crashesBefore === 0 ? probation : { crashes: 0, lastCrash: undefined }
   progress.approval.delete('keepTrial')
   progress.trial = {
@@ -93,7 +93,7 @@ export function toCallStatsJournalFields(trial: TrialMonitor): TrialEntryFields 
   return { ...kept(trial), outgoing: kept(trial.outgoing) }
 }
 
-/** Returns the fields that the journal stores about a version's first start, the period in which the program may still be migrating its data. */
+/** Returns the journal's fields about a version's first start. During a first start, the program may still be migrating its data. */
 export function toFirstStartJournalFields({
   firstStart,
   interruptions,
@@ -147,7 +147,8 @@ export function applyAfterCommitVerdict(
 ): void {
   state.afterCommit = verdict === 'open' && watch !== undefined ? { version, watch } : undefined
   if (verdict === 'passed') state.tested = version
-  // After the restore of a backup, the peer can commit a version for the second time. The earlier pass then no longer counts.
+  // After a backup is restored, the peer can commit the same version a second time. In that case, forget that the version had passed its
+  // health checks the first time.
   else if (version <= (state.tested ?? 0)) state.tested = undefined
 }
 
@@ -175,7 +176,7 @@ function toDurationFields({ begunMonoMs, doubtedMs }: TrialMonitor, monoMs: numb
   }
 }
 
-/** Returns everything about a trial as a single journal entry, so that the journal can be shortened. */
+/** Returns the complete state of a trial as a single journal entry, for the compaction of the journal. */
 export function toCompactTrialEntry(
   trial: TrialMonitor,
   { monoMs }: Now,

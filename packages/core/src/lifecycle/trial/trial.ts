@@ -97,8 +97,8 @@ export function advanceTrial(turn: StepContext): void {
 }
 
 /**
- * Handles an interrupted first start, which may have left the data partly migrated (R25). Either rolls back to the snapshot, or leaves that
- * decision to the operator.
+ * Handles a new version whose first start was interrupted, so that its data may be only partly migrated (R25). The peer either rolls back
+ * to the snapshot, or lets the operator decide.
  */
 function handleInterruption(turn: StepContext, progress: VersionProgress, watch: TrialMonitor): void {
   const { state } = turn
@@ -111,9 +111,9 @@ function handleInterruption(turn: StepContext, progress: VersionProgress, watch:
 }
 
 /**
- * Rolls back to the snapshot if a repair arrives during the first start, in which the running version may still be migrating its data
- * (R25). The repair does not wait for the migration to finish, but must not receive half-migrated data. Does nothing if no rollback is
- * allowed. Returns whether the rollback has begun.
+ * Rolls back to the snapshot if a repair arrives while the running version may still be migrating its data (R25). The repair does not wait
+ * for the end of that migration, so without a rollback it would start on half-migrated data. Does nothing if no rollback is allowed.
+ * Returns whether the rollback has begun.
  */
 export function maybeRollBackFirstStartForRepair(turn: StepContext, repair: number): boolean {
   const { state } = turn
@@ -208,7 +208,7 @@ function describeOutage(silent: string | undefined): string {
     : `it waits for its database ${silent}, which does not answer; its trial then begins afresh`
 }
 
-/** Returns which condition for the commit the version itself has not met yet, such as the minimum trial duration. */
+/** Returns the first condition for a commit that the trial at this peer has not met yet, such as its minimum duration. */
 function findLocalCommitBlocker(
   state: PeerState,
   progress: VersionProgress,
@@ -238,8 +238,8 @@ function stableMsOf(state: PeerState, progress: VersionProgress): number {
 }
 
 /**
- * Returns a reason outside the version that blocks the commit: a hold, expired trust metadata, or failures at other peers. These waits have
- * no timeout, because a peer never rolls back because of another peer's report.
+ * Returns an external reason that blocks the commit: the operator's hold, expired trust documents, or failures at other peers. The trial
+ * does not time out while it waits for these, because a peer never rolls back on another peer's report.
  */
 function findExternalCommitBlocker(state: PeerState, progress: VersionProgress, now: Now): string | undefined {
   const { version } = progress
@@ -256,7 +256,8 @@ function findExternalCommitBlocker(state: PeerState, progress: VersionProgress, 
 
 /**
  * Handles a failed trial. If the program has databases, the peer first checks whether they respond; see database-outage.ts.
- * @param isUnstarted whether the program does not start. The rollback is then cancelled if the old program does not start either
+ * @param isUnstarted whether the trial has failed because the new program does not start. In that case, the rollback is cancelled if the
+ *   old program does not start either
  */
 export function failTrial(turn: StepContext, progress: VersionProgress, cause: Reason, isUnstarted = false): void {
   const { log, lineage } = turn.state
@@ -329,8 +330,9 @@ export function beginRollback(turn: StepContext, version: number, cause: Reason)
   if (progress?.phase !== 'trial' || version !== state.running || state.lineage === undefined) return
   // No rollback is needed if the peer is already upgrading to a later version with a fix (§4).
   if (isSwitchingToLater(state)) return
-  // If the trial waits because its first start (a possible data migration) was interrupted, the operator's rollback also marks that first
-  // start as undone. Only the operator may discard writes that the authors have promised to keep.
+  // The trial may be waiting because the version's first start was interrupted, possibly during a data migration. If the operator rolls
+  // back then, also mark that first start as undone, which returns to the snapshot. Only the operator may discard writes that the authors
+  // have promised to keep.
   const { code } = cause.code === 'operator' ? (progress.trial?.failure ?? cause) : cause
   if (code === 'interrupted') recordFirstStartState(turn, progress, 'undone')
   // A version that did not change the class can always be rolled back, because only the version number changes.
@@ -511,8 +513,8 @@ export function approveTrial(turn: StepContext, progress: VersionProgress): void
 }
 
 /**
- * Processes a report on the responses in a trial, and decides whether the trial is inconclusive. Writes that result to the journal, and
- * also the baseline (the previous version's response statistics).
+ * Processes a report on the service's responses during a trial, and decides whether the trial is inconclusive. Writes that decision to the
+ * journal. Also writes the previous version's response statistics, which are the baseline for the comparison.
  */
 function recordResponseStats(
   turn: StepContext,
@@ -561,9 +563,9 @@ function countInconclusiveTime({ now }: StepContext, trial: TrialMonitor): void 
 }
 
 /**
- * Returns why this trial must not roll back automatically, or undefined if it may. One such reason is that the trial has been inconclusive
- * for long. Otherwise a malicious caller could keep a trial open for days, and then make the trial fail, so that the rollback undoes days
- * of writes.
+ * Returns why this trial must not roll back automatically, or undefined if it may. For example, a trial that has been inconclusive for a
+ * long time must not. Without that rule, a malicious caller could keep a trial open for days and then make it fail, so that the rollback
+ * undoes days of writes.
  */
 function findAutoRollbackBlocker(
   state: Readonly<PeerState>,
@@ -579,16 +581,16 @@ function findAutoRollbackBlocker(
 }
 
 /**
- * After a `resume`, clears an inconclusive result that a single failing route has caused. The peer cannot wait for a successful call
- * instead, because a rarely used route may not be called for days.
+ * After a `resume`, clears an inconclusive result that was caused by a single failing route. Waiting for a successful call to that route
+ * could take days, because the route may be rarely used.
  */
 function acceptFailingRoute(turn: StepContext, { version, trial }: VersionProgress): void {
   if (trial?.doubt?.kind === 'failingRoute') setInconclusive(turn, version, trial, undefined)
 }
 
 /**
- * Marks an inconclusive trial as excused after the authors have signed a `resume`. An excused trial no longer makes other peers wait. If
- * the trial becomes inconclusive again later, other peers wait again.
+ * Makes other peers stop waiting for an inconclusive trial, after the authors have signed a `resume`. If the trial later becomes
+ * inconclusive again, other peers wait again.
  */
 export function markInconclusiveTrialNonBlocking(turn: StepContext, progress: VersionProgress): void {
   const { version, trial } = progress

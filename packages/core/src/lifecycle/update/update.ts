@@ -88,7 +88,7 @@ function findUpdateBlocker(
   return { phase: 'known', reason: `the peer must first run the series after Instar ${state.config.instar}` }
 }
 
-/** Returns the phase and the reason to show for a pending update of Instar, other than the update that the peer installs next. */
+/** Returns the phase and the reason to show for a pending update of Instar that is not the next one to be installed. */
 function describeOtherUpdate(next: PublishedUpdate | undefined, blocker: UpdateStatus | undefined): UpdateStatus {
   if (blocker === undefined)
     return { phase: 'superseded', reason: `the update of version ${next?.version} replaces it` }
@@ -128,8 +128,8 @@ function prepareUpdate(turn: StepContext, progress: UpdateProgress, update: Publ
     return wakeAtMonotonicTime(turn, progress.retryMonoMs)
   }
   maybeEvaluateSchedule(turn, progress)
-  // Continue even if the limit gate is closed, that is, if too many group members are down. `requestSlot` must run below, so that this peer
-  // keeps its position in the queue for permission to go down.
+  // Do not return merely because too many members of a group are down (the `limit` gate). `requestSlot` must still run below, or this peer
+  // would lose its position in the queue of members that want to go down.
   const gate = findFirstClosedGate(state, progress, now)
   if (gate !== undefined && (gate.gate !== 'limit' || isChangingVersion(state)) && !isOpen(gate)) return
   if (!progress.isRehearsed) {
@@ -162,7 +162,7 @@ function evaluateCandidate(turn: StepContext, progress: UpdateProgress): void {
     const isStopped = findInstarUpdateStop(state, version) !== undefined || isVersionOnHold(state, version)
     if (cause === undefined && update?.release === state.config.instar && !isStopped)
       maybeCommit(turn, progress, update.stableMs)
-    // A halt or a hold is not a failure of the release, so `cause` is undefined in that case.
+    // `cause` is undefined if a halt or the operator's hold has stopped the update, because the release has not failed in that case.
     else setUpdatePhase(turn, progress, 'rollingBack', cause)
   }
   if (progress.phase !== 'rollingBack') return
@@ -171,8 +171,8 @@ function evaluateCandidate(turn: StepContext, progress: UpdateProgress): void {
 }
 
 /**
- * Returns why the new release of Instar works worse than the previous one: either the peer reaches no other member, or the service does not
- * start.
+ * Returns why the new release of Instar has failed its start, or undefined if it has not. The start fails if the peer reaches no other
+ * member, or if the service does not start. Each of these counts only if it worked under the previous release.
  */
 function findStartFailure(turn: StepContext, { before }: UpdateProgress): Reason | undefined {
   const { state, now } = turn
@@ -185,7 +185,7 @@ function findStartFailure(turn: StepContext, { before }: UpdateProgress): Reason
       code: 'trialTimeout',
       words: `it could not sync with another member and fetch from it within ${formatDuration(updateSilenceMs)} ${formatRaiseTimeoutHint('updateSilenceMs')}`
     }
-  // Allow the longer timeout `transformMs` until the start has failed repeatedly, because a program may take long to start for the first time.
+  // A program's first start can be slow, so allow the longer timeout `transformMs`. Use the shorter timeout once the start has failed more than once.
   const limit = host.failures > 1 ? 'updateSilenceMs' : 'transformMs'
   const isLate = host.status === 'down' && elapsedMs >= config.timing[limit]
   // A host that has started and then crashed is no start failure. The trial's health evaluation handles crashes.
@@ -245,7 +245,10 @@ export function recordCallStatsForInstarUpdate(turn: StepContext, report: Extrac
   })
 }
 
-/** How long the trial of an update may keep a later release waiting, counted from the end of the trial's minimum duration. */
+/**
+ * How long the trial of an update of Instar may last beyond its minimum duration while a later release is waiting. After this time, the
+ * update is rolled back.
+ */
 const trialOvertimeMs = 10 * 60_000
 
 function maybeCommit(turn: StepContext, progress: UpdateProgress, stableMs: number): void {
@@ -257,8 +260,8 @@ function maybeCommit(turn: StepContext, progress: UpdateProgress, stableMs: numb
   const missing = runUpdateChecks(turn, progress) ?? findCommitBlocker(state, progress, watch, now)
   if (missing === undefined) return maybeStartUpdateTask(turn, progress, { step: 'commit', version })
   progress.reason = missing
-  // An inconclusive trial or a paused roll-out does not continue until a person acts. If a later release is waiting behind this update,
-  // roll the update back, so that the later release is not blocked.
+  // An inconclusive trial or a paused roll-out stays stalled until a person acts. So roll a stalled update back if a later release is
+  // waiting for it. Otherwise the later release would be stalled too.
   const isStalled =
     findInconclusiveReason(progress) !== undefined ||
     !evaluateHealthGate(state, version, now, progress).open ||
@@ -279,8 +282,8 @@ function runUpdateChecks(turn: StepContext, progress: UpdateProgress): ReasonOrT
   }
   if (before?.hadContact !== true || state.update.hasProof) return undefined
   const asked = listFetchSources(turn).filter(({ peer }) => state.asked.has(peer))
-  // Skip members that are ahead of this peer's log. That can happen because the peer stores no versions that need the release of Instar on
-  // trial. Such a member may have deleted all code that this peer could request.
+  // Skip members that have moved past every version that this peer knows, because they may have deleted all bundles that this peer could
+  // request. Members can be that far ahead, because this peer does not yet store versions that need the release of Instar that is on trial.
   const sources = asked.filter(({ peer }) => (state.roster.get(peer)?.announcement.floor ?? 0) <= state.log.length)
   if (asked.length > 0) maybeStartUpdateTask(turn, progress, { step: 'prove', version, sources })
   return 'it must sync with another member and fetch from it, to prove that it could receive its own repair'
@@ -312,7 +315,7 @@ function listFetchSources({ state, now }: StepContext): Array<{ peer: string; bu
   )
   return neighbours.flatMap(peer => {
     const own = members.has(peer) ? roster.get(peer)?.announcement : undefined
-    // A member without a service announces no class, but stores the code that this peer runs. So use this peer's own announcement.
+    // A member without a service announces no class. But it stores the code that this peer runs, so take the class from this peer's own announcement.
     const announced = own && (hasService(own) ? own : state.announced)
     const upgrade =
       announced && classesAtVersion(log, Math.min(announced.running.version, log.length)).get(announced.class)

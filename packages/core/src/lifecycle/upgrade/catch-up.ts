@@ -38,8 +38,8 @@ import { announcesVersionSkip } from '../../roster/entry.js'
 // field `walk`. It has one rehearsal, and only its last version gets a trial. This is safe because other peers have already committed all
 // of these versions.
 //
-// The peer does not fetch the code of the patches that it skips. A multi-version upgrade goes only as far as the version before the first
-// blocked one. If the upgrade fails, the peer upgrades one version at a time.
+// The peer does not fetch the code of the patches that it skips. If one of the versions is blocked, the multi-version upgrade ends at the
+// version before it. If the upgrade fails, the peer upgrades one version at a time.
 
 /** The highest number of versions in one upgrade. It is limited because the host plan lists the code of every step. */
 const upgradeStepsMax = 64
@@ -83,7 +83,7 @@ function prepareMultiVersionUpgrade(turn: StepContext, walk: MultiVersionUpgrade
     progress.reason = `it is part of one switch to version ${walk.to}`
     progress.loading = progress.wait = undefined
   }
-  // The filter for `missing` visits every step, so all bundles are requested in parallel.
+  // `filter` calls `ensureClassBundles` for every step, and does not stop at the first missing bundle. So all bundles are fetched in parallel.
   const run = steps.filter(each => each === steps.at(-1) || !isSkippableInCatchUp(each.upgrade))
   const missing = run.filter(each => ensureClassBundles(turn, each.upgrade) !== undefined)
   if (missing.length > 0) return `${missing.length} of the ${run.length} bundles needed for it are being fetched`
@@ -163,8 +163,8 @@ function keepsRollbackGuarantee(upgrades: readonly ClassUpgrade[]): boolean {
     case 'copy':
       return !backs.includes('none')
     case 'exact':
-      // A twin upgrade rolls back to the old version's separate state. An extension (an upgrade that only adds to the contract) keeps the
-      // object's current state. One rollback cannot do both.
+      // The rollback of a twin upgrade switches to the old version's separate state. The rollback of an extension keeps the object's
+      // current state. A single rollback cannot do both, so these two kinds of upgrade cannot be combined.
       if (upgrades.some(isExtension) && upgrades.some(each => each.past === 'twin')) return false
       // Exclude upgrades whose lossless rollback must first be tested on the real state. A combined upgrade does not run that test.
       return upgrades.every(each => each.back === 'exact' && !needsRoundTripTest(each))
@@ -173,14 +173,17 @@ function keepsRollbackGuarantee(upgrades: readonly ClassUpgrade[]): boolean {
   }
 }
 
-/** Starts the checks of a version, and returns whether a multi-version upgrade can include it. If not, the peer upgrades to the version separately. */
+/**
+ * Returns whether a multi-version upgrade can include this version, and starts any checks that are needed to decide that. The peer upgrades
+ * separately to a version that cannot be included.
+ */
 function canIncludeVersion(turn: StepContext, progress: VersionProgress): boolean {
   const { state, now } = turn
   const { version, phase } = progress
   const { oneByOne } = state
   if (oneByOne !== undefined && version >= oneByOne.first && version <= oneByOne.last) return false
   if (isFailurePhase(phase) || isStoppedPhase(phase)) return false
-  // If the machine lacked resources for this version, repeat the check until it passes.
+  // If the machine lacked resources for this version before, repeat the full check for an upgrade. Otherwise the check for a download is enough here.
   if (typeof runPreflightCheck(turn, progress, progress.lack === undefined ? 'fetch' : 'upgrade') === 'object')
     return false
   const upgrade = state.lineage === undefined ? undefined : findClassUpgrade(state.log, state.lineage, version)
@@ -238,8 +241,8 @@ function evaluateCatchUpGate(
 }
 
 /**
- * Evaluates the schedule gate, the check of a version's schedule, for a version within a multi-version upgrade. Returns undefined if the
- * version is not part of such an upgrade.
+ * Checks whether a version's schedule allows the multi-version upgrade that includes this version. Returns undefined if no such upgrade
+ * includes the version.
  */
 export function evaluateMultiVersionGate(state: PeerState, progress: VersionProgress, now: Now): GateState | undefined {
   const step = listVersionSteps(state, state.walk?.to ?? 0).find(each => each.progress === progress)

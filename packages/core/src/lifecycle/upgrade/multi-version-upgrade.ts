@@ -45,8 +45,8 @@ function retryLater({ state, now }: StepContext, walk: MultiVersionUpgrade): voi
 }
 
 /**
- * Starts a rehearsal on a copy of the real state, if there is data to count or to replay. These versions have passed at other peers, but
- * their transforms may still lose data that only this peer has (R28).
+ * Starts a rehearsal on a copy of the real state, if there is data to count or to replay. The versions in this upgrade have passed their
+ * trials at other peers. But their transforms may still lose data that only this peer has (R28).
  */
 function maybeRehearseOnCopy(turn: StepContext, walk: MultiVersionUpgrade, hasReadEntry: boolean): boolean {
   const { state } = turn
@@ -72,8 +72,8 @@ function maybeRehearseOnCopy(turn: StepContext, walk: MultiVersionUpgrade, hasRe
 }
 
 /**
- * Returns the settings for the rehearsal's data count. They come from the last transform that needs a count. A transform needs its count
- * even if a later version reverts the transform.
+ * Returns the settings with which the rehearsal counts the data to detect a loss. They come from the last transform that needs such a
+ * count. A transform needs the count even if a later version reverts that transform.
  */
 function findCountRequest(state: PeerState, { to }: MultiVersionUpgrade): DataCountRequest | undefined {
   const { steps } = buildHostPlan(state, hostGoalForVersion(state, to), 0)
@@ -97,8 +97,8 @@ export function handleMultiVersionRehearsalResult(
   const count = mergeWithPreviousDataCount(outcome.rehearsed.count, undefined, findCountRequest(turn.state, walk))
   const { stateVersion, atMs, replay } = outcome.rehearsed
   const { routes: _, ...kept } = replay ?? { reads: 0, differences: [] }
-  // Keep the results of the data count and the replay, because the peer reports what it has tested. Drop the times and sizes, because they
-  // belong to no single version.
+  // Keep the results of the data count and the replay, because the peer reports what it has tested. Drop the measured durations and sizes,
+  // because they cover several versions together.
   const passed = {
     ...unmeasuredRehearsalDefaults,
     stateVersion,
@@ -111,8 +111,9 @@ export function handleMultiVersionRehearsalResult(
 }
 
 /**
- * Handles a failed multi-version upgrade. If the faulty version is known, only that version gets a separate upgrade. Otherwise the peer
- * upgrades one version at a time. The failure is not persisted, so the peer may retry the multi-version upgrade after a restart.
+ * Handles a failed multi-version upgrade. If it is known which version has failed (`step`), the peer upgrades to that version separately,
+ * and may still combine the others. If not, the peer upgrades one version at a time. The failure is not persisted, so the peer may retry
+ * the multi-version upgrade after a restart.
  */
 export function failMultiVersionUpgrade(turn: StepContext, walk: MultiVersionUpgrade, step: number | undefined): void {
   const { state } = turn
@@ -122,8 +123,8 @@ export function failMultiVersionUpgrade(turn: StepContext, walk: MultiVersionUpg
 }
 
 /**
- * Ends a multi-version upgrade whose host switch has not succeeded. If the peer already served the target version before the switch, the
- * version stays in the phase `introduced`. Otherwise the host would unload the version's simulation object, and delete the data that only
+ * Ends a multi-version upgrade whose switch has not succeeded. If the peer was already serving the target version before the switch, it
+ * continues to do so (phase `introduced`). Resetting the phase would unload the version's simulation object, and delete the data that only
  * this version stores.
  */
 export function abortMultiVersionUpgrade(turn: StepContext, { to }: MultiVersionUpgrade): void {

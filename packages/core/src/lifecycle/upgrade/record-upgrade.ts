@@ -38,8 +38,8 @@ export function recordUpgradeTo(turn: StepContext, version: number): void {
   const [left, replaced] = [before?.phase, isCheckWaivedByOperator(before, 'health') ? undefined : before?.trial]
   if (left === 'trial' || left === 'rollingBack') setPhase(turn, state.running, 'committed')
   if (before !== undefined) recordFirstStartState(turn, before, undefined)
-  // A multi-version upgrade can move past an intermediate version whose probation has not ended. Reset that version, so that it is not
-  // blamed for crashes in the trial of the target version.
+  // A multi-version upgrade can pass over a version that is still on probation. Reset that version's phase, so that it is not blamed for
+  // crashes during the trial of the target version.
   for (const { version: passed, phase } of state.versions.values())
     if (passed < version && (phase === 'introducing' || phase === 'probation')) setPhase(turn, passed, 'known')
   state.running = version
@@ -61,8 +61,10 @@ export function recordUpgradeTo(turn: StepContext, version: number): void {
 }
 
 /**
- * Records that the object runs the old version again. The peer retries the failed version in only two cases: after a `resume` (§4), or if
- * the rollback has undone an interrupted first start (a possibly unfinished data migration).
+ * Records that the object runs the old version again. The peer retries the failed version in only two cases:
+ *
+ * - The version is resumed (§4).
+ * - The rollback has only undone an interrupted first start, which may have left the data partly migrated.
  */
 export function recordRollback(turn: StepContext, version: number): void {
   const { state } = turn
@@ -87,8 +89,8 @@ export function recordRollback(turn: StepContext, version: number): void {
   })
   setPhase(turn, version, 'rolledBack', omitUndefined({ cause, reason: cause }))
   const isUndone = progress.firstStart === 'undone'
-  // If the rollback keeps the data, the version's first start stays marked as interrupted. The data may contain an unfinished migration,
-  // and another upgrade attempt would skip the rest of that migration (R25).
+  // If the rollback keeps the data, keep the version's first start marked as interrupted. The data may be only partly migrated, and the
+  // next upgrade attempt could skip the rest of the migration (R25).
   if (keepsData) recordFirstStartState(turn, progress, progress.firstStart && 'interrupted')
   else if (closeUpgradeAttempt(turn, progress) && isUndone && cause?.code !== 'operator')
     resetVersionProgress(turn, progress)
@@ -98,9 +100,9 @@ export function recordRollback(turn: StepContext, version: number): void {
 }
 
 /**
- * After the rollback of a multi-version upgrade, keeps serving the intermediate versions (§14). Otherwise the host would unload their twins
- * (simulation objects with their own state), and delete the data that only these versions store. These versions need no probation, because
- * most peers have committed them.
+ * After the rollback of a multi-version upgrade, keeps serving the versions between the old version and the upgrade's target (§14).
+ * Otherwise the host would unload their simulation objects, and delete the data that only these versions store. These versions need no
+ * probation, because most peers have committed them.
  */
 function keepIntermediateVersions(turn: StepContext, left: number, lineage: ClassLineage): void {
   const { state, now } = turn
@@ -111,18 +113,18 @@ function keepIntermediateVersions(turn: StepContext, left: number, lineage: Clas
     const progress = state.versions.get(version) ?? createVersionProgress(version, 'known', now.wallMs)
     state.versions.set(version, progress)
     if (progress.phase !== 'known' && !isIntroducingOrAwaitingUpgrade(progress.phase)) continue
-    // The multi-version upgrade has rebuilt the state of the version's twin (its simulation object). So the host may load the twin again,
-    // despite earlier failures.
+    // The multi-version upgrade has rebuilt the state of this version's simulation object. So the host may load that simulation object
+    // again, even if it had failed before.
     progress.leftOut = undefined
-    // Set the phase `known` first, because that clears the flag `missedProbation`, also in the journal.
+    // Go through the phase `known`, because that clears the flag `missedProbation` both in memory and in the journal.
     setPhase(turn, version, 'known')
     setPhase(turn, version, 'introduced')
   }
 }
 
 /**
- * Updates the object's lineage (its class identity, its channel and the versions that it has run) after an upgrade or a change of the
- * channel. Either event can change the source version, from which the upgrade to a later version begins.
+ * Updates the object's lineage, which consists of its class, its channel and the versions that it has run. Call this after an upgrade or a
+ * change of the channel, because later upgrades may then start from a different version.
  */
 export function refreshUpgradePath(turn: StepContext): void {
   const { state } = turn
@@ -132,10 +134,10 @@ export function refreshUpgradePath(turn: StepContext): void {
 }
 
 /**
- * Starts the introduction of each version above `left` from the beginning, if the changed upgrade path needs a different module of that
- * version. The new module has passed no rehearsal and no probation at this peer.
+ * Restarts the introduction of each version above `left` that needs a different module now that the upgrade path has changed. That module
+ * has not yet passed a rehearsal or a probation at this peer.
  *
- * @param before the lineage from before the change
+ * @param before the object's lineage before the upgrade path changed
  */
 function reintroduceAbove(turn: StepContext, left: number, before: ClassLineage): void {
   const { log, lineage = before, versions } = turn.state

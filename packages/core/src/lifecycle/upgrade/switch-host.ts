@@ -83,15 +83,15 @@ export function reconcileHost(turn: StepContext): void {
 }
 
 /**
- * Whether the next switch restarts a working service because its configuration has changed. Such a restart must request a slot (permission
- * to go down). Upgrades and rollbacks do not count, because they already have a slot.
+ * Whether the next switch restarts a working service only because its configuration has changed. Such a restart must first ask the peer's
+ * groups for permission to go down. Returns false for upgrades and rollbacks, because they already have that permission.
  */
 function restartsForConfig(state: PeerState, goal: HostGoal, { configChanges }: HostPlan): boolean {
   const { status, isSpent, plan } = state.host
   if (status === 'down' || isSpent || plan?.configChanges === configChanges || goal.object !== state.running)
     return false
-  // Every new host process receives the new configuration, so any switch counts as a restart for it. The exception is a class that
-  // withdraws (stops serving) a version. That switch must not wait, because it unloads bad code.
+  // Every switch starts a host process with the new configuration, so every switch counts as such a restart. The exception is a switch that
+  // unloads a version of a class. That switch must not wait for permission, because it removes bad code.
   return serviceTraitsOf(plan?.object).restartsService || classifySwitch(state, goal).purpose !== 'withdraw'
 }
 
@@ -112,7 +112,8 @@ function startHostSwitch(turn: StepContext, goal: HostGoal, planned: HostPlan): 
   const { state, now } = turn
   const { host } = state
   const { purpose, version } = classifySwitch(state, goal)
-  // Only the switch of an upgrade may wait for the running program. Other kinds of switch must finish quickly, because a rollback cannot cancel them.
+  // Only an upgrade may wait for the running program to finish its work. All other switches must finish quickly, because a rollback cannot
+  // cancel them.
   const patience =
     purpose === 'upgrade' ? planSwitchPreconditions(state, progressOf(state, goal.object), now) : undefined
   const plan = { ...planned, ...omitUndefined({ patience }) }
@@ -135,8 +136,8 @@ function classifySwitch(state: PeerState, goal: HostGoal): { purpose: SwitchPurp
 }
 
 /**
- * Cancels a running host switch if its version has been stopped in the meantime, for example by a halt. A rollback also cancels a switch
- * that loads a new version. The switch ends at its next safe point (§10, P1).
+ * Cancels the host's current switch if the target version has been stopped in the meantime, for example by a halt. Also cancels a switch
+ * that only loads a new version, if a rollback has begun. A cancelled switch ends at its next safe point (§10, P1).
  */
 function cancelIfUnwanted(turn: StepContext): void {
   const { state } = turn
@@ -170,8 +171,8 @@ function handleGoalReached(turn: StepContext, goal: HostGoal): void {
       }
       progress.watchedMonoMs = turn.now.monoMs
       progress.attempt = 0
-      // A probation observes new code before the upgrade, and only a future simulation object runs such code. So skip the probation if the
-      // version has no future simulation object.
+      // Skip the probation if the version has no future simulation object. Without one, none of the new code runs before the upgrade, so
+      // there is nothing to observe.
       const hasNewCode =
         state.lineage !== undefined && findClassUpgrade(state.log, state.lineage, version)?.future !== undefined
       setPhase(turn, version, hasNewCode ? 'probation' : 'introduced')
@@ -213,8 +214,9 @@ export function handleSwitchOutcome(turn: StepContext, outcome: SwitchOutcome): 
   const { switching } = host
   if (switching === undefined) return
   host.switching = undefined
-  // `isSpent` marks a host process that can no longer write. After a failed upgrade or introduction, that process may still run, so keep
-  // the mark. Clear the mark after a failed replacement (`renew`), because the peer then reports `hostSpent` again later.
+  // `isSpent` marks a host process that can no longer write. Keep the mark if that process still runs after a failed upgrade or
+  // introduction. After a failed attempt to replace the process (`renew`), the mark can be cleared, because a later `hostSpent` event sets
+  // it again.
   if (outcome.ok || !outcome.restored || switching.purpose === 'renew') host.isSpent = false
   const upgraded = switching.purpose === 'upgrade' ? state.versions.get(switching.version ?? 0) : undefined
   if (upgraded !== undefined) diagnoseRehearsalFromSwitch(turn, upgraded, outcome)
@@ -229,7 +231,7 @@ export function handleSwitchOutcome(turn: StepContext, outcome: SwitchOutcome): 
     host.building = new Set(outcome.building)
     host.lastError = undefined
     host.upMonoMs = turn.now.monoMs
-    // The time before the host's first successful start does not count towards the stable period of a trial.
+    // A trial requires a period of stable running. Count that period only from the host's first successful start.
     if (host.startingMonoMs !== undefined && host.failures > 0) {
       restartStablePeriod(turn)
       host.failures = 0
@@ -307,8 +309,8 @@ function handleSwitchFailure(
   const isStuck = purpose === 'rollBack' && outcome.stateVersion !== switching.plan.object.version
   if (isStuck && !(outcome.programFailed === true && maybeCancelRollbackAndResumeTrial(turn)))
     handleRollbackFailure(turn, outcome.cause, isResourceShortage && outcome.restoreFailed !== true)
-  // The new version could not start, because its database already contains the old version's data and could not be restored. Only the old
-  // version can run on that data, so restart the rollback.
+  // The database already contains the old version's data, and the attempt to restore the new version's data has failed. Only the old
+  // version can run on this database, so try the rollback again.
   const left = state.versions.get(state.running)
   if (purpose === 'start' && outcome.restoreFailed === true && left?.phase === 'rollingBack') left.attempt = 0
   if (host.status === 'down' || isResourceShortage || (purpose !== 'upgrade' && purpose !== 'introduce')) {
@@ -326,8 +328,8 @@ function handleSwitchFailure(
 const externalFaultRetryMsMax = 10_000
 
 /**
- * Whether a program is still within its start timeout after a start of the peer. It may fail any number of times in that period, because it
- * may need a server that starts later.
+ * Whether the peer has started so recently that its program's start timeout has not expired yet. Until then, the program may fail to start
+ * any number of times, because it may depend on a server that starts later.
  */
 function isStillStarting({ state: { host }, now }: StepContext, { object }: HostPlan, outcome: SwitchFailure): boolean {
   if (outcome.programFailed !== true || host.startingMonoMs === undefined) return false
@@ -335,8 +337,9 @@ function isStillStarting({ state: { host }, now }: StepContext, { object }: Host
 }
 
 /**
- * Whether the old version is down too after a failed upgrade. Always false for a replicated program. Such a program has no snapshot, so the
- * new version may have caused the outage by damaging the data.
+ * Whether the old version is down too after a failed upgrade, which suggests that the machine is at fault. Always false for a replicated
+ * program, because it has no snapshot. Its old version runs on the same data as the new one, so the new version may have caused the outage
+ * by damaging that data.
  */
 function isOldVersionDownToo({ host }: PeerState, { object }: HostPlan): boolean {
   return host.status === 'down' && serviceTraitsOf(object).takesSnapshot
@@ -357,8 +360,8 @@ function handleStartFailure(turn: StepContext, plan: HostPlan, outcome: SwitchFa
   // If the program itself failed to start, do not blame a simulation object, which cannot cause that failure.
   const future = outcome.programFailed === true ? undefined : plan.future.at(-1)?.revision
   if (future === undefined) recordHostCrash(turn, cause)
-  // Base the backoff only on the crashes that count towards a crash loop, and not on the failed starts within the start timeout. A repair
-  // cannot be installed until the crash loop is confirmed, so a longer backoff would delay the repair.
+  // Compute the backoff only from the crashes that count towards a crash loop. Leave out the failed starts within the start timeout,
+  // because they would lengthen the backoff. The peer would then detect the crash loop later, and it cannot install a repair before that.
   if (outcome.programFailed === true && host.loopCrashes > 0)
     host.retryMonoMs = Math.min(host.retryMonoMs, turn.now.monoMs + computeBackoffMs(config.timing, host.loopCrashes))
   const progress = versions.get(future ?? running)
@@ -371,8 +374,9 @@ function handleStartFailure(turn: StepContext, plan: HostPlan, outcome: SwitchFa
   if (future === undefined) {
     const withOutput = `it does not start: ${fullTextOf(cause)}`
     const reason = cause.code === 'failed' ? createFailureReason('notStarted', withOutput) : { ...cause, withOutput }
-    // A lossless (`exact`) rollback keeps the new program's files, and those files may keep the old program from starting. So do not pass
-    // `isUnstarted`, which would cancel the rollback in that case.
+    // Normally, the rollback is cancelled if the old program does not start either (`isUnstarted`). Do not request that for a lossless
+    // (`exact`) rollback. Such a rollback keeps the new program's files, and those files may be the reason why the old program does not
+    // start.
     return failTrial(turn, progress, reason, outcome.programFailed === true && plan.rollback?.by !== 'exact')
   }
   failIntroduction(turn, future, cause)
@@ -393,7 +397,8 @@ function handleUpgradeFailure(turn: StepContext, version: number, outcome: Switc
   const { cause } = outcome
   const { timing } = turn.state.config
   const progress = progressOf(turn.state, version)
-  // Each attempt stops the service for a complete database dump. So use a long backoff, and let the rehearsal check the database again first.
+  // The database has made the upgrade fail. Retry with a long backoff, because each attempt stops the service for a complete database dump.
+  // Also repeat the rehearsal, so that it checks the database before the next attempt.
   if (outcome.databaseFailed === true) {
     const retryMonoMs = turn.now.monoMs + computeBackoffMs({ ...timing, retryMaxMs: 3_600_000 }, progress.attempt + 1)
     Object.assign(progress.rehearsal, { passed: undefined, cause, retryMonoMs })

@@ -81,7 +81,8 @@ export function maybeBeginUpgrade(turn: StepContext): void {
     return
   }
   const { host } = state
-  // A read-only host cannot build the new state. Repeated upgrade attempts would also keep the peer from replacing that host.
+  // A host process that can no longer write cannot build the new state. Do not even try the upgrade, because repeated attempts would keep
+  // the peer from replacing that process.
   if (host.isSpent) return waitBecause('the host process cannot write, and is replaced first')
   if (host.switching === undefined && host.status === 'down' && !isInRestartLoop(turn)) {
     const cause = host.lastError ?? 'it is starting'
@@ -96,8 +97,11 @@ export function maybeBeginUpgrade(turn: StepContext): void {
 }
 
 /**
- * Begins an upgrade as soon as three conditions hold: the machine has the resources, this peer has a slot (permission to go down) in its
- * groups, and the program has no work in progress.
+ * Begins an upgrade as soon as all of these conditions hold:
+ *
+ * - The machine has enough resources.
+ * - The peer's groups have given it permission to go down.
+ * - The program has no work in progress.
  */
 function beginUpgrade(turn: StepContext, progress: VersionProgress): void {
   const { state, now } = turn
@@ -182,7 +186,7 @@ function prepareSchedulingFunctions(turn: StepContext, progress: VersionProgress
   return maybeMeasureMachineResources(turn, progress.version, stateSizeAgeMsMax) && isFetched
 }
 
-/** Whether the time at which a schedule's decision expires has not come yet. */
+/** Whether the schedule's last decision has not expired yet. */
 function isDecisionUnexpired(last: NonNullable<VersionProgress['schedule']>, now: Now): boolean {
   return now.wallMs < last.lookAgainAtMs && now.monoMs < last.lookAgainMonoMs
 }
@@ -214,8 +218,8 @@ export function recordScheduleDecision(turn: StepContext, progress: VersionProgr
     const times = { lookAgainAtMs, lookAgainMonoMs, keptUntilMonoMs }
     const peers = { waitsFor, blockedBy, counts: progress.evaluatingCounts }
     progress.schedule = { decision, reason, ...times, ...peers, failuresCount: 0, rosterRevision, cause }
-    // Tracking how long this peer waits for others is costly, and is needed only to time out slow peers in the schedule's `members` input.
-    // So track nothing if the schedule has no such input.
+    // Tracking how long this peer waits for each other peer is costly. It only serves to time out slow peers in the schedule's `members`
+    // input. So track nothing if the schedule has no such input.
     const isCounted =
       kind !== 'failures' &&
       waitsFor.length > 0 &&
@@ -246,13 +250,13 @@ export function recordScheduleDecision(turn: StepContext, progress: VersionProgr
 }
 
 /**
- * Whether only the schedule's strategy delays this peer. The timeouts for the peers ahead in the queue run only in that case, because any
- * other blocker, such as a halt, probably delays those peers too. If the timeouts expired meanwhile, all peers would upgrade at once when
- * the blocker is gone.
+ * Whether the schedule's strategy is the only thing that delays this peer. Only then does this peer count its waiting time towards the
+ * timeouts of the peers ahead of it. Any other blocker, such as a halt, probably delays those peers too. If they timed out during a halt,
+ * all peers would upgrade at once when the halt ends.
  */
 function waitsOnlyForStrategy({ state, now }: StepContext, progress: VersionProgress): boolean {
   if (progress.rehearsal.effect !== undefined) return false
-  // A planned multi-version upgrade (`walk`) has already passed all other checks, so only the schedule's strategy can delay that upgrade.
+  // A planned multi-version upgrade (`state.walk`) has already passed all other checks, so only the schedule's strategy can still delay it.
   return (state.walk !== undefined && !progress.isUpdate) || findFirstClosedGate(state, progress, now)?.rule === 'R15'
 }
 

@@ -18,9 +18,10 @@ export type ScheduleEvaluation = Extract<EffectOutcome, { of: 'evaluateSchedule'
 const noDecisionYet = wait('the scheduling function has not answered')
 
 /**
- * Evaluates an upgrade's strategy to decide whether this peer should upgrade now (R15). A custom scheduling function that fails is treated
- * as if it had returned "wait". If the strategy still allows the upgrade, that decision is returned. Otherwise the function's error is
- * returned. Never rejects.
+ * Evaluates an upgrade's schedule to decide whether this peer should upgrade now (R15). Never rejects.
+ *
+ * If a custom scheduling function fails, the evaluation continues as if the function had returned "wait". The schedule as a whole may still
+ * allow the upgrade, and then that decision is returned. Otherwise the result is the function's error.
  *
  * @param decide runs a custom scheduling function
  */

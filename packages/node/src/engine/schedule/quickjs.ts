@@ -26,7 +26,10 @@ declare const WebAssembly: { compile(bytes: Uint8Array): Promise<object> }
 const memoryMiB = 32
 /** The stack limit of QuickJS. It is low, so that infinite recursion hits this limit before it overflows the thread's own stack. */
 const stackBytes = 256 * 1024
-/** The maximum number of calls and jumps in one run. Unlike a timeout, this limit stops a loop at the same point on every machine. */
+/**
+ * The maximum number of steps (function calls and jumps) in one run of a scheduling function. Unlike a timeout, this limit stops a loop at
+ * the same point on every machine.
+ */
 const stepsMax = 5_000_000
 /** QuickJS calls the interrupt handler once in this many steps. */
 const stepsPerInterrupt = 10_000
@@ -71,7 +74,8 @@ export async function startQuickJs(): Promise<(run: ScheduleRun) => Promise<Sche
 
 async function loadLibrary(wasm: object): Promise<Snapshot> {
   const vm = await QuickJS.create({ ...createVmOptions(wasm, 0), moduleLoader: createLibraryLoader() })
-  // Register a placeholder. A snapshot stores only the name of a host function, so each run supplies the real implementation.
+  // Register a placeholder for the native function `hostTimeIn`. A snapshot stores only the name of such a function, so each run supplies
+  // the real implementation.
   vm.global.setProp(
     'hostTimeIn',
     vm.newFunction('hostTimeIn', () => vm.undefined)
@@ -134,8 +138,8 @@ function localTimeJson(zone: string, nowMs: number): string {
   try {
     return JSON.stringify(toLocalTime(zone, nowMs))
   } catch {
-    // Return an empty string for an unknown time zone. The sandbox then throws the error, so that it points to the right line of the
-    // author's code.
+    // Return an empty string for an unknown time zone. The code inside the sandbox then throws the error, so that the stack trace points to
+    // the right line of the author's code.
     return ''
   }
 }

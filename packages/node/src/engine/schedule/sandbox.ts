@@ -15,14 +15,15 @@ import type { ScheduleRun, ScheduleRunResult } from './quickjs.js'
 const idleTimeoutMs = 10 * 60_000
 const startTimeoutMs = 60_000
 /**
- * A scheduling function's limits of memory, steps and time increase by their base value for every 5,000 peers, because the function's
- * inputs grow with the network.
+ * A scheduling function's inputs grow with the network. So its limits of memory, steps and time are multiplied by the number of peers
+ * divided by this constant, rounded up.
  */
 const peersPerScale = 5000
 
 /**
- * Runs authors' scheduling functions in another thread, one at a time (R15). `code` is a module that `buildScheduleBundle` has built. The
- * thread starts at the first use, and ends after ten idle minutes. An idle thread does not keep the process alive.
+ * Runs authors' scheduling functions in another thread, one at a time (R15). The parameter `code` of the methods is a module that
+ * `buildScheduleBundle` has built. The thread starts at the first use, and ends after ten idle minutes. An idle thread does not keep the
+ * process alive.
  */
 export class ScheduleSandbox {
   readonly #timeoutMs: number

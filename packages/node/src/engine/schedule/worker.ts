@@ -1,4 +1,4 @@
-// The sandbox's worker thread. It sends a ready message, and then responds to each `Run` with a `ScheduleRunResult`.
+// The sandbox's worker thread. It sends a ready message, and then responds to each `ScheduleRun` with a `ScheduleRunResult`.
 
 import { parentPort } from 'node:worker_threads'
 import { startQuickJs, type ScheduleRun } from './quickjs.js'

@@ -22,7 +22,10 @@ export class BundleUploadHandler {
     this.#store = store
   }
 
-  /** Verifies a stored bundle first. Otherwise a command would skip the upload or the download that repairs it. */
+  /**
+   * Returns the upload status of a bundle. A stored bundle is verified first. Otherwise a damaged bundle would look complete, and the
+   * `instar` command would skip the upload or download that replaces it.
+   */
   async bundle(id: string): Promise<BundleUploadStatus> {
     await this.#store.setAsideIfDamaged(id)
     return this.#stateOf(id)

@@ -26,14 +26,14 @@ const secretFileName = 'control.auth'
 const headerName = 'Authorization: '
 
 /**
- * Reads the address and the secret of the control API from a data directory, even if the peer is not running.
+ * Reads the address and the secret of the control API from a data directory. Does not check that the peer is running.
  *
  * @throws Error `ENOENT` if the directory has no secret because no peer runs there, `EACCES` if the peer belongs to another user
  */
 export async function readControlApiAccess(dataDirectory: string): Promise<ControlApiAccess> {
   const path = join(dataDirectory, secretFileName)
-  // Do not follow symbolic links. Otherwise the peer's user could link to any file, and a command that root runs would send that file's
-  // content to the peer.
+  // Do not follow symbolic links, to prevent a symlink attack. The peer's user could replace this file with a link to any other file. An
+  // `instar` command run by root would then send that other file's content to the peer.
   const flag = constants.O_RDONLY | constants.O_NOFOLLOW
   const header = await readFile(path, { encoding: 'utf8', flag }).catch((thrown: unknown) => {
     if (errorCodeOf(thrown) !== 'ELOOP') throw thrown

@@ -81,7 +81,10 @@ export class ControlServer {
     await removeControlSecret(this.#init.dataDirectory)
   }
 
-  /** Completes the responses of clients that are waiting for the peer to exit. Call it if the process outlives the peer. */
+  /**
+   * Some clients keep a request open in order to wait until the peer's process exits. This method ends those requests. Call it if the
+   * process keeps running after the peer has stopped.
+   */
   release(): void {
     for (const response of this.#untilEnded) response.end()
   }

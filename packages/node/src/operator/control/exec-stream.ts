@@ -48,12 +48,13 @@ export async function streamExec(control: PeerControl, body: Readable, signal: A
   const response = new PassThrough()
   // The first line says that the command has started.
   response.write('{}\n')
-  // Send a heartbeat every second. While unread input blocks the connection, only a write can detect that the client has disconnected.
+  // Send a heartbeat every second. If the command does not read its input, the peer stops reading from the connection. Then only a write
+  // can detect that the client has disconnected.
   const heartbeat = setInterval(() => response.writableLength > 0 || response.write('{}\n'), 1000)
   void exited.then(async () => {
     clearInterval(heartbeat)
     // The command has exited, but a background process that it started can keep the output open forever. So close the output after two
-    // seconds. Seconds in which the client is still behind with reading do not count.
+    // seconds. A second does not count if the client still has unread output at its end.
     for (let seconds = 0; seconds < 2 && !signal.aborted; seconds += Number(response.writableLength === 0))
       await delay(1000, undefined, { ref: false })
     for (const each of [streams.stdout, streams.stderr]) each?.destroy()

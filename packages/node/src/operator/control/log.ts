@@ -53,8 +53,8 @@ class LogFile {
       this.#size += written
       this.#isTorn = written < bytes.length
     } catch {
-      // Ignore the error, because there is nowhere to log it. If the cause is a full disk, the peer's status reports the other problems
-      // that this causes.
+      // Ignore the error, because there is nowhere to log it. A full disk is still noticed, because it causes other problems that the
+      // peer's status reports.
       this.#isTorn = true
     }
   }

@@ -194,14 +194,19 @@ export class PeerController {
     await submitOperatorCommand(this.#init.engine, now ? 'goNow' : 'approve', version)
   }
 
-  /** Blocks this peer's upgrade to one version or to all versions, even after the deadline. Resolves when the hold is stored. */
+  /**
+   * Blocks this peer's upgrade to one version or to all versions. This block, called a hold, applies even after the upgrade's deadline.
+   * Resolves when the hold is stored.
+   */
   hold(target: HoldTarget): Promise<void> {
     return submitOperatorCommand(this.#init.engine, 'hold', target === 'all' ? undefined : target)
   }
 
   /**
-   * Ends an operator's hold (a block on upgrades), and retries the named version if it has failed at this peer. The target `all` has one
-   * more effect: if two copies of this peer exist, it makes this copy the one that accepts commands.
+   * Lifts an operator's block on upgrades (a hold). If the named version has failed at this peer, the peer tries it again.
+   *
+   * The target `all` also resolves a duplicated identity: if two processes run as this peer, this process becomes the one that accepts
+   * commands.
    * @throws InstarError `BadInput` if there is no hold to end, and the version stays stopped or is committed
    */
   async resume(target: HoldTarget): Promise<void> {
@@ -240,8 +245,8 @@ export class PeerController {
   }
 
   /**
-   * Whether the service runs without a host process (the child process for the author's code). That is the case for existing software
-   * without translators, which convert calls between versions. Such a service has no timers and no outbox.
+   * Whether the service runs without a host process, the child process that runs the author's code. Existing software needs a host process
+   * only if it has code that translates calls between versions. A service without a host process has no timers and no outbox.
    */
   #needsNoHost(): boolean {
     return this.#init.driver.serving && !this.#init.host.serving
@@ -310,8 +315,8 @@ export class PeerController {
   }
 
   /**
-   * Rehearses the upgrade to a version (default: the next) on a copy of the state (R13). The peer treats the result like that of an
-   * automatic rehearsal. `signal` cancels the rehearsal, unless the peer itself is waiting for the result.
+   * Rehearses the upgrade to a version (default: the next) on a copy of the state (R13). The result has the same consequences as that of an
+   * automatic rehearsal. `signal` cancels the rehearsal, unless the peer also needs the result for its own upgrade.
    *
    * @throws InstarError `BadInput` if no upgrade can be tried now; `Stopped`, `DiskFull`, or the error of the upgrade
    */
@@ -418,8 +423,9 @@ export class PeerController {
   }
 
   /**
-   * Asks the connected members how much of a bundle they have, and returns as soon as one has all of it. The peer named by `keeper` is also
-   * told to download the bundle. If `keeper` is this peer, the result lists only this peer.
+   * Queries the connected members for how much of a bundle they have, and returns as soon as one member has the complete bundle. `keeper`
+   * names a peer that should store the bundle, and that peer is told to download it. If `keeper` is this peer, the result lists only this
+   * peer.
    */
   async copies(id: string, keeper: string | undefined): Promise<PeerBundleAvailability[]> {
     const { overlay, exchange } = this.#init
@@ -463,8 +469,8 @@ export class PeerController {
 
   metrics(): Promise<string> {
     const snapshot = this.#snapshot()
-    // In a private network, the metrics of an ordinary member must not raise an alert for failures at other members, so report no paused
-    // versions. A failure at this peer still appears in this peer's list of problems.
+    // In a private network, an ordinary member's metrics must not raise an alert for failures at other members. Such failures pause a
+    // roll-out, so report no paused versions. A failure at this peer still appears in this peer's list of problems.
     const paused = this.#init.credentials.hidesOthersProblems() ? [] : listPausedVersions(snapshot)
     return this.#init.metrics.text({ ...snapshot.status, pausedVersions: paused })
   }

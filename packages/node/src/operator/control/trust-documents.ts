@@ -20,8 +20,8 @@ export async function submitTrustDocuments(
   trust: Pick<TrustService, 'submitTogether' | 'mustAwaitUpdateCommit'>,
   { documents, descriptor }: TrustDocumentSubmission
 ): Promise<readonly DocumentVerdict[]> {
-  // This peer cannot accept the descriptor yet, so reject the whole submission. Otherwise the other documents would publish a version whose
-  // descriptor no peer has.
+  // If this peer cannot accept the version's descriptor yet, reject the whole submission. Otherwise the other documents would publish the
+  // version, although no peer has its descriptor.
   if (descriptor !== undefined && trust.mustAwaitUpdateCommit(descriptor))
     throw new InstarError(
       'OtherRelease',
@@ -37,8 +37,8 @@ export async function submitTrustDocuments(
 }
 
 /**
- * Converts a verdict to the format of the control API. `accepted` builds the name of an accepted document from its content, and `refused`
- * is the name for any other document.
+ * Converts a verdict on a document to the format of the control API. The result names the document. If the document was accepted, the
+ * callback `accepted` builds that name from its content. Otherwise the name is `refused`.
  */
 export function toDocumentVerdict<T>(
   verdict: Verdict<T>,

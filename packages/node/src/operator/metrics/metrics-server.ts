@@ -23,11 +23,11 @@ export interface MetricsServerInit {
 }
 
 /**
- * Serves only `GET /metrics`, over HTTP. A token is required only in a private network, because the metrics reveal the number of its
- * members.
+ * Serves only `GET /metrics`, over HTTP. A token is required only in a private network, where the number of members is secret and the
+ * metrics would reveal it.
  *
- * On loopback, the server refuses cross-site browser requests, as the control API does. On other addresses this check is impossible,
- * because the peer does not know its machine's host names.
+ * On a loopback address, the server refuses cross-site browser requests, as the control API does. On other addresses this check is
+ * impossible, because the peer does not know its machine's host names.
  */
 export class MetricsServer {
   readonly #init: MetricsServerInit

@@ -40,7 +40,10 @@ const builtInMethodKinds: ReadonlyMap<string, string> = new Map([
   [openSessionMethodName, 'session']
 ])
 
-/** The maximum number of failure counters (one per class, version, method and kind). Further methods are counted as `others`. */
+/**
+ * The maximum number of failure counters. There is one counter for each combination of class, version, method and kind of failure. Beyond
+ * the limit, further methods are counted under the name `others`.
+ */
 const faultCountersMax = 1000
 
 interface FaultCount {

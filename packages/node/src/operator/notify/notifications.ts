@@ -35,10 +35,7 @@ export type OperatorNotification = z.output<typeof operatorNotificationSchema>
 
 /** The record of the events that were already reported, which prevents duplicates. */
 export const reportedEventsSchema = z.object({
-  /**
-   * The newest committed versions at the last check. `service` is the version of the service. `instar` is the version that delivered the
-   * committed release of Instar.
-   */
+  /** The newest committed version numbers at the last check: `service` for the service, and `instar` for the updates of Instar itself. */
   committed: z.object({ service: z.int(), instar: z.int() }).partial(),
   /** The kinds of waits and failures that were already reported for each version. The key is the version's chain id (the hash of its history). */
   versions: z.record(z.string(), z.array(z.string())),
@@ -47,7 +44,7 @@ export const reportedEventsSchema = z.object({
 })
 export type ReportedEvents = z.output<typeof reportedEventsSchema>
 
-/** Returns an event for each wait, commit and failure at this peer that is not in `reported` yet, and adds it there. */
+/** Returns an event for each wait, commit and failure at this peer that `reported` does not list yet. Adds these events to `reported`. */
 export function collectReleaseNotifications(
   state: Readonly<PeerState>,
   reported: ReportedEvents
@@ -105,8 +102,8 @@ function findFailureNotification(
 }
 
 /**
- * Returns the event for a version that waits for an approval or for a set time, or that the operator has blocked with a hold or a policy
- * rule. A wait for a download or for other peers causes no event, because such a wait either ends soon or is reported as a problem.
+ * Returns the event for a version that is waiting for an approval or for a set time, or that the operator has blocked. A wait for a
+ * download or for other peers causes no event. Such a wait either ends soon, or is reported separately as a problem.
  */
 function findWaitNotification(state: Readonly<PeerState>, progress: VersionProgress): VersionNotification | undefined {
   const { version, phase, wait, reason } = progress
@@ -150,7 +147,7 @@ function collectCommitNotifications(state: Readonly<PeerState>, reported: Report
  */
 export class ProblemDebouncer {
   readonly #limits: { readonly beginMs: number; readonly endMs: number }
-  /** For each problem with a change that is not reported yet, the time at which it appeared or disappeared. */
+  /** The time at which each problem appeared or disappeared. Contains only the problems for which that change is not reported yet. */
   #differsSinceMs = new Map<string, number>()
 
   constructor(limits: { readonly beginMs: number; readonly endMs: number }) {

@@ -51,7 +51,7 @@ const problemDebounceMs = 3000
 const fileSchema = z.object({
   reported: reportedEventsSchema,
   queue: z.array(operatorNotificationSchema.extend({ id: z.string(), at: z.string() })),
-  /** The failed attempts for the first event of the queue. */
+  /** The number of failed attempts to deliver the first event in the queue. */
   attempts: z.int(),
   /** How many events were dropped since the last one that was delivered. */
   missed: z.int()
@@ -90,8 +90,8 @@ export class Notifier {
     const { data } = fileSchema.safeParse(maybeParseJson(this.#savedText))
     if (data !== undefined) this.#file = data
     else if (this.#savedText !== '') log.warn(`${path} is damaged, so events for the command notify may be lost`)
-    // After a restart, the peer needs some time to detect an ongoing problem with other peers again. The delay `endMs` prevents a false
-    // "problem ended" event during that time.
+    // After a restart, the peer needs some time before it detects an ongoing problem with other peers again. So report the end of a problem
+    // only after the delay `endMs`. Otherwise the restart would cause a false "problem ended" event.
     this.#problemDebouncer = new ProblemDebouncer({
       beginMs: problemDebounceMs,
       endMs: 2 * state().config.timing.lookEveryMs
@@ -127,7 +127,7 @@ export class Notifier {
     const { queue } = this.#file
     const at = new Date(wallMs()).toISOString()
     queue.push(...notifications.map(each => ({ ...each, id: randomUUID(), at })))
-    // If the queue is full, drop its second event, because the first one may be in delivery.
+    // If the queue is full, drop the second-oldest event. The oldest one must stay, because its delivery may be in progress.
     while (queue.length > queuedEventsMax) this.#dropEvent(1)
     this.#save()
     if (queue.length > 0) this.#delivering ??= this.#deliver()

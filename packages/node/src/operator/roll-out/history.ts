@@ -1,9 +1,11 @@
-// The history provides the timelines of the newest roll-outs: it records when each member reached each state. A peer does not announce
-// every short step immediately. Instead, each announcement lists all steps that the peer has taken in its latest roll-out, with their
-// times. Any other change is recorded with the time at which this peer receives it. No decision depends on the history, so its file is
-// written with a delay and without fsync, and a damaged file is dropped.
+// The history records when each member reached each state in the newest roll-outs.
 //
-// In a large network, the history records only some members. The timeline of any other member comes from its current announcement.
+// A peer does not announce every short step immediately. Instead, each announcement lists the steps of the peer's latest roll-out, with
+// their times. A change that is not in this list is recorded with the time at which this peer learns of it. No decision depends on the
+// history, so its file is written with a delay and without fsync, and a damaged file is dropped.
+//
+// In a large network, the history records only some members. The timeline of any other member comes from that member's current
+// announcement.
 import { readFile, rename, writeFile } from 'node:fs/promises'
 import {
   type AnnouncementContent,
@@ -33,8 +35,8 @@ const releasesMax = 20
 /** The maximum total number of recorded steps. Above it, the oldest releases are dropped, but never the newest one. */
 const stepsMax = 40_000
 /**
- * The maximum number of members that are recorded for a release. Members that report a problem with the release are still added, up to
- * twice this number.
+ * The maximum number of members that are recorded for a release. Beyond it, only members that report a problem with the release are added,
+ * until the total is twice this number.
  */
 const peersPerReleaseMax = 1000
 /** The maximum number of steps per peer and release. Above it, the oldest steps are dropped, except the first. */
@@ -95,7 +97,7 @@ export function readVersionStatus(
 export interface RollOutHistoryRecorderInit {
   readonly path: string
   readonly state: () => Readonly<PeerState>
-  /** If `version` is the newest version, returns the keys that have signed the current list of versions. */
+  /** Returns the keys that have signed the current list of versions. Returns them only if `version` is the newest version. */
   readonly signersOf: (version: number) => string[]
   readonly now: () => Now
   readonly log: Pick<Logger, 'warn'>
@@ -146,8 +148,8 @@ export class RollOutHistoryRecorder {
   }
 
   /**
-   * Records this peer's own announcement in the history, and returns the announcement with a timeline added. The timeline lists this peer's
-   * steps in one roll-out: the one in which its state changed most recently.
+   * Records this peer's own announcement in the history, and returns the announcement with a timeline added. The timeline lists the steps
+   * that this peer has taken in the roll-out in which it last made progress.
    */
   withSteps(content: AnnouncementContent): AnnouncementContent {
     const { peer } = this.#init.state().config
@@ -161,8 +163,8 @@ export class RollOutHistoryRecorder {
   }
 
   /**
-   * Returns the keys that signed a version. This peer learns them only while the version is the newest one, so the list is empty if it has
-   * missed that period.
+   * Returns the keys that signed a version. This peer can learn the keys only while the version is the newest one. The list is empty if the
+   * peer first saw the version after that time.
    */
   signersOf(version: number): string[] {
     return this.#releaseOf(version)?.signedBy ?? this.#init.signersOf(version)
@@ -254,8 +256,8 @@ export class RollOutHistoryRecorder {
       const steps = mergeAnnouncedSteps(before, announced, versionEntryOf(log, version).descriptor, nowMs)
       const shown = narrowAnnouncementToUpdate(log, announced, version)
       const { kind, detail: reason = '' } = readVersionStatus(log, shown, version)
-      // Do not record the reason "evaluating". It is the last reason that a peer announces in almost every wait, so it would overwrite the
-      // real reason.
+      // Do not record the reason "evaluating". A peer announces it at the end of almost every wait, so it would overwrite the real reason
+      // for the wait.
       const detail = shown.versions.some(each => each.version === version && each.code === 'evaluating') ? '' : reason
       const last = steps.at(-1)
       if (last?.[1] === kind)
@@ -291,8 +293,8 @@ function hasCapacityFor({ version, peers }: ReleaseHistory, { announcement, trou
 }
 
 /**
- * Returns the timeline steps that a peer announces for a release, and adds the details from the steps recorded earlier (`known`). If
- * `known` has more steps than the announcement, returns `known` instead.
+ * Merges the timeline steps that a peer announces for a release with the steps that were recorded earlier (`known`). The announcement
+ * supplies the steps, and `known` supplies their details. If `known` has more steps than the announcement, it is returned unchanged.
  */
 function mergeAnnouncedSteps(
   known: readonly TimelineStep[],

@@ -35,12 +35,12 @@ type ActionCandidate = [order: OperatorCommandKind, label: string, effect: strin
 const risky = { isRisky: true }
 
 /**
- * Lists the actions that the operator can take on a version at this peer now, such as approve or hold. At most one action is listed per
- * route of the control API.
+ * Lists the actions that the operator can take on a version at this peer now, such as approving or blocking it. At most one action is
+ * listed per route of the control API.
  */
 export function listOperatorActions(state: Readonly<PeerState>, version: number, now: Now): OperatorAction[] {
-  // For a version that updates Instar itself, use the progress of that update. The service's own progress record only skips such a version,
-  // so it offers no actions.
+  // An update of Instar has its own progress record, so use that record. The service's record for the same version number only skips the
+  // version, and so offers no actions.
   const progress = (findInstarUpdate(state.log, version) ? state.update.versions : state.versions).get(version)
   if (progress === undefined || !hasJoined(state)) return []
   const chainId = describeAwaitedApproval(state, progress)?.chainId

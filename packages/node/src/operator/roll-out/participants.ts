@@ -13,8 +13,8 @@ import { isRollOutParticipant, narrowAnnouncementToUpdate } from '../status/upda
 import { readVersionStatus } from './history.js'
 
 /**
- * A member's announcement, and its cached position in the order of the waves. For another member, this is its roster entry. This peer has
- * no roster entry, so an equivalent object is created for it.
+ * A member's announcement, and the member's cached position in the order of the waves. Other members are represented by their entries in
+ * the roster. This peer has no such entry, so an equivalent object is created for it.
  */
 export interface MemberEntry extends Pick<RosterEntry, 'placed'> {
   readonly announcement: AnnouncementContent & { readonly peer: string }
@@ -30,10 +30,13 @@ export interface MemberCohort {
 
 /** A cohort of members that take part in a version's roll-out, with the state of that version at those members. */
 export interface ParticipantCohort extends MemberCohort {
-  /** The entry for this version in the announcement of the cohort's first member. */
+  /** The entry for the version in the announcement of the cohort's first member. Undefined if that announcement does not list the version. */
   readonly listed: AnnouncementContent['versions'][number] | undefined
   readonly state: VersionState
-  /** Set if the version is for the channel of these members, but they have no upgrade path to it. */
+  /**
+   * Set if these members cannot install the version, although it was released in their channel, because no upgrade path leads to it from
+   * their version.
+   */
   readonly missesVersion?: true
 }
 
@@ -50,7 +53,10 @@ export function listMemberCohorts(state: Readonly<PeerState>, now: Now): MemberC
   return [{ announced, reachable: true, entries: [{ announcement: { ...announced, peer: config.peer } }] }, ...others]
 }
 
-/** Selects the members that get a version or that it leaves behind, and adds its state. */
+/**
+ * Selects the members that take part in a version's roll-out, and adds the state of that version at those members. Members that have no
+ * upgrade path to the version are included too, and are marked with `missesVersion`.
+ */
 export function toParticipantCohorts(
   log: VersionLog,
   members: readonly MemberCohort[],

@@ -62,7 +62,10 @@ export interface PeerStateSnapshot {
 
 type RollOutSnapshot = Omit<PeerStateSnapshot, 'status'> & { readonly status: Pick<PeerStatus, 'versions'> }
 
-/** A roll-out's expected end is not shown if it is further away than this, because any peer can announce a wait of centuries. */
+/**
+ * A roll-out's estimated end is shown only if it is at most this far in the future. The limit is needed because any peer can announce that
+ * it will wait for centuries.
+ */
 const forecastHorizonMs = 400 * 86_400_000
 
 const statesByUrgency: readonly VersionState[] = ['failed', 'upgrading', 'trial', 'waiting', 'stopped', 'committed']
@@ -170,8 +173,8 @@ interface SelectedMember {
 }
 
 /**
- * Selects the first `countMax` members, sorted by the urgency of their state, then by wave and id. This peer comes first within its state
- * and wave, and is always included.
+ * Selects the first `countMax` members, sorted by the urgency of their state, then by wave, then by id. This peer is always included, and
+ * comes first among the members with the same state and wave.
  */
 function selectUrgentMembers(parts: readonly CohortInWave[], self: string, countMax: number): SelectedMember[] {
   const select = (part: CohortInWave): SelectedMember[] => part.entries.map(entry => ({ part, entry }))
@@ -299,13 +302,13 @@ function summariseRollOut(
   const committed = rows.filter(each => each.state === 'committed')
   const failed = rows.filter(each => each.state === 'failed')
   const failedAt = formatPeerNames(failed)
-  // For an update of Instar, skip the peers that have not opted in. Their state is `stopped`. Count an unreachable peer if it has already
-  // left the state `waiting`, because it may be restarting for the update.
+  // For an update of Instar, do not count the peers that have not opted in to updates. Their state is `stopped`. Do count an unreachable
+  // peer whose state is past `waiting`, because it may be restarting for the update.
   const isCounted = (row: ParticipantCohort): boolean =>
     update ? row.state !== 'stopped' && (row.reachable || row.state !== 'waiting') : row.reachable && !row.missesVersion
   const isOver = rows.every(each => !isCounted(each) || each.state === 'committed' || each.state === 'failed')
-  // Report the roll-out as paused only if the version has failed at one peer, and a second peer waits because of failures. So a single
-  // lying peer cannot cause a false alarm.
+  // Report the roll-out as paused only if the version has failed at one peer, and a second peer announces that failures make it wait.
+  // Requiring two peers keeps a single lying peer from causing a false alarm.
   const waitsForFailures = ({ announced, reachable, state }: ParticipantCohort): boolean =>
     reachable &&
     state !== 'failed' &&
@@ -318,8 +321,8 @@ function summariseRollOut(
       each.announced.versions.some(one => one.version === version && isFailedOrInconclusive(one))
   )
   const waiting = rows.filter(each => each.state === 'waiting')
-  // The roll-out is also paused if the rehearsal was inconclusive at every waiting peer. This case needs its own check, because none of
-  // these peers announces that it waits for failures at other peers.
+  // The roll-out is also paused if every waiting peer has had a rehearsal that neither passed nor failed. `waitsForFailures` does not
+  // detect this case, because each of these peers waits because of its own result, not because of another peer's.
   const areAllCaught =
     waiting.length > 0 && inconclusive.filter(each => each.state === 'waiting').length === waiting.length
   if (areAllCaught || (inconclusive.length > 0 && waiting.some(waitsForFailures)))

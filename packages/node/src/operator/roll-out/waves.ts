@@ -23,18 +23,18 @@ import { countCohortPeers } from '../status/cohorts.js'
 import type { MemberEntry, ParticipantCohort } from './participants.js'
 
 /**
- * Some waits have no predictable end, such as a wait for an approval. If more than this share of a class's peers is in such a wait, the end
- * of the roll-out is not estimated. Waits for a set time or for other peers are predictable.
+ * The end of a roll-out is not estimated if more than this fraction of a class's peers are in a wait with no predictable end. A wait for an
+ * approval is such a wait. A wait for a set time or for other peers counts as predictable.
  */
 const openEndedShareMax = 0.1
 
-/** Returns when a peer has entered its state, if that is known. */
+/** Returns the time at which a peer entered its current state in the roll-out, or undefined if that time is unknown. */
 type StateSinceLookup = (peer: string) => number | undefined
 
 /** The members of one cohort in one wave. */
 export interface CohortInWave {
   readonly cohort: ParticipantCohort
-  /** The index of the wave within its class. It is 0 for members that are in no wave. */
+  /** The index of the wave. Each class has its own sequence of waves. The index is 0 for members that are in no wave. */
   readonly wave: number
   readonly entries: readonly MemberEntry[]
 }
@@ -101,8 +101,8 @@ function addForecastPeers(peers: ForecastPeer[], cohort: ParticipantCohort, chai
   cohort.entries.forEach(entry => {
     const { peer, labels = {}, groups } = entry.announcement
     const placed = toPositionedPeer(peer, chainId, entry.placed)
-    // Cache a peer's position in the wave order only for the newest version. The upgrade rules use the same cache, so a report on an older
-    // release must not overwrite it.
+    // Cache a peer's position in the order of the waves only for the newest version. The core uses the same cache to decide when to
+    // upgrade, so a report on an older version must not overwrite it.
     if (isNewest && placed !== entry.placed) entry.placed = placed
     peers.push({ peer, place: placed.place, labels, groups, status, cohort, entry })
   })
@@ -131,8 +131,8 @@ function earliestStartMs({ listed }: ParticipantCohort): number {
 }
 
 /**
- * Estimates when the last wave ends. Each remaining wave normally takes as long as one trial. It takes several trials if it contains more
- * members of a group than may be down at the same time.
+ * Estimates when the last wave ends. Each remaining wave normally takes as long as one trial. A wave takes several trials if a group's
+ * limit forbids its members to be down all at the same time.
  */
 function estimateEndMs(
   waves: readonly CohortInWave[][],

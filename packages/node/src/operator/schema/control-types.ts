@@ -67,7 +67,7 @@ export type OperatorCallResponse = ControlApiBody<'CallAnswer'>
 
 /** A query to watch. `timeoutMs` limits the wait for the first result. */
 export interface WatchQuery extends OperatorCallRequest {
-  /** The `id` of the last result of an earlier subscription. */
+  /** When a subscription is resumed, the `id` of the last result that the earlier subscription delivered. */
   readonly lastEventId?: string | undefined
 }
 

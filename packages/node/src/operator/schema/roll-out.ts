@@ -5,7 +5,10 @@ const version = z.int().min(1)
 const count = z.int().min(0)
 const isoTime = z.iso.datetime()
 
-/** The kinds of steps in a peer's timeline: the version states that users see, plus `downloading`, which is shown separately from other waits. */
+/**
+ * The kinds of steps in a peer's timeline. They are the version states that users see, and the extra kind `downloading`. A download thus
+ * appears as its own step, and not as a plain wait.
+ */
 export const timelineStepKindSchema = z.enum(['downloading', ...versionStates])
 
 const suggestedCommandSchema = z.object({ purpose: z.string(), command: z.string() })

@@ -2,8 +2,8 @@ import { grantNamePattern } from '@instar/core'
 import * as z from 'zod'
 
 /**
- * Matches the name of a configuration value. A name with a prefix, such as `folder.` or `port.`, denotes a binding, a grant or another
- * setting of a program.
+ * Matches the name of a configuration value. A name with a prefix, such as `folder.` or `port.`, denotes a setting of a program. Examples
+ * are the location of a folder, a port, or an extra right in the sandbox.
  */
 export const configNamePattern = new RegExp(
   String.raw`^(?:(?:folder|database|endpoint|port|kept|mount)\.|(?:env|mount)\.[\w.-]{1,64}\.)?[A-Za-z]\w{0,63}$|${grantNamePattern.source}`

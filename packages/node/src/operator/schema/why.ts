@@ -69,7 +69,7 @@ const versionExplanationSchema = z.object({
     )
 })
 
-/** Describes a façade: the part of a peer that serves one version. It is either the running object or a simulation object. */
+/** Describes a façade, which is the code that serves one version at a peer. A façade is either the running service object or a simulation object. */
 const facadeSummarySchema = z.object({
   version: z
     .int()
@@ -118,8 +118,8 @@ const programOutputSchema = z.object({
 })
 
 /**
- * The report of `instar why`, which explains the state of a peer and its versions (R18). An explanation of another peer is based on what
- * that peer announces or shares.
+ * The report of `instar why`, which explains the state of a peer and its versions (R18). A report about another peer uses only the
+ * information that the other peer announces or shares.
  */
 export const whyReportSchema = z.object({
   peer: z.string(),

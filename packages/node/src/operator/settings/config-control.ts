@@ -62,7 +62,7 @@ export class ServiceConfigControl {
     return { ...this.report(), ...omitUndefined({ unread: unread.length === 0 ? undefined : unread }) }
   }
 
-  /** Restarts one process or the whole service, in the same way as for a changed value. @throws InstarError if it cannot restart */
+  /** Restarts one process or the whole service, in the same way as after a configuration change. @throws InstarError if it cannot restart */
   async restart(process: string | undefined): Promise<ConfigReport> {
     const { programs, engine, log } = this.#init
     if (engine.state.isWithoutService)

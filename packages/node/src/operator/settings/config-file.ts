@@ -87,8 +87,9 @@ function listNames(values: ConfigValues): string[] {
 }
 
 /**
- * Adds values, and records the .env file from which they were imported. A value that the operator has earlier set by hand is not recorded
- * as imported. Unlike an imported value, it overrides the variable of a compose file, and the service may depend on that override.
+ * Adds values, and records the .env file from which they were imported. If the operator had set a value by hand before, do not record it as
+ * imported. The reason is that only a value set by hand overrides a variable of a compose file, and the service may depend on that
+ * override.
  */
 function withValues(stored: ConfigValues, set: ConfigValues, envFile: string | undefined): ConfigValues {
   const values = new Map(Object.entries({ ...stored, ...set }))

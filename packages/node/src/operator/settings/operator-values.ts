@@ -48,7 +48,10 @@ export function assertConfiguredPathsUsable(
   }
 }
 
-/** Returns a warning for each environment variable that the running or a pending release changes, but that the operator's own value overrides. */
+/**
+ * Warns when a release changes an environment variable for which the operator has set a value, because the operator's value overrides the
+ * change. Checks the running release and all pending releases.
+ */
 export function listEnvOverrideWarnings(state: Readonly<PeerState>, values: ConfigValues): string[] {
   const { log, lineage } = state
   return [...currentAndPendingUpgrades(state)].flatMap(({ version, upgrade }) => {

@@ -82,8 +82,9 @@ export interface PeerOptions {
   /** Overrides for the default timeouts and intervals; see `Timing`. */
   readonly timing?: Partial<Timing>
   /**
-   * Which release of Instar this process is: the installed one, the current update, or a candidate on trial. The `instar` command sets it,
-   * because it can restart the peer as another release. If this option is absent, the peer installs no updates.
+   * Which release of Instar this process runs. `installed` is the release that the operator has installed. `current` is a committed update,
+   * and `candidate` is an update on trial. The `instar` command sets this option, because that command can restart the peer with another
+   * release. Without this option, the peer installs no updates.
    */
   readonly runsAs?: 'installed' | 'current' | 'candidate'
   /** For tests: kills the process at a chosen moment; see `parseFaults`. Default: the environment variable INSTAR_FAULTS. */
@@ -98,9 +99,9 @@ const defaultListenAddresses = ['/ip4/0.0.0.0/tcp/0']
 /**
  * Combines the options of this start with `config.json`. Writes nothing, so that a start with invalid options changes no files.
  *
- * @param seed - the network that was created in this data directory, if there is one
- * @throws InstarError BadConfig for an invalid `config.json`, BadTicket, WrongNetwork if the directory belongs to another network, BadInput
- * for an invalid setting or if the network is unknown
+ * @param seed - the id of the network that was created in this data directory, if there is one
+ * @throws InstarError BadConfig if `config.json` is invalid; BadTicket; WrongNetwork if the directory belongs to another network; BadInput
+ *   if a setting is invalid or the network is unknown
  */
 export async function resolvePeerConfig(options: PeerOptions, seed: string | undefined) {
   const { config: path, candidate } = dataPaths(options.dataDirectory)
@@ -165,7 +166,7 @@ export async function resolvePeerConfig(options: PeerOptions, seed: string | und
     className: next.className,
     /** The channel that the peer's ticket prescribes. The operator cannot choose another one. */
     fixedChannel: next.channel,
-    /** The class that was requested at this start, by the options or by the invitation. */
+    /** The class that was requested for this start of the peer, by the options or by the invitation. */
     askedClass: options.className ?? invitedTo ?? (next.className === className ? undefined : next.className),
     groups: next.groups ?? [],
     name,
@@ -202,7 +203,7 @@ export async function resolvePeerConfig(options: PeerOptions, seed: string | und
   }
 }
 
-/** Throws if a peer without a service has options that only a service can use. @throws InstarError BadInput */
+/** Throws if a peer that runs no service is configured with an option that needs a service, such as `--http`. @throws InstarError BadInput */
 function assertNoServiceOptions({ http, tcp, groups = [] }: StoredConfig): void {
   const [option] = Object.keys(omitUndefined({ '--http': http, '--tcp': tcp, '--group': groups[0] }))
   if (option !== undefined)
@@ -231,15 +232,15 @@ export async function disablePublicAccess(path: string): Promise<string[]> {
   if (closed.length > 0)
     await writeStoredConfig(path, {
       ...others,
-      // A TCP listener cannot require a token, so a public one is removed entirely.
+      // A TCP listener cannot require a token, so it cannot be made private. Remove a public TCP listener entirely.
       ...omitUndefined({ http: http && { ...http, public: undefined }, tcp: tcp?.public === true ? undefined : tcp })
     })
   return closed
 }
 
 /**
- * Returns the stored configuration with some of the options applied: those that simply replace a field. A listener that is switched off
- * becomes undefined.
+ * Returns the stored configuration after applying the options that simply replace a field. Other options are not applied. The field of a
+ * listener that is switched off becomes undefined.
  */
 function withOptions(stored: StoredConfig, options: PeerOptions): StoredConfig {
   const { listen = stored.listen ?? defaultListenAddresses, announce = stored.announce ?? [] } = options
@@ -249,13 +250,13 @@ function withOptions(stored: StoredConfig, options: PeerOptions): StoredConfig {
     ...omitUndefined({ name: options.name, allowPrograms: options.allowPrograms, public: options.public }),
     listen: [...listen],
     announce: announce.length === 0 ? undefined : [...announce],
-    // When the HTTP address changes, the listener keeps its other settings. It stays public only if the operator passes that option again.
+    // If the operator passes a new HTTP address, keep the listener's other stored settings, except `public`. The operator must pass `public` again.
     http: http === false ? undefined : { ...omitUndefined({ ...stored.http, public: undefined }), ...http },
     tcp: tcp === false ? undefined : tcp
   }
 }
 
-/** Returns the addresses of a ticket that this release can connect to. @throws InstarError BadTicket */
+/** Returns those addresses in a ticket whose format this release of Instar can connect to. @throws InstarError BadTicket */
 function selectBootstrapAddresses(ticket: Ticket | undefined): readonly string[] {
   const invitedBy = ticket?.addresses.filter(isValidBootstrapAddress) ?? []
   if (ticket !== undefined && ticket.addresses.length > 0 && invitedBy.length === 0)
@@ -279,7 +280,8 @@ function resolveNameAndLabels(
   stored: StoredConfig | undefined
 ): { name: string; labels: Labels } {
   const folder = toPeerName(basename(options.dataDirectory))
-  // The folder names `instar` and `data` are the same on most machines, so use the host name instead.
+  // The default name comes from the data directory. Many machines call that directory `instar` or `data`, so use the machine's host name in
+  // those cases.
   const standard = folder === 'instar' || folder === 'data' ? toPeerName(hostname().replace(/\..*/, '')) : folder
   const { name = stored?.name ?? standard, labels = stored?.labels ?? {} } = options
   const nameProblem = validatePeerName(name)

@@ -52,14 +52,17 @@ export interface StoredMount {
 /** The operator's settings for a program. These are the configuration values that are not secret. */
 export interface StoredProgramSettings {
   /**
-   * The grants (extra rights in the sandbox), the flags that mark volumes as kept (never copied), and the locations and addresses that the
-   * operator has chosen for folders and endpoints.
+   * The values that give the program extra rights in the sandbox, that mark volumes as never copied (`kept`), or that set the location of a
+   * folder or the address of an endpoint.
    */
   readonly values: Readonly<Record<string, string>>
   readonly mounts: readonly StoredMount[]
 }
 
-/** Reads a peer's settings for its program. The peer may be running, because it replaces the file atomically. @throws InstarError BadInput, BadConfig */
+/**
+ * Reads a peer's settings for its program. This is safe while the peer is running, because the peer replaces the file atomically.
+ * @throws InstarError BadInput, BadConfig
+ */
 export async function loadProgramSettings(dataDirectory: string): Promise<StoredProgramSettings> {
   await assertDirectoryHasPeer(dataDirectory)
   const { values } = await ServiceConfigFile.open(dataPaths(dataDirectory).serviceConfig)
@@ -97,8 +100,8 @@ export async function configureBeforeStart(dataDirectory: string, change?: Confi
 }
 
 /**
- * Adopts the folders of an existing service for a peer that has no state yet. `data`, if given, becomes the data folder, and the other
- * folders become volumes.
+ * Adopts the folders of an existing service for a peer that has no state yet. `data`, if given, becomes the data folder. The other folders
+ * become volumes (additional named folders of the program).
  * @param how.volumes absolute folders, by the names of their volumes
  * @throws InstarError BadInput, BadConfig, DiskFull, AccessDenied
  */
@@ -139,8 +142,8 @@ export async function listWritableFolders(dataDirectory: string): Promise<string
 }
 
 /**
- * Returns the paths and devices that the service may access, with the `--set` arguments in `settings` applied. It parses only the sandbox
- * fields of `config.json`, because a later release may have written that file.
+ * Returns the paths and devices that the service may access, after applying the `--set` arguments in `settings`. Parses only the sandbox
+ * fields of `config.json`, because a later release of Instar may have added fields that this release would reject.
  */
 export async function loadGrantedPaths(
   dataDirectory: string,

@@ -25,8 +25,9 @@ import { policyFileSchema } from '../schema/policy-schema.js'
 const removedSettings = new Map([['timing.hostIdleMs', 'a program needs no host process of its own']])
 
 /**
- * The settings that were added to `config.json` since 0.3.0, each with its first release. `test/releases/formats.test.ts` fails if one is
- * missing. Never remove a policy rule from this list, because `filterRulesForRelease` uses it to hide the rule from older `instar` commands.
+ * The settings that were added to `config.json` in Instar 0.3.0 or later, each with the release that added it.
+ * `test/releases/formats.test.ts` fails if a setting is missing. Never remove a policy rule from this list, because `filterRulesForRelease`
+ * uses the list to hide new rules from older `instar` commands.
  */
 export const addedSettings: readonly FormatFeature[] = [
   { field: 'policy.ask', since: '0.3.0' },
@@ -85,7 +86,7 @@ const settingsSchema = z.strictObject({
   programLimits: cgroupLimitsSchema.optional(),
   http: httpSettingsSchema.optional(),
   tcp: tcpSettingsSchema.optional(),
-  /** Marks a peer of `instar dev`, which does not rehearse patches, and can let a debugger attach. */
+  /** Marks a peer that `instar dev` has started. Such a peer does not rehearse patches, and can allow a debugger to attach. */
   dev: z.strictObject({ inspectPort: z.int().min(1).max(65_535).optional() }).optional(),
   /** A shell command that receives each of the peer's events, such as a failed upgrade, as JSON on its standard input. */
   notify: z.string().min(1).optional(),
@@ -139,14 +140,18 @@ export async function readStoredConfig(path: string, warn?: Warn): Promise<Store
   }
 }
 
-/** Returns the name of a setting in a configuration that an older release does not know, or undefined. */
+/**
+ * Returns the name of a setting in `config` that the given release of Instar does not support yet. Returns undefined if that release
+ * supports all of them.
+ */
 export function findUnsupportedSetting(release: string, config: object): string | undefined {
   return listUsedFeatures(config, addedSettings).find(({ since }) => isLaterRelease(since, release))?.field
 }
 
 /**
- * Throws if a setting is unknown to the previous release of Instar, which would reject or ignore it after a rollback (§16).
- * @param previous the release to which the peer may roll back, while an update is on trial
+ * While an update of Instar is on trial, the peer may roll back to the previous release. Throws if that release does not know one of the
+ * settings, because it would reject or ignore the setting after a rollback (§16).
+ * @param previous the release to which the peer may roll back. Undefined if no update is on trial
  * @throws InstarError BadInput
  */
 export function assertPreviousReleaseSupportsSettings(previous: string | undefined, config: object): void {
@@ -207,7 +212,10 @@ function parseSetting(setting: string, warn?: Warn): [path: string[], value: unk
   throw new InstarError('BadInput', `--set ${name} cannot be "${text}": ${problem}.`)
 }
 
-/** Returns the value of the field `name` without the removed settings in it, or undefined if the field itself is removed. */
+/**
+ * Removes the obsolete settings (see `removedSettings`) from the value of the field `name`, and returns the rest. Returns undefined if the
+ * field itself is obsolete.
+ */
 function omitRemovedSettings(value: unknown, name: string, warn?: Warn): unknown {
   const why = removedSettings.get(name)
   if (why !== undefined) {
@@ -248,7 +256,7 @@ function listSchemaFields(schema: unknown, wanted = ''): ReadonlyMap<string, z.Z
   if (schema instanceof z.ZodUnion) return new Map(schema.options.flatMap(each => [...listSchemaFields(each)]))
   if (schema instanceof z.ZodRecord && schema.keyType instanceof z.ZodEnum)
     return new Map(schema.keyType.options.map(name => [String(name), schema.valueType as z.ZodType]))
-  // Only one record in the settings has keys that are not an enum. Its keys are version numbers.
+  // Only one `z.record` schema in the settings has keys that are not an enum. The keys of that schema are version numbers.
   if (schema instanceof z.ZodRecord)
     return new Map([
       [z.safeParse(schema.keyType, wanted).success ? wanted : '<version>', schema.valueType as z.ZodType]

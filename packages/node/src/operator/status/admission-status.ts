@@ -22,8 +22,8 @@ import type { AdmissionStatus, CertificateStatus } from '../schema/status.js'
 
 const membersShownMax = 20
 /**
- * The maximum number of excluded (revoked or gone) peers that the status lists in full. Only an admission document that is split into pages
- * can exclude more peers than this.
+ * The maximum number of excluded peers for which the status shows the complete list. A peer is excluded if it is revoked, or declared
+ * permanently gone. A single admission document cannot exclude more peers than this, unless it is split into pages.
  */
 const excludedShownMax = 1000
 
@@ -71,14 +71,18 @@ function listExcluded(
     each.upToEpoch === undefined ? 'revoked' : 'gone'
   )
   return {
-    // This truncated list still includes all revocations in the main admission document, because they come before the revocations in the
-    // document's extra pages. The `instar` command of release 0.4.0 must see them, or it would declare those revoked peers gone.
+    // The `instar` command of release 0.4.0 must see all revocations in the main admission document. Otherwise it would declare those
+    // revoked peers permanently gone. The truncated list still contains these revocations, because they come before the revocations in the
+    // document's extra pages.
     excluded: [...new Set([...own, ...revoked.slice(0, excludedShownMax), ...gone.slice(0, membersShownMax)])],
     excludedCounts: { revoked: revoked.length, gone: gone.length }
   }
 }
 
-/** Reports a missing page of the admission document, with its effect and the remedies. */
+/**
+ * The document with the admission rules can be split into pages. This function reports a page that this peer lacks, and describes the
+ * consequence and the remedies.
+ */
 export function findMissingAdmissionPageProblem(trusted: TrustState): string | undefined {
   const [hash] = missingAdmissionPages(trusted)
   if (hash === undefined) return undefined
@@ -88,7 +92,10 @@ export function findMissingAdmissionPageProblem(trusted: TrustState): string | u
   return `This peer lacks a page of the admission document, so it ${effect}. Connect it to a member with Instar 0.5.0 or later. If no member has the page, run \`instar member revoke --undo ${hash} --keys <dir>\` at a long-standing member, which has stored the earlier removals.`
 }
 
-/** Whether this peer is new and has not synced with a neighbour yet. Such a peer may lack the document that lists the admission rules. */
+/**
+ * Whether this peer is new and has not yet exchanged documents with any other peer. Such a peer may lack the document that lists the
+ * admission rules.
+ */
 export function isUnsyncedNewcomer(state: Readonly<PeerState>): boolean {
   const { log, synced } = state
   return log.length === 0 || (!hasJoined(state) && !synced && !runsStandalone(state))
@@ -109,7 +116,10 @@ function explainNotAdmitted(admission: PeerAdmission, state: Readonly<PeerState>
   return validateCertificateForPeer(log, runs, admission, wallMs)
 }
 
-/** Says why this peer is not admitted, or not in one of its groups, and what the operator can do (R18). */
+/**
+ * Reports that this peer is not admitted to the network, or is not admitted to a group that its configuration names. The message gives the
+ * reason, and says what the operator can do (R18).
+ */
 export function listAdmissionProblems(
   status: AdmissionStatus,
   state: Readonly<PeerState>,

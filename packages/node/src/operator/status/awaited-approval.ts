@@ -49,8 +49,8 @@ export function describeAwaitedApproval(
   const chainId = chainIdPrefixOf(log, version) ?? ''
   if (instar !== undefined)
     return { chainId, notes, pause: 'the peer and its service restart once', back: describeInstarUpdate(instar).back }
-  // A peer may have to roll back before it can install a revert. Until then, the revert has no upgrade from the peer's version, so describe
-  // the descriptor's first class upgrade instead.
+  // If the version is a revert, the peer may have to roll back before it can install the revert. Until that rollback, no upgrade starts
+  // from the peer's current version. In that case, describe the first upgrade that the descriptor lists.
   const upgrade = (lineage && findClassUpgrade(log, lineage, version)) ?? classes[0]
   const skips = [...planVersionSkips(state, version)].flatMap(([each, later]) => (later <= version ? each : []))
   const here =
@@ -73,8 +73,9 @@ export function describeAwaitedApproval(
   const declared = drops.length === 0 ? [] : [`the authors drop ${drops.join(', ')}`]
   const loss = revert ?? ([...counted, ...declared].join(';\n') || undefined)
   return {
-    // An approval covers only the data losses that the operator has seen (R28). So include the losses in the hash `chainId`, which the
-    // operator's approval must repeat. This also works with older `instar` commands, which show `loss` and send `chainId` back.
+    // An approval covers only the data losses that the operator has seen (R28). The approval must send `chainId` back, so hash the losses
+    // into `chainId`. If the losses change, the approval no longer matches. This also works with older `instar` commands, which show `loss`
+    // and send `chainId` back.
     chainId:
       counted.length === 0 ? chainId : hash('sha256', JSON.stringify([chainId, counted])).slice(0, chainId.length),
     notes,
@@ -87,8 +88,8 @@ export function describeAwaitedApproval(
 }
 
 /**
- * Throws if an operator's approval is outdated, because the version or its data losses have changed since the operator saw the approval
- * request. `chainId` identifies the request that the operator saw.
+ * Throws if an operator's approval is outdated. It is outdated if the version, or the data that the upgrade would lose, has changed since
+ * the operator saw the approval request. `chainId` identifies the request that the operator saw.
  * @throws InstarError BadInput
  */
 export function assertApprovalIsCurrent(
@@ -134,8 +135,8 @@ function waitsForApproval(state: Readonly<PeerState>, progress: VersionProgress)
 }
 
 /**
- * Describes how long calls will wait during the switch. The rehearsal measures this pause. A peer with the policy rule `ask` rehearses only
- * after the approval, so the pause may still be unknown.
+ * Describes how long calls will wait during the switch to the new version. The rehearsal measures this pause, so the pause may still be
+ * unknown. That is because a peer with the policy rule `ask` rehearses only after its operator has approved the upgrade.
  */
 function describeExpectedPause(
   state: Readonly<PeerState>,

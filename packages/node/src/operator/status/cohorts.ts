@@ -1,5 +1,6 @@
-// Thousands of members send almost identical announcements. So the status reports split the roster into cohorts in one cheap pass, and then
-// evaluate only one member of each cohort. No work is done here when an announcement arrives.
+// Thousands of members send almost identical announcements. So a status report first splits the known peers into groups with equivalent
+// announcements (cohorts), in one cheap pass. It then evaluates only one member of each cohort. This work is done when a report is built,
+// not when an announcement arrives.
 import {
   isAdmitted,
   isLive,
@@ -11,8 +12,9 @@ import {
 } from '@instar/core'
 
 /**
- * A group of similar peers. They agree in whether they are admitted, in whether they are live, and in the announcement fields that
- * `isAlike` compares. They can differ in everything else, such as labels, the texts of their reasons, and the peers they wait for.
+ * A group of similar peers. They all have the same admission status, the same liveness, and the same values in the announcement fields that
+ * `isAlike` compares. They can differ in everything else, such as their labels, the texts of their reasons, and the peers that they wait
+ * for.
  */
 export interface Cohort {
   /** The announcement of the cohort's first peer, which stands for all its peers. */
@@ -22,7 +24,10 @@ export interface Cohort {
   readonly entries: RosterEntry[]
 }
 
-/** A peer is compared only with this many of the newest cohorts, so that the time stays linear if all peers differ. */
+/**
+ * A peer is compared only with this many of the most recently created cohorts. Otherwise the grouping would take quadratic time if all
+ * peers differ.
+ */
 const comparedCohortsMax = 32
 
 interface CachedCohorts {

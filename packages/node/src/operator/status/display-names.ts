@@ -26,8 +26,8 @@ export class PeerDisplayNames {
       const { peer, name = details.nameOf(peer) } = entry.announcement
       this.#compare(count++, peer, isAdmitted(state, entry, now), name)
     }
-    // Compare this peer last. If the roster has shrunk, this peer's entry then moves to another index, so the comparison detects the change
-    // and invalidates the cache.
+    // Compare this peer last, so that a shorter roster is detected too. This peer's entry then lands at an index that held another peer,
+    // which invalidates the cache.
     this.#compare(count++, state.config.peer, true, state.config.name)
     this.#claims.length = count
     return (this.#displayNames ??= toDisplayNames(this.#claims))
@@ -42,8 +42,8 @@ export class PeerDisplayNames {
 }
 
 /**
- * Builds the display names. Any peer can announce any name, so the end of the peer's id is appended to its name. The plain name is shown
- * only for an admitted peer whose name no other peer uses.
+ * Builds the display names. A peer could announce another peer's name, so each name is followed by the end of the peer's id. That suffix is
+ * left out if the peer is admitted and its name is unique.
  */
 function toDisplayNames(claims: readonly NameClaim[]): Record<string, string> {
   const isShared = new Map([['', true]])

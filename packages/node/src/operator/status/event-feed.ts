@@ -108,8 +108,9 @@ export class ControlEventFeed {
 }
 
 /**
- * Returns the time between two status events. With more peers, the status changes more often and takes longer to build. The interval grows
- * fastest while there are few peers, because the status lists a limited number of peers in full and only counts the rest.
+ * Returns the time between two status events. The interval grows with the number of peers, because the status then changes more often and
+ * takes longer to build. In a large network the interval grows more slowly, because the status only counts additional peers instead of
+ * listing them.
  */
 function statusIntervalMs(knownPeers: number): number {
   return Math.max(statusEveryMs, Math.min(100 * (knownPeers - 4), 5000), knownPeers)

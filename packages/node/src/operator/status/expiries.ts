@@ -19,12 +19,15 @@ import type { ProblemRecord } from '../schema/problem.js'
 import { selectFirstSorted } from './select-first.js'
 
 // Lists the trust documents, tokens and memberships that expire. An entry is due for renewal a month before it expires, and stays due until
-// a person renews or removes it. The signed timestamp is an exception: each release renews it, so it is reported as due only during a
-// roll-out.
+// a person renews or removes it. The signed timestamp is reported as due only during a roll-out, because at other times it is enough that
+// the next release renews it.
 
 const dayMs = 86_400_000
 const renewalLeadMs = 31 * dayMs
-/** How long before its expiry the timestamp is due for renewal. Peers with online keys renew it earlier than that. */
+/**
+ * The signed timestamp is due for renewal this long before it expires. A peer that holds the signing keys for timestamps renews it earlier
+ * than that.
+ */
 const timestampLeadMs = 2 * dayMs
 const membersListedMax = 20
 const renewCommand = 'instar network renew --keys <dir>'
@@ -52,7 +55,8 @@ export function listExpiries(
   }
   for (const { name, expires, lifeMs = defaultTokenLifetimeMs } of effectiveAdmissionRules(trusted).tokens.values()) {
     const times = timed(Date.parse(expires), computeLeadMs(lifeMs))
-    // The authors may want a short-lived or expired token to lapse. So `instar network renew` skips such a token, and it must be renewed by name.
+    // `instar network renew` skips short-lived and expired tokens, because the authors may not want to extend them. So suggest the command
+    // that renews this token by name.
     if (lifeMs < defaultTokenLifetimeMs || Date.parse(expires) <= wallMs)
       times.renew = `instar service token renew ${name} --keys <dir>`
     all.push({ kind: 'token', name, what: `the token ${name}`, ...times })
@@ -111,7 +115,10 @@ export function listExpiryProblems(expiries: readonly ExpiryStatus[], wallMs: nu
   })
 }
 
-/** Reports trust documents that are missing, or invalid after a key rotation. These have no expiry date, so `listExpiries` does not list them. */
+/**
+ * Reports trust documents that are missing, or that a key rotation has made invalid. `listExpiries` does not report these problems, because
+ * they have no expiry date.
+ */
 export function listStaleTrustDocumentProblems(trusted: TrustState, { log }: Readonly<PeerState>): string[] {
   if (log.length === 0 || trustFreshUntilMs(trusted) > 0 || mayBeMissingRevocations(trusted)) return []
   const roles = listRolesNeedingRenewal(trusted, 0)

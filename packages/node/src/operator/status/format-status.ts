@@ -15,10 +15,13 @@ import {
 } from '@instar/core'
 import type { PeerStatus, VersionStatus } from '../schema/status.js'
 
-/** The text for a committed version that has had too few calls for a verdict, so that the peer still monitors it. */
+/** The text for a version that is committed, but has received too few calls to show whether it works. The peer keeps monitoring such a version. */
 export const untestedVersionText = 'no call has tested it yet, or too few for a verdict'
 
-/** Describes the progress of a version at this peer, and why it waits. Empty if there is nothing to add to the name of its state. */
+/**
+ * Describes the progress of a version at this peer, and why the version is waiting. Returns an empty string if the name of the version's
+ * state already says everything.
+ */
 export function describeVersionProgress({ phase, reason, code, progress, trial }: VersionStatus): string {
   const parts = [
     formatProgress(progress),
@@ -40,8 +43,8 @@ export function toDisplayPhase({ phase, code }: { readonly phase: Phase; readonl
 type AnnouncedWait = Pick<Announcement['versions'][number], 'version' | 'reason' | 'wait'>
 
 /**
- * Whether a member's last announcement says that the member waits for a wave, although that wave has since committed the version. This can
- * happen in a large network, where members do not announce each new wait.
+ * Whether a member's last announcement is outdated: it says that the member is waiting for an earlier wave, but a peer of that wave has
+ * since committed the version. This can happen in a large network, where members do not announce each new wait.
  */
 export function isAnnouncedWaitOutdated(
   { roster, announced, config }: Readonly<PeerState>,

@@ -14,7 +14,10 @@ import {
 import type { PeerStatus } from '../schema/status.js'
 import { formatExcludePeersCommand, isPeerLost } from './silent-peers.js'
 
-/** Lists the groups whose limits apply to this peer, with the members that count as down. Undefined if there are none. */
+/**
+ * Lists the groups that limit when this peer may go down. Each entry says how many members may be down at once, and which members are down
+ * now. Returns undefined if there are no such groups.
+ */
 export function listGroupLimits(state: Readonly<PeerState>, now: Now): PeerStatus['limits'] {
   const view = buildSlotView(state, now)
   return view?.groups.map(group => {

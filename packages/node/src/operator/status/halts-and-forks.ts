@@ -45,8 +45,8 @@ export function listHaltsAndForks(trust: TrustState): HaltsAndForks {
 }
 
 /**
- * Describes each halted or forked version in one sentence, and says what to do about it. With `isOwnOnly`, forks are left out, and a halt
- * is reported only if it concerns the running code.
+ * Describes each halted or forked version in one sentence, and says what to do about it. With `isOwnOnly`, it leaves out forks, and the
+ * halts of versions whose code this peer does not run.
  */
 export function listHaltAndForkProblems(
   state: Readonly<PeerState>,
@@ -80,8 +80,8 @@ export function listHaltAndForkProblems(
 }
 
 /**
- * Reports a version that supersedes a faulty version but leaves some peers without an upgrade path (§4). Instar never signs such a version,
- * but other tools might.
+ * Reports a version that replaces a faulty version, but that some peers cannot install because they have no upgrade path to it (§4). Instar
+ * never signs such a version, but other tools might.
  */
 function listInvalidRepairProblems({ log }: Readonly<PeerState>): ProblemRecord[] {
   return log.flatMap(({ version, descriptor }) => {
@@ -109,8 +109,9 @@ function listMissingUpgradeProblems(state: Readonly<PeerState>): ProblemRecord[]
 }
 
 /**
- * Reports if this peer misses new releases after a change of its channel. Such a peer may have to wait for a suitable release. The operator
- * has chosen that wait, so it becomes a problem only when the peer misses newer releases.
+ * After a change of its channel, a peer may have no upgrade path until that channel catches up with the peer's version. The operator has
+ * chosen this wait, so it is no problem at first. This function reports a problem once the channel has caught up and the peer still cannot
+ * install its releases.
  */
 function listMissedReleaseProblems(state: Readonly<PeerState>): ProblemRecord[] {
   const [wait, channel] = [describeMissingUpgradePath(state), followedChannel(state)]

@@ -33,7 +33,10 @@ export class HostStatsCache {
     return { ...stats, uptimeMs: stats.uptimeMs + this.#init.now() - this.#updatedAtMs }
   }
 
-  /** Resumes polling once a second. Call it when anything other than a call may have changed the statistics. */
+  /**
+   * Switches back from slow idle polling to one poll per second. Service calls are detected automatically, so call this method when
+   * anything else may have changed the statistics.
+   */
   wake(): void {
     this.#busyAtMs = this.#init.now()
   }

@@ -121,8 +121,8 @@ export function summariseKnownPeers(
 }
 
 /**
- * Returns a function that tests whether this peer is waiting for another peer. This peer waits for the peers in `awaited`, and for live
- * peers that do not serve the next version yet (§1).
+ * Returns a function that tests whether this peer is waiting for a given peer. This peer waits for the peers in `awaited`. It also waits
+ * for live peers that do not serve the next version yet (§1).
  */
 function createIsAwaited(
   { versions, running, lineage }: Readonly<PeerState>,
@@ -143,8 +143,8 @@ function createIsAwaited(
 type ShownVersion = Omit<Announcement['versions'][number], 'chainId'>
 
 /**
- * Returns the versions that another peer announces. That peer's past failures are included as long as they can block an upgrade or a commit
- * at this peer.
+ * Returns the versions that another peer announces. The list also includes the versions that failed at that peer earlier, if those failures
+ * can still block an upgrade or a commit at this peer.
  */
 function listAnnouncedVersions(
   { log, running }: Readonly<PeerState>,
@@ -246,8 +246,9 @@ function truncateReasons(peer: NeighbourStatus): NeighbourStatus {
 }
 
 /**
- * Returns the failure and wait flags of an announced version. A failure is excused (`isExcused`) if the authors have signed an `instar
- * resume` that covers it, even if the announcing peer has not received that resume yet.
+ * Returns the flags that describe the failures and waits of a version that another peer announces. The authors can sign an `instar resume`,
+ * which lets a roll-out continue despite earlier failures. `isExcused` is set for those failures, even if the announcing peer has not
+ * received the signed document yet.
  */
 export function extractVersionFlags(
   { resumed }: Readonly<PeerState>,

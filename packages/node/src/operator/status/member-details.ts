@@ -23,19 +23,22 @@ export interface MemberDetailsFetcherInit {
 }
 
 const storeKey = 'names-of-members'
-/** The stored names of members, each with the epoch in which it is valid. A name can change only when its peer restarts, which begins a new epoch. */
+/**
+ * The stored names of members. Each name is valid for one epoch, which is one run of the member's peer. That is because a name can change
+ * only at a restart.
+ */
 const storedSchema = z.array(z.tuple([z.string(), z.object({ name: z.string(), epoch: z.int() })]))
 const retry = { retryMinMs: 500, retryMaxMs: 300_000 }
 const concurrentRequestsMax = 8
 /**
- * How long a member's response is cached if it contains no program output. The cache is needed because the dashboard polls. The time is
- * short, because the output may become available soon.
+ * How long a member's response is cached if it contains no program output. Without the cache, each poll by the dashboard would send a new
+ * request. The time is short, because the member may have output soon.
  */
 const responseTtlMs = 2000
 
 /**
- * Requests the details that only support members and authors may read from other members: their failure output and, in a private network,
- * their names. Names are stored, so that an offline member is still shown by name.
+ * Requests restricted details from other members: their failure output and, in a private network, their names. Only authors and designated
+ * support members may read these details. Names are stored, so that an offline member is still shown by name.
  */
 export class MemberDetailsFetcher {
   readonly #init: MemberDetailsFetcherInit
@@ -60,8 +63,8 @@ export class MemberDetailsFetcher {
   }
 
   /**
-   * Stops fetching names. The caller must stop the sync at the same time, because stopping the sync aborts the open requests that this
-   * method waits for.
+   * Stops fetching names, and waits for the open requests. The caller must stop the peer's sync component at the same time, because that
+   * aborts those requests.
    */
   async stop(): Promise<void> {
     this.#isRunning = false
@@ -79,7 +82,10 @@ export class MemberDetailsFetcher {
     return this.mayRead() ? this.#names.get(peer)?.name : undefined
   }
 
-  /** Returns the details of the peer that has made an announcement, or undefined if that peer does not respond. */
+  /**
+   * Requests the restricted details, such as the failure output, from the peer that sent `announcement`. If that peer does not respond,
+   * returns the cached details, or undefined if there are none.
+   */
   async requestDetails(announcement: Announcement, { isUp = true } = {}): Promise<PeerSupportDetails | undefined> {
     const known = this.#responses.get(announcement)
     const isComplete = known?.details.shared?.output !== undefined
@@ -91,8 +97,8 @@ export class MemberDetailsFetcher {
   }
 
   /**
-   * Schedules a refresh of the names. Call it when the roster or the support members may have changed. The delay grows with the size of the
-   * roster.
+   * Schedules a refresh of the members' names. Call it when the list of known peers, or the list of members who may read names, may have
+   * changed. The delay grows with the number of known peers.
    */
   changed(delayMs = 50): void {
     const { credentials, engine } = this.#init

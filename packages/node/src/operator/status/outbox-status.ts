@@ -15,7 +15,10 @@ export function toCallSummary<Call extends { readonly queuedMs: number }>({
   return { ...call, queued: new Date(queuedMs).toISOString() }
 }
 
-/** Returns a warning if the outbox is almost full, and a warning if queued calls wait because their receiver has banned the method. */
+/**
+ * Returns a warning if the outbox is almost full. Also returns a warning if queued calls are stuck because the receiving peer refuses their
+ * method after a crash or hang of its service.
+ */
 export function listOutboxProblems(outbox: OutboxStats | undefined): string[] {
   if (outbox === undefined) return []
   const { waiting, fullest, bannedBy } = outbox
@@ -53,8 +56,8 @@ function describeStalledCall({ id, peer, method, lastError, reason, waiting }: S
 }
 
 /**
- * Returns the problems of the dead-letter queue, keyed by problem code. A dead letter is not a problem if its receiver has declined the
- * call, or if the operator has removed the call from the outbox.
+ * Returns the problems of the dead-letter queue, keyed by problem code. Two kinds of dead letters are not reported: calls that their
+ * receiver has declined, and calls that the operator has removed from the outbox.
  */
 export function listDeadLetterProblems(stats: DeadLetterStats | undefined): Record<string, string> {
   const { undelivered = 0, discarded = 0 } = stats ?? {}

@@ -34,7 +34,7 @@ import type { ProblemRecord } from '../schema/problem.js'
 /** The status may start warning about a pending upgrade this long before the upgrade's deadline. */
 const deadlineWarningMs = 86_400_000
 
-/** Lists the problems that keep versions from advancing. With `isOwnOnly`, it leaves out those at other peers. */
+/** Lists the problems that keep upgrades from progressing. With `isOwnOnly`, problems at other peers are left out. */
 export function listRollOutProblems(state: Readonly<PeerState>, now: Now, { isOwnOnly = false } = {}): ProblemRecord[] {
   const versions = [...state.versions.values(), ...state.update.versions.values()]
   const problems = [
@@ -88,8 +88,8 @@ export function listBundleDownloadProblems(
 }
 
 /**
- * Reports live peers that make no progress. It reports the stuck peers that this peer waits for. If there are none, it reports the peers
- * with a local problem that their operator must fix.
+ * Reports live peers that make no progress. If this peer is waiting for stuck peers, it reports those. Otherwise it reports the peers that
+ * have a local problem which their operator must fix.
  */
 export function listStuckPeerProblems(
   state: Readonly<PeerState>,
@@ -110,8 +110,8 @@ export function listStuckPeerProblems(
 }
 
 /**
- * Returns the live members of this channel that a local problem blocks, such as a full disk, sorted by id. Returns none if they are fewer
- * than `reportedPeerShareMin` of the members.
+ * Returns the live members in this peer's channel that cannot upgrade because of a local problem, such as a full disk. They are sorted by
+ * id. The list is empty if they make up less than the fraction `reportedPeerShareMin` of the channel's live members.
  */
 function findBlockedMembers(state: Readonly<PeerState>, cohorts: readonly Cohort[]) {
   const members = cohorts.filter(each => each.isAdmitted && each.isLive && followsSameChannel(state, each.announcement))
@@ -123,19 +123,20 @@ function findBlockedMembers(state: Readonly<PeerState>, cohorts: readonly Cohort
 }
 
 function findAnnouncedBlocker({ peer, versions }: Announcement) {
-  // Skip versions that wait at a gate (a check before the switch, such as the schedule). Their announced reason describes the gate, and not
-  // a local problem.
+  // Skip versions that are waiting for a precondition of the upgrade, such as the schedule. Their announced reason describes that
+  // precondition, not a local problem.
   const problems = versions.filter(each => each.wait === undefined).flatMap(listAnnouncedProblems)
   const problem = problems.find(each => isLocalBlockerCode(each.code))
   return problem && { ...problem, peer }
 }
 
 /**
- * Reports a roll-out that has failed at other peers, or that an inconclusive result has paused. Every peer reports it, even one that has
- * committed the version.
+ * Reports a roll-out that has failed at other peers. Also reports a roll-out that is paused because a test at another peer neither passed
+ * nor failed. Every peer reports these problems, even a peer that has committed the version.
  */
 function listRemoteFailureProblems(state: Readonly<PeerState>, version: number, now: Now): ProblemRecord[] {
-  // Skip updates of Instar here. If an update fails at other peers, the peers that wait for the update already report those failures.
+  // Skip updates of Instar here, to avoid a duplicate report. A peer that is waiting to install an update already reports that update's
+  // failures at other peers.
   if (isOffUpgradePath(state, version) || findInstarUpdate(state.log, version) !== undefined) return []
   const failed = listPeersWithAlarmingFailures(state, version, now)
   const inconclusive =
@@ -182,7 +183,7 @@ function listDeadlineWarnings(
   const details = { version, at: toIsoTime(atMs), cause: then }
   if (needsApproval) return [{ code: 'due', ...details }]
   const { phase, readyMs = now.wallMs } = progress
-  // Warn only after half of the time until the deadline has passed, so that a short deadline does not cause an immediate warning.
+  // Warn only in the second half of the wait for the deadline. Otherwise a short deadline would cause an immediate warning.
   if (phase !== 'waiting' || now.wallMs - readyMs < leftMs) return []
   const gate = findFirstClosedGate(state, progress, now)
   // The deadline overrides only the schedule, so warn only if the schedule would block the upgrade past the deadline.

@@ -7,8 +7,9 @@ import type { MemberDetailsFetcher } from './member-details.js'
 const reasonsMax = 16
 
 /**
- * Builds the details that this peer shares with a support member (a member that may read other peers' errors). These are the full texts of
- * the reasons that this peer announces, the last output lines of its failed program, and the errors of its class.
+ * Builds the failure details that this peer shares with support members, who may read other peers' errors. The details contain the full
+ * text of each reason that this peer has announced. They also contain the last output lines of a failed program, or the errors that the
+ * service's class has thrown.
  */
 export function buildSharedFailureOutput(
   state: Readonly<PeerState>,
@@ -30,8 +31,8 @@ export function buildSharedFailureOutput(
 }
 
 /**
- * Adds another peer's shared output to its `instar why` report, if that peer announces a problem or test results. If the output is
- * unavailable, the report says why.
+ * Completes the `instar why` report about another peer with the error output and test results that the peer shares. They are requested only
+ * if that peer announces a problem or test results. If the error output is unavailable, the report says why.
  */
 export async function withSharedFailureOutput(
   why: WhyReport,
@@ -63,8 +64,8 @@ function explainMissingOutput(mayRead: boolean, details: PeerSupportDetails | un
   const where = 'For the full error, run `instar why` at that peer'
   if (!mayRead) return `Only support members may read the output of other peers. ${where}.`
   if (details === undefined) return `That peer does not respond now. ${where}, or try again here when it is back.`
-  // A peer sends its name to every support member. A missing name therefore means that the other peer does not recognise this peer as a
-  // support member.
+  // A peer sends its name to every member that it recognises as a support member (one that may read its errors). So if the name is missing,
+  // the other peer does not recognise this peer as one.
   if (details.name === undefined)
     return `That peer does not know yet that this one is a support member. ${where}, or try again here later.`
   return `That peer does not share its output. ${where}, or restart it with --set shareOutput=true.`

@@ -114,8 +114,7 @@ function findBlockedRetirementProblem(
   const held = needs.filter(({ reason, peers }) => reason !== undefined && peers.some(({ peer }) => silent.has(peer)))
   const [first, last] = [held[0], held.at(-1)]
   if (first === undefined || last === undefined) return []
-  // Of the old versions that cannot be retired, check only the newest. Its list of peers also includes every peer that needs one of the
-  // older versions.
+  // Check only the newest of the old versions that cannot be retired. A peer that needs an older version is also listed for the newest one.
   const behind = last.peers.filter(({ peer }) => silent.has(peer))
   const peers = behind.map(({ peer }) => peer)
   const untilMs = Math.min(last.notAfterMs ?? Infinity, Math.max(...behind.map(each => each.countsUntilMs)))

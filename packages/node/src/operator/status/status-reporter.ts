@@ -200,8 +200,8 @@ export class StatusReporter {
   }
 
   /**
-   * Reports that the disk with a program's data is full. The program writes its own files, so the peer may see no failed write. The
-   * operator must still be told, because while the disk is full, the program's trial ignores errors and lasts longer.
+   * Reports that the disk with a program's data is full. The peer may not notice this through a failed write, because the program writes
+   * its own files. The operator must still be told: while the disk is full, a trial ignores the program's errors and lasts longer.
    */
   #findFullDiskProblem(): string | undefined {
     const { dataWatch, driver, stateDirectory } = this.#init
@@ -248,8 +248,8 @@ export class StatusReporter {
   }
 
   recordPause(version: number | undefined, pauseMs: number): void {
-    // Do not overwrite a version's recorded pause (the time for which calls waited) with zero. A switch without a pause would otherwise
-    // hide the pause of an earlier rollback.
+    // Record how long calls were paused, but never overwrite a recorded pause with zero. Otherwise a later switch that pauses no calls
+    // would hide the pause that a rollback has caused.
     if (version !== undefined && (pauseMs > 0 || !this.#pausesMs.has(version))) this.#pausesMs.set(version, pauseMs)
   }
 

@@ -161,8 +161,8 @@ export function buildPeerStatus(state: Readonly<PeerState>, from: StatusSources,
     versions: listVersionStatuses(state, from, now, spread),
     needed,
     ...omitUndefined({
-      // Search for a member that still needs old code only if some member is at least two versions behind. The search scans all members,
-      // and would otherwise find nothing.
+      // The search for a member that still needs old code scans all members. It can find one only if some member is at least two versions
+      // behind, so check that first.
       keeps: cohorts.some(each => each.announcement.floor < state.running - 1)
         ? describeCodeKeptForMember(state)
         : undefined
@@ -195,8 +195,8 @@ function toBanned({ peer, reason, sinceMs, untilMs }: BannedPeer): NonNullable<P
 type VersionSources = Pick<StatusSources, 'fetches' | 'pausesMs' | 'building' | 'rehearsal' | keyof SwitchStageDetail>
 
 /**
- * Describes the versions that this peer has not retired. `spread` gives the numbers of other peers for each version. If it is omitted,
- * those numbers are 0.
+ * Describes the versions that this peer has not retired. For each version, `spread` says how many other peers have reached each stage of
+ * the roll-out. If `spread` is omitted, those numbers are 0.
  */
 export function listVersionStatuses(
   state: Readonly<PeerState>,
@@ -226,8 +226,8 @@ function buildVersionStatus(
   const announced = listed?.versions.find(each => each.version === version)
   const local = findOperatorStop(state, version)
   const stop = local?.scope === 'unapproved' ? undefined : local
-  // Show an operator's hold (a local stop of the version) or policy rule only while it still has an effect. The policy does not stop an
-  // upgrade that has already begun.
+  // An operator can block a version with a hold or with a policy rule. Show that block only while it still has an effect. A policy rule has
+  // no effect on an upgrade that has already begun.
   const isPending = isNotYetInstalled(state, progress) && phase !== 'committed'
   const isInForce = phase !== 'superseded' && (isPending || (phase === 'trial' && stop?.scope === 'version'))
   return {
@@ -257,8 +257,8 @@ function buildVersionStatus(
 }
 
 /**
- * Returns the phase and reason of a version as users see them. For example, a replaced version is shown as superseded, although the core
- * keeps it as committed while it serves callers.
+ * Returns the phase and reason of a version as users see them. These can differ from the core's state. For example, the core keeps a
+ * replaced version as committed while that version still serves callers, but users see it as superseded.
  */
 export function resolveDisplayPhase(
   state: Readonly<PeerState>,
@@ -270,8 +270,8 @@ export function resolveDisplayPhase(
   }
   const { log, running } = state
   const failure = areBothVersionsDown(state, version) ? cause : undefined
-  // If the version waits for an approval, but the peer would refuse that approval, show the reason for the refusal instead. One such reason
-  // is an earlier version that cannot be skipped.
+  // If the version is waiting for an approval that the peer would refuse, show the reason for that refusal instead. For example, an earlier
+  // version may have to be installed first.
   const blocker = reasonCodeOf(reason) === 'approval' ? findApprovalBlocker(state, version) : undefined
   const replaced =
     phase === 'committed' && version < running ? describeSuperseded(log, version, followedChannel(state)) : undefined

@@ -1,5 +1,6 @@
-// An update of Instar changes no class, so every peer advances past the update's version number immediately. That says nothing about the
-// installation, so the status shows the progress of installing the new release of Instar instead.
+// An update of Instar has a version number, but does not change the service. So every peer's version advances past that number immediately,
+// even if the peer has not installed the update. For such a version, the status therefore shows the progress of installing the new release
+// of Instar.
 
 import {
   type AnnouncementContent,
@@ -42,9 +43,9 @@ export function listDisplayedVersions(state: Readonly<PeerState>): VersionProgre
     const passed = shown.get(version)
     const createdMs = Date.parse(versionEntryOf(state.log, version).descriptor.createdAt)
     if (!pending.includes(update)) {
-      // This release of Instar is installed, so show the update's version as committed. Do so even if an earlier version of the service
-      // keeps the peer from advancing to the update's version.
-      // Also do so if the update's version is part of a multi-version upgrade, which would commit it only at the end of the trial.
+      // This update of Instar is installed, so show its version as committed. The core may not have committed that version yet, for one of
+      // two reasons. An earlier version of the service may still be pending. Or the update's version may be part of a multi-version
+      // upgrade, which commits its versions only at the end of the trial.
       const isInMultiVersionUpgrade = passed !== undefined && ['known', 'introduced', 'waiting'].includes(passed.phase)
       if (
         (version > state.running || isInMultiVersionUpgrade) &&
@@ -61,16 +62,16 @@ export function listDisplayedVersions(state: Readonly<PeerState>): VersionProgre
 }
 
 /**
- * Returns the versions that another peer announces. The entry for an update of Instar shows the progress of its installation, for as long
- * as the installation is unfinished.
+ * Returns the versions that another peer announces, including updates of Instar. While an update is not completely installed, its entry
+ * shows the progress of the installation.
  */
 export function listAnnouncedVersionsAndUpdates(
   log: VersionLog,
   announced: AnnouncementContent
 ): AnnouncementContent['versions'] {
   const { versions, updates } = announced
-  // Keep a committed entry even if its version is an update of Instar. A peer announces a committed version only to report a problem of its
-  // service, so the entry is about the service.
+  // Drop the entries for updates of Instar, because `updates` describes those. Keep an entry whose phase is `committed`, though: a peer
+  // announces that phase only to report a problem of its service.
   const ofService = versions.filter(({ version, phase }) => phase === 'committed' || !findInstarUpdate(log, version))
   return [...ofService, ...(updates?.versions ?? [])]
 }
@@ -84,8 +85,8 @@ export function isRollOutParticipant(log: VersionLog, announced: AnnouncementCon
 }
 
 /**
- * Returns the status field `runs`: the version whose code serves calls. That version is lower than `running` if `running` is an update of
- * Instar that is not installed yet. The field is omitted if the two are equal.
+ * Returns the status field `runs`: the version whose code serves calls. The field is present only if it differs from `running`. That
+ * happens if version `running` is an update of Instar that the peer has not installed yet.
  */
 export function toVersionInUseField(log: VersionLog, running: number, instar: string): { runs?: number } {
   const runs = versionInUse(log, running, instar)
@@ -105,7 +106,10 @@ export function narrowAnnouncementToUpdate<Content extends AnnouncementContent>(
   return update ? { ...announced, versions: [extractUpdateProgress(announced, { ...update, version })] } : announced
 }
 
-/** Whether a version is an update of Instar that a newer update has followed. Its failures and its halt then need no attention from a person. */
+/**
+ * Whether a version is an update of Instar, and a newer update has been published since. A failure or a halt of such a version needs no
+ * attention from a person.
+ */
 export function isOutdatedInstarUpdate(log: VersionLog, version: number): boolean {
   return findInstarUpdate(log, version) !== undefined && listPublishedUpdates(log).at(-1)?.version !== version
 }

@@ -9,7 +9,7 @@ export function listSandboxWarnings(whyNoSandbox: string | undefined): string[] 
   ]
 }
 
-/** Describes the risks of the next upgrade at this peer, one per entry. */
+/** Returns one warning for each risk of the next upgrade at this peer. */
 export function listUpgradeWarnings(state: Readonly<PeerState>, traces: StateMeta['traces']): string[] {
   const warnings = [...state.versions.values()].flatMap(({ version, phase, rehearsal: { passed } }) =>
     passed?.skipped === undefined || (phase !== 'waiting' && phase !== 'trial')
@@ -30,8 +30,9 @@ export function listSharedDatabaseWarnings(values: ConfigValues): string[] {
 }
 
 /**
- * Warns that an exact rollback, which restores no snapshot, has left the newer version's changes in the data. The warning lasts until a
- * later attempt to upgrade is committed. It matters because some software reuses the outdated files of the first attempt in the second one.
+ * Warns that the data still contains changes by a version that was rolled back. That happens after a rollback in the mode `exact`, which
+ * keeps the data instead of restoring a snapshot. When the upgrade is retried, some software reuses the outdated files of the first
+ * attempt. The warning lasts until a later upgrade is committed.
  */
 function listRollbackTraceWarnings(
   { host, oldStates = [] }: Readonly<PeerState>,

@@ -61,8 +61,8 @@ import { buildWaitChain, toWaitEndTimeField } from './wait-chain.js'
 import { resolveAnnouncedReason, toDisplayPhase } from './format-status.js'
 
 /**
- * Explains why this peer is in its current state. For another peer, uses what that peer has announced (R18). Each gate (a check before the
- * switch) lists at most `limit` of the peers that it waits for, because an upgrade may be waiting for thousands.
+ * Explains why this peer is in its current state. For another peer, the explanation uses what that peer has announced (R18). An upgrade may
+ * be waiting for thousands of peers, so the report lists at most `limit` of them for each unmet precondition.
  *
  * @throws InstarError BadInput for an unknown peer
  */
@@ -249,8 +249,8 @@ function explainGate(
   limit: number
 ): GateExplanation {
   if (state.open) return { gate, open: true, reason: 'open', waitsForCount: 0, waitsFor: [] }
-  // Omit the schedule's next evaluation time while the upgrade waits for the program's `settled` check, which fails while the program has
-  // work in progress. That check is polled at its own, shorter interval.
+  // The upgrade may be waiting for the program's `settled` check, which fails while the program has work in progress. In that case, omit
+  // the time of the schedule's next evaluation, because the peer polls that check at a shorter interval.
   const isScheduled = gate === 'schedule' && reasonCodeOf(state.why) !== 'unsettled'
   const lookAgainAtMs = (isScheduled ? progress.schedule?.lookAgainAtMs : undefined) ?? Infinity
   return {

@@ -1,5 +1,5 @@
-// Compiles links (pairs of an old and a new type) into functions that convert values. A part whose type is unchanged is passed on as it is,
-// at no cost.
+// Compiles each pair of an old and a new type into functions that convert values. If a part of a value keeps its type, the functions reuse
+// that part without copying it.
 
 import type { StandardSchemaV1 } from '@standard-schema/spec'
 import type { Convert } from '../change.js'
@@ -35,8 +35,8 @@ export class ConverterCompiler {
   readonly #compiled = { up: new Map<ShapeLink, ValueConverter>(), down: new Map<ShapeLink, ValueConverter>() }
 
   /**
-   * @param use determines what happens to fields that a type does not declare. With `stored`, such fields are kept, because they are stored
-   *   data. With `calls`, they are dropped, as a validator would drop them, because they can contain secrets.
+   * @param use determines what happens to fields that a type does not declare. `stored` keeps such fields, so that no stored data is lost.
+   *   `calls` drops them, as a validator would, because they can contain secrets.
    */
   constructor(linker: ShapeLinker, use: 'calls' | 'stored') {
     this.#linker = linker
@@ -169,7 +169,7 @@ export class ConverterCompiler {
   }
 }
 
-/** Whether a pair of types itself needs a converter, ignoring the types nested in it. */
+/** Whether values need conversion at this level of the type. Differences in nested types are ignored. */
 function changesValues({ old, new: next, change, notes }: ShapeLink): boolean {
   return change !== undefined || notes.some(each => each.step !== undefined) || old.isStrict !== next.isStrict
 }

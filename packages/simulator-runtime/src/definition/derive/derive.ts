@@ -45,7 +45,7 @@ export {
 
 /** Metadata about how the code of an upgrade was derived. The build and `instar upgrade check` read it. */
 export interface Derivation {
-  /** The methods that both versions have. It omits those for which the author has written both the past and the future simulation by hand. */
+  /** The methods that both versions have. A method is left out if the author has written both its past and its future simulation by hand. */
   readonly methods: readonly MethodPair[]
   readonly toOldCall: CallDowngrader
   /** Set if the author converts the state with a hand-written transform, instead of the `stored` option. */
@@ -55,7 +55,7 @@ export interface Derivation {
   readonly findStored: StoredTypeLookup
   /** The old fields that the author drops on purpose. */
   readonly removed: readonly string[]
-  /** The `loses` text of each change whose `up` drops data on purpose. */
+  /** The author's descriptions of the data that `up` functions drop on purpose. They come from the `loses` option of each `change(…)`. */
   readonly loses: readonly string[]
   /** Descriptions of the new contract's additions that need no `change(…)`, such as "the method get". */
   readonly additions: readonly string[]
@@ -76,7 +76,10 @@ export interface DeriveOptions extends DerivedMethodOptions {
   readonly stored?: StoredTypes
 }
 
-/** Derives the simulation objects, and with `stored` also both transforms. @throws TypeError that lists each unexplained difference */
+/**
+ * Derives the simulation objects. If the option `stored` is given, also derives the transform and its reverse.
+ * @throws TypeError that lists each difference between the types that no `change(…)` covers
+ */
 export function deriveUpgrade(
   contracts: OldAndNew<Contract>,
   options: DeriveOptions
@@ -103,8 +106,8 @@ export function deriveUpgrade(
 }
 
 /**
- * Derives the simulation objects for an extension, whose contract only adds to the old one. Never throws, because the build has already
- * compared the contracts.
+ * Derives the simulation objects for a new contract that only adds to the old one. Never throws, because the build has already compared the
+ * contracts.
  */
 export function deriveExtension(old: Contract, next: Contract): DerivedSimulations {
   const linker = new ShapeLinker()
@@ -155,7 +158,10 @@ function listRefusableCommands(
   })
 }
 
-/** The types of a contract as JSON, so that two processes can compare their contracts. Each number is an index into `shapes`. */
+/**
+ * The types of a contract as JSON, so that two processes can compare their contracts. `shapes` lists all types, and a number elsewhere
+ * refers to the type at that index.
+ */
 export interface ContractTypes {
   readonly methods: ContractShape<number>
   readonly shapes: readonly object[]

@@ -24,13 +24,13 @@ export interface ContractDifference {
   /** A stub of the code that would cover the difference, with `…` for the parts that the author must fill in. */
   readonly stub: string
   /**
-   * True if the two types may in fact be equal. That is the case if a validator cannot be inspected, or if the only difference is a rule
-   * written as a function.
+   * True if the difference is not certain, so the two types may accept the same values. This happens if a validator cannot be inspected, or
+   * if the types differ only in a rule that is written as code.
    */
   readonly isUncertain: boolean
 }
 
-/** How two contracts differ. Additions need no code. */
+/** How two contracts differ. Only the `differences` need code from the author, and the `additions` do not. */
 export interface ContractTypeComparison {
   /** Descriptions of the additions, such as "the method get". */
   readonly additions: string[]
@@ -38,8 +38,8 @@ export interface ContractTypeComparison {
 }
 
 /**
- * A top-level type to compare: the arguments or the result of a method, or a stored type. If the new type accepts more values, it needs a
- * `change(…)`. Arguments are the exception, because a peer that runs the old version can refuse the additional values.
+ * A top-level type to compare: the arguments of a method, its result, or a stored type. A result or a stored type needs a `change(…)` if
+ * its new type accepts more values. Arguments need none, because a peer that runs the old version can refuse the additional values.
  */
 export interface TopLevelTypePair {
   readonly link: ShapeLink
@@ -53,7 +53,10 @@ interface Finding {
   readonly owner: Owner
 }
 
-/** The type for which a `change(…)` could cover a difference: the nearest enclosing object, or else the top-level type. */
+/**
+ * The type for which the author should write a `change(…)` to resolve a difference. It is the nearest object type that contains the
+ * difference. If there is none, it is the top-level type.
+ */
 interface Owner {
   readonly link: ShapeLink
   readonly path: string
@@ -87,7 +90,7 @@ export function compareTopLevelTypes(
 
 /** Thrown if the contracts have differences that no `change(…)` covers. Its message has several lines, which the build prints unchanged. */
 export class UnexplainedDifferencesError extends TypeError {
-  /** The build recognises the class by this field, because each bundle contains its own copy of the class. */
+  /** The build recognises this error class by this field and not by `instanceof`, because each bundle contains its own copy of the class. */
   readonly instar = 'differences'
 
   constructor(differences: readonly ContractDifference[]) {
@@ -133,8 +136,8 @@ function collectFindings(
   }
 
   /**
-   * @param isCovered true if an enclosing type has an `up` function, which may convert these values. Even then, a mismatch is reported if
-   *   that function does not return the field
+   * @param isCovered true if an enclosing type has an `up` function, which may convert these values. Incompatible types are still reported
+   *   if that function does not return the field
    */
   function visit(link: ShapeLink, steps: string, outer: Owner, isCovered: boolean): void {
     if (isCovered && listUnionOptions(link.old).filter(each => each.kind !== 'literal').length > 1) return
@@ -155,9 +158,9 @@ function collectFindings(
 }
 
 /**
- * Finds places where a `change(…)` between two types of the same shape (such as dollars and cents) matches in only one of the two versions.
- * This happens, for example, if the author uses a copy of the new type. The values there would stay unconverted, and no validator would
- * notice.
+ * Finds places where a `change(…)` does not apply, because only one of the two versions uses its validator there. This happens, for
+ * example, if the author uses a copy of the new type. It matters if both types have the same shape, such as dollars and cents. The values
+ * would then stay unconverted, and no validator would notice.
  */
 function findPartlyAppliedChanges(link: ShapeLink, sameShapeChanges: readonly TypeChange[]): ShapeDifference[] {
   if (link.change !== undefined || link.parts.some(each => each.role === 'option' && each.link.change)) return []
@@ -174,8 +177,9 @@ function findPartlyAppliedChanges(link: ShapeLink, sameShapeChanges: readonly Ty
 }
 
 /**
- * Returns a function that tells whether the author's `up` or `down` computes a given field. To find out, it calls both with a sample value
- * and checks which fields they return. A converter that throws is assumed to compute all fields, because the sample may be invalid.
+ * Returns a function that tells whether the author's `up` or `down` computes a given field. To find out, `up` and `down` are called with a
+ * sample value, and the fields of their results are noted. If one of them throws, it is assumed to compute all fields, because the sample
+ * may have been invalid.
  */
 function probeConverters(link: ShapeLink): (field: Partial<OldAndNew<string>> | undefined) => boolean {
   const { change } = link
@@ -215,8 +219,8 @@ function writeStub(findings: readonly Finding[]): string {
 }
 
 /**
- * Guesses whether a field was renamed. If exactly one old field is gone, returns the new field that probably replaces it. The new field can
- * be optional.
+ * Guesses whether a field was renamed. If exactly one old field is gone, returns the new field that probably replaces it. Optional new
+ * fields are considered only if there is no required new field.
  */
 function findRenamed(link: ShapeLink, [old = '', ...otherOlds]: string[], required: string[]): string | undefined {
   const [next = '', ...others] = required.length > 0 ? required : link.notes.flatMap(each => each.field?.new ?? [])

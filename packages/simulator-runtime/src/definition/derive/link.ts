@@ -1,8 +1,8 @@
-// Walks the old and the new structure (shape) of a type side by side. The result is a link, which records which parts correspond, which
-// change applies, and what else differs.
+// Walks the old and the new structure (shape) of a type side by side. The result is called a link. It records which parts correspond, which
+// `change(…)` applies, and what else differs.
 //
-// A change applies only where the old side has its `from` validator and the new side has its `to` validator. Both are matched by identity,
-// so a change never applies to another type with the same shape.
+// A `change(from, to)` applies only where the old type uses the validator `from` and the new type uses the validator `to`. The validators
+// are compared by identity, so a `change(…)` never applies to another type with the same shape.
 
 import type { Change } from '../change.js'
 import { inspectValidator } from './shapes/inspect.js'
@@ -41,7 +41,7 @@ export interface ShapeLink extends OldAndNew<ValidatorShape> {
   readonly notes: ShapeDifference[]
 }
 
-/** A part of a linked pair of shapes, such as a field or a list item, together with the link between that part's old and new shape. */
+/** One nested part of a type, such as a field or a list item. `link` pairs the part's old shape with its new shape. */
 export interface NestedShapeLink {
   readonly role: 'field' | 'item' | 'keys' | 'rest' | 'option'
   /** The segment that this part adds to a path, such as `.title`. */
@@ -53,9 +53,9 @@ export interface NestedShapeLink {
 /** A difference between the old and the new shape of a type. */
 export interface ShapeDifference {
   /**
-   * - `added`: the new shape has a further optional part.
+   * - `added`: the new shape has an additional optional part.
    * - `wider`, `narrower`: the new shape accepts more values, or fewer.
-   * - `mismatch`: no value fits both shapes as it is.
+   * - `mismatch`: no value fits both shapes without conversion.
    * - `opaque`: the shapes cannot be compared.
    */
   readonly kind: 'added' | 'wider' | 'narrower' | 'mismatch' | 'opaque'
@@ -63,17 +63,17 @@ export interface ShapeDifference {
   readonly what: string
   readonly step?: string
   /**
-   * Set if the only difference is a rule written as a function, such as `refine`. A patch (an upgrade that keeps the contract) may change
-   * such a function.
+   * Set if the difference is a validation rule that is written as code, such as `refine` or `trim`. An upgrade may change such a rule and
+   * still keep the same contract.
    */
   readonly isInCode?: boolean
-  /** The field that only one of the shapes has. */
+  /** The name of the affected field, if only the old or only the new shape has that field. */
   readonly field?: Partial<OldAndNew<string>>
 }
 
 /**
- * Creates links. A link pairs an old type's shape with the corresponding new shape, and records which of the upgrade's changes applies to
- * the pair. The link of each pair is cached.
+ * Pairs the shape of an old type with the shape of the corresponding new type. The result is called a link, and also records which
+ * `change(…)` applies to the pair. Links are cached.
  */
 export class ShapeLinker {
   readonly changes: readonly TypeChange[]
@@ -99,7 +99,10 @@ export class ShapeLinker {
     return link
   }
 
-  /** Finds the change for two shapes. If several match, a change for exactly these types wins over a change for their base types. */
+  /**
+   * Finds the `change(…)` that applies to an old and a new shape. If several apply, a `change(…)` of exactly these types is preferred to
+   * one of their base types.
+   */
   #findChange(old: ValidatorShape, next: ValidatorShape): TypeChange | undefined {
     const distance = (each: TypeChange): number => distanceFrom(each.old, old) + distanceFrom(each.new, next)
     return this.changes.filter(each => distance(each) < Infinity).sort((a, b) => distance(a) - distance(b))[0]
@@ -161,7 +164,10 @@ export class ShapeLinker {
     link.notes.push(...compareConstraints(old, next))
   }
 
-  /** Pairs the options of two unions: first those that a change names, and then the most similar ones. Their order does not matter. */
+  /**
+   * Pairs each option of the old union with an option of the new union, regardless of their order. Options that a `change(…)` names are
+   * paired first. The rest are paired by similarity.
+   */
   #compareUnions(link: ShapeLink): void {
     const { old, new: next, notes } = link
     const unpaired = { old: listUnionOptions(old), new: listUnionOptions(next) }
@@ -200,8 +206,8 @@ export class ShapeLinker {
 }
 
 /**
- * Returns the old and the new object shape of a linked pair of types, if their values are converted field by field. Otherwise returns
- * undefined. For example, a `change(…)` of a record type converts the value as a whole.
+ * Returns the object shapes of an old and a new type, if values are converted between them field by field. Returns undefined if values are
+ * converted as a whole, as with a `change(…)` of a record type.
  */
 export function findFieldByFieldShapes(
   link: OldAndNew<ValidatorShape> & { readonly change: unknown }
@@ -213,8 +219,8 @@ export function findFieldByFieldShapes(
 }
 
 /**
- * Returns the name that an old field or method has in the new version. Returns `undefined` if it is not renamed itself, and another field
- * or method takes over its name.
+ * Returns the name that an old field or method has in the new version. Returns `undefined` if the field or method has no counterpart
+ * because its name was given to another one. For example, if `renamed` is only `{ a: 'b' }`, the old `b` has no counterpart.
  */
 export function resolveNameInNewVersion(renamed: Readonly<Record<string, string>>, name: string): string | undefined {
   if (Object.hasOwn(renamed, name)) return renamed[name]
@@ -238,7 +244,10 @@ export function isSameValidator(a: ValidatorShape, b: ValidatorShape): boolean {
   return a === b || distanceFrom(a, b) === 0
 }
 
-/** Finds a type among the options of a union. arktype flattens nested unions, so a union type also counts as found if all its options are present. */
+/**
+ * Finds `type` among the options of the union `shape`. If `type` is itself a union, it is also found if `shape` has all its options,
+ * because arktype flattens nested unions.
+ */
 export function findTypeInUnion(shape: ValidatorShape, type: ValidatorShape): ValidatorShape | undefined {
   const options = listUnionOptions(shape)
   const isFlattened = type.kind === 'union' && type.options.every(each => hasOption(options, each))

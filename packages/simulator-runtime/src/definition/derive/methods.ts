@@ -31,8 +31,8 @@ export interface DerivedMethodOptions extends Partial<Record<Role, MethodsByHand
 }
 
 /**
- * The old and the new name of a method. For its arguments and its result, it also has either a link (the paired old and new type) or the
- * converters.
+ * A method that both versions have, with its old and its new name. `T` is the type of `args` and `result`. It is either a pair of the old
+ * and the new type, or the converters that were compiled from such a pair.
  */
 export interface MethodPair<T = ConverterPair> extends OldAndNew<string> {
   readonly args: T
@@ -156,22 +156,24 @@ export function createCallDowngrader(methods: readonly MethodPair[], inputs: Old
 }
 
 /**
- * Returns a function that converts valid arguments for the delegate. That function throws `Disallowed` if the conversion would lose part of
- * the arguments (R8).
+ * Returns a function that converts a call's validated arguments to the other version's types. That function throws `Disallowed` if the
+ * conversion would lose part of the arguments (R8).
  */
 function createArgumentConverter(role: Role, pair: MethodPair, inputs: OldAndNew<Inputs>) {
   const { served, delegate, inward, outward } = roles[role]
   const [own, other] = [served, delegate].map(side => inputs[side].get(pair[side])) as [Validator, Validator]
 
-  // Compare the arguments with their round trip. For a caller of the new version, values that the round trip has added also count as a
-  // difference. For a caller of the old version, added values are fine, because the conversion adds the same values to old stored entries.
+  // Compares the arguments with the result of converting them and back. A lost value is always a difference. An added value is a difference
+  // only if the caller uses the new version. For a caller of the old version, added values are fine, because the upgrade adds the same
+  // values to old stored entries.
   const findDifference = (args: Arguments, returned: Arguments): string | undefined =>
     findPathOfLostArrayItem(args, returned) ?? (role === 'future' ? findPathOfLostArrayItem(returned, args) : undefined)
 
   function assertRoundTrip(args: Arguments, converted: Arguments): MaybePromise<void> {
     const returned = pair.args[outward](converted) as Arguments
     if (findDifference(args, returned) === undefined) return
-    // The round trip may have dropped only a value that equals its default. The validator fills in defaults, so validate and compare again.
+    // The difference may be harmless: converting the arguments and back can drop a value that equals its default. So let the validator fill
+    // in the defaults, and compare again.
     return andThen(own.validate(returned), valid => {
       const lost = findDifference(args, valid.issues ? returned : (valid.value as Arguments))
       if (lost !== undefined)

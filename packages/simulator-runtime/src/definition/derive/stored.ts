@@ -24,8 +24,8 @@ import { findPathOfLostValue, isObjectWithFields, validateAgainstShape, type Pla
 interface StoredType extends ConverterPair {
   readonly name: string
   /**
-   * Compares an old value with its round trip through `up` and `down`. Returns the path of the first part that differs, unless the author
-   * has declared that loss.
+   * Compares an old value with the result of applying `up` and then `down` to it. Returns the path of the first part that differs. Losses
+   * that the author has declared are ignored.
    */
   findLoss(original: unknown, restored: unknown): string | undefined
   /** Validates a value with the old or the new type, and returns the first validation error. */
@@ -36,10 +36,10 @@ interface StoredType extends ConverterPair {
 export type StoredTypeLookup = (entry: Pick<MappedEntry, 'sublevel' | 'key'>) => StoredType | undefined
 
 /**
- * Pairs each stored type with its new type.
+ * Pairs the old type of each entry in the `stored` option with its new type.
  *
  * @param known the type pairs already found in the contracts, from which the new type is inferred
- * @throws TypeError if the new type cannot be inferred, so that the author must name it
+ * @throws TypeError if the new type cannot be inferred. The author must then name both types
  */
 export function linkStoredTypes(
   stored: StoredTypes,
@@ -72,8 +72,8 @@ function inferNewShape(
 
   function listSuccessors(shape: ValidatorShape): ValidatorShape[] {
     const changed = changes.filter(each => isBasedOnType(shape, each.old)).map(each => each.new)
-    // Look up the new type in the contracts only if the old type is an object. A simple type such as `z.string()` is reused in unrelated
-    // places, so its counterpart there proves nothing.
+    // Infer the new type from the contracts only if the old type is an object. A simple type such as `z.string()` is reused in unrelated
+    // places, so its new type in a contract says nothing about a stored value.
     if (changed.length === 0 && shape.kind !== 'object') return []
     const linked = known.filter(each => each.old === shape).map(each => each.change?.new ?? each.new)
     return [...new Set([...changed, ...linked])]
@@ -89,7 +89,7 @@ function inferNewShape(
     const copy = {} as ValidatorShape
     inferred.set(shape, copy)
     Object.assign(copy, mapNestedShapes(shape, infer))
-    // If no nested type changes, keep the original shape with its validator instead of the copy.
+    // If no nested type changes, use the original shape, because the copy has no validator.
     if (listShapesRecursively(shape).every(each => listSuccessors(each).every(next => next === each)))
       inferred.set(shape, shape)
     return inferred.get(shape) as ValidatorShape
@@ -104,8 +104,8 @@ function inferNewShape(
 }
 
 /**
- * Whether an object type looks like a copy or a variant of a changed type. If so, the author may wrongly expect the `change(…)` to apply to
- * this type too.
+ * Whether an object type looks like a copy or a variant of a type that has a `change(…)`. That `change(…)` does not apply to a copy,
+ * although the author may expect it to.
  */
 function resemblesChangedType(shape: ValidatorShape, link: ShapeLink): boolean {
   const objects = findFieldByFieldShapes(link)
@@ -139,7 +139,7 @@ export function createStoredTypeLookup(roots: readonly TopLevelTypePair[], linke
 /**
  * Returns the path of the first part of `original` that `restored` lacks. Ignores any loss that a `change(…)` declares.
  *
- * @param outer the pairs of old and new types that can apply to the value. There are several if the value's type is a union
+ * @param outer the pairs of old and new types that can apply to the value. A union type can have several such pairs
  */
 function findUndeclaredLoss(outer: readonly ShapeLink[], original: unknown, restored: unknown): string | undefined {
   const links = [...outer]
@@ -148,8 +148,8 @@ function findUndeclaredLoss(outer: readonly ShapeLink[], original: unknown, rest
   const lost = findPathOfLostValue(original, restored)
   if (lost === undefined || links.some(each => each.change?.loses !== undefined)) return undefined
   if (lost === '') return lost
-  // Ignore removed and added fields. An added field is ignored because the old class may already store it, although only the new type
-  // declares it. `up` then keeps the stored value.
+  // Ignore the fields that the upgrade removes or adds. An added field can already occur in an old entry, because the old class may have
+  // stored it without declaring it. `up` then keeps the stored value.
   const declared = links.flatMap(({ change, notes }) => [
     ...Object.keys({ ...change?.removed, ...change?.added }),
     ...notes.flatMap(({ kind, field }) => (kind === 'added' ? (field?.new ?? []) : []))
@@ -166,10 +166,10 @@ function findUndeclaredLoss(outer: readonly ShapeLink[], original: unknown, rest
 }
 
 /**
- * Checks the names in the `stored` option for misspellings, using a peer's real state. A name counts as misspelt if it matches no entry,
- * but an entry with a similar name fits the type that is declared for it.
+ * Checks the names in the `stored` option for misspellings, using a peer's real state. A name is suspect if it matches no entry. It counts
+ * as misspelt if an entry with a similar name has a value of the declared type.
  *
- * @throws TypeError if a name is misspelt, so that the rehearsal (a dry run) stops the upgrade
+ * @throws TypeError if a name is misspelt, so that the upgrade fails in its dry run
  */
 export async function assertNoMisspeltStoredNames(
   names: readonly string[],
@@ -202,8 +202,8 @@ export async function assertNoMisspeltStoredNames(
 }
 
 /**
- * Returns the entry-by-entry transform for the stored types. The transform throws if an entry does not survive a round trip through `up`
- * and `down`, so that the rehearsal (a dry run) stops the upgrade.
+ * Returns the entry-by-entry transform for the stored types. The transform throws if `up` followed by `down` does not restore an entry. The
+ * upgrade then fails in its dry run, before any data is lost.
  */
 export function deriveEntriesTransform(findStored: StoredTypeLookup): EntriesTransform {
   return {
@@ -292,8 +292,8 @@ async function validateAgainstOldType(type: StoredType, entry: MappedEntry): Pro
 /** Writes an entry under its original key bytes. The value is `json` if given, and otherwise the entry's original value. */
 function putEntry(state: MappingWrites, entry: MappedEntry, json?: string): Promise<void> {
   const { key, value } = entry.decode<Uint8Array>({ keyEncoding: 'view', valueEncoding: 'view' })
-  // Build the key's prefix by hand. A key such as `!a b!c` looks as if it were in a sublevel, but the method `sublevel()` would refuse the
-  // name `a b`.
+  // Build the sublevel prefix by hand, because `sublevel()` refuses some names that can occur here. For example, the plain key `!a b!c` is
+  // parsed as the key `c` in a sublevel with the invalid name `a b`.
   const prefix = Array.from(entry.sublevel.map(name => `!${name}!`).join(''), each => each.charCodeAt(0))
   const valueEncoding = json === undefined ? 'view' : 'utf8'
   return state.put(Uint8Array.from([...prefix, ...key]), json ?? value, { keyEncoding: 'view', valueEncoding })

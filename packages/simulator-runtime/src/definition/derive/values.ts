@@ -27,7 +27,10 @@ export function isObjectWithFields(value: unknown): value is PlainObject {
   return !Array.isArray(value) && !ArrayBuffer.isView(value) && !(value instanceof Date)
 }
 
-/** Returns the path of the first part of `given` that `other` lacks or has changed, such as `.author.name`. `other` may have more fields. */
+/**
+ * Finds the first part of `given` that is missing or different in `other`, and returns its path, such as `.author.name`. Additional fields
+ * in `other` are ignored.
+ */
 export function findPathOfLostValue(given: unknown, other: unknown): string | undefined {
   if (given === undefined || given === other || Object.is(given, other)) return undefined
   if (given instanceof Date) return other instanceof Date && +given === +other ? undefined : ''
@@ -151,9 +154,9 @@ export function listDiscriminatorFields(
 }
 
 /**
- * Returns a variant of `validator` that skips the schema's value transforms (such as zod's `.transform`), so that its output can be
- * validated again. The variant still fills in defaults and trims, as `validator` does. Without it, a value would be transformed once for
- * each version through which a call passes.
+ * Returns a variant of `validator` that skips value transforms, such as zod's `.transform`. The variant still fills in defaults and trims
+ * strings. A value is validated once for each version through which a call passes, so the original validator would transform it several
+ * times.
  */
 export function withoutTransforms(validator: StandardSchemaV1, shape: ValidatorShape): StandardSchemaV1['~standard'] {
   const standard = validator['~standard']

@@ -39,7 +39,10 @@ interface Structure {
 
 type Inspect = (nested: ArkNode) => ValidatorShape
 
-/** Reads the structure of arktype validators. arktype uses a single node for all types with the same structure and description. */
+/**
+ * Reads the structure of arktype validators. In arktype, types with the same structure and description share one node, so they cannot be
+ * told apart.
+ */
 export const arktypeShapeReader: ShapeReader<ArkNode> = {
   // Identify a node by its hash, because arktype copies the node when a type is used in another arktype scope.
   identities: node => [node.kind === 'alias' ? node : node.hash],

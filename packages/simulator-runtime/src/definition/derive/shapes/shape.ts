@@ -18,7 +18,7 @@ type Structure =
   | { readonly kind: 'literal'; readonly name: string }
   /** `name` is a result of `typeof`, or a class such as `Date`. */
   | { readonly kind: 'scalar'; readonly name: string }
-  /** An object or a record. Its validator keeps undeclared fields only if the shape has `rest`, which describes the values of those fields. */
+  /** An object or a record. `rest` is the shape of the values of undeclared fields. Without `rest`, the validator does not keep undeclared fields. */
   | { readonly kind: 'object'; readonly fields: Fields; readonly keys?: ValidatorShape; readonly rest?: ValidatorShape }
   /** An array or a tuple. */
   | { readonly kind: 'list'; readonly items: readonly ValidatorShape[]; readonly rest?: ValidatorShape }
@@ -34,7 +34,7 @@ export interface ShapeConstraints {
   /** The inclusive bounds of a number, a date or a length. */
   readonly min?: number
   readonly max?: number
-  /** All other conditions, as text. Equal conditions have equal texts. */
+  /** Descriptions of all other conditions. Two conditions are compared by their descriptions. */
   readonly rules?: readonly string[]
   /** Set if an object refuses undeclared fields. */
   readonly isStrict?: boolean
@@ -63,10 +63,10 @@ export interface ShapeReader<Node> {
   describe(node: Node, inspect: (nested: Node) => ValidatorShape): ValidatorShape
 }
 
-/** The rule text for a condition written as a function, such as zod's `refine`. Two such functions cannot be compared. */
+/** The text that stands in a shape's `rules` for a condition written as a function, such as zod's `refine`. Two such functions cannot be compared. */
 export const customConditionRuleText = 'a condition in code'
 
-/** The rule text for an idempotent transformation, such as `trim`. */
+/** The text that stands in a shape's `rules` for an idempotent transformation, such as `trim`. */
 export const normalisationRuleText = 'a normalization such as trim'
 
 /** Returns the shape that accepts exactly one value. */
@@ -165,7 +165,7 @@ export function listUnionOptions(shape: ValidatorShape): ValidatorShape[] {
   return expandUnion(shape).filter(each => each.kind !== 'union')
 }
 
-/** Returns the shape inside any wrappers, which are unions with a single option, such as a lazy type. */
+/** Removes any wrappers around a shape. A wrapper, such as a lazy type, is represented as a union with a single option. */
 export function unwrapShape(shape: ValidatorShape): ValidatorShape {
   const [only = shape, ...others] = listUnionOptions(shape)
   return others.length === 0 ? only : shape

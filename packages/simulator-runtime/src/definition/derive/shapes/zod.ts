@@ -13,7 +13,7 @@ import {
   type ValidatorShape
 } from './shape.js'
 
-/** The parts of a validator that zod 4 documents for library authors (https://zod.dev/packages/core). */
+/** The internal fields of a validator that zod 4 documents for library authors (https://zod.dev/packages/core). */
 interface ZodNode {
   readonly _zod: {
     readonly def: Definition
@@ -118,7 +118,7 @@ function describeStructure({ _zod: node }: ZodNode, inspect: (nested: ZodNode) =
     case 'lazy':
       return unionShape(inspect(node.innerType))
     case 'pipe':
-      // For `z.preprocess`, use the output type, because its input accepts anything.
+      // `z.preprocess` accepts any input, so its input type says nothing. Use its output type instead.
       return { ...unionShape(inspect(def.in._zod.def.type === 'transform' ? def.out : def.in)), transforms: true }
     default:
       return node.bag.Class === undefined
