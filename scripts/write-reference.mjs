@@ -33,7 +33,7 @@ const limitSections = {
     'invitationLifetimeMaxMs'
   ],
   Bundles: ['bundleBytesMax', 'bundleFilesMax', 'imageBytesMax', 'imageEntriesMax', 'manifestBytesMax', 'bundleLimits'],
-  Assets: ['assetBytesMax', 'assetFilesMax', 'assetRetentionMs', 'retainedAssetReleasesMax'],
+  Assets: ['assetBytesMax', 'assetFilesMax', 'assetRetentionMs', 'releasesWithRetainedAssetsMax'],
   'Known peers': ['admittedPeersMax', 'unadmittedPeersMax'],
   Connections: ['connectionLimits', 'yamuxLimits', 'pingLimits', 'rollCallLimits'],
   'Address lookups': ['lookupLimits'],

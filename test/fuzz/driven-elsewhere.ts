@@ -14,7 +14,7 @@ export const fuzzExemptions: Readonly<Record<string, string>> = {
   'network:verifyAuditHashChain': 'parseAuditLine over all files of the audit log',
   'sandbox:readBootId': 'returns a text of the kernel unchanged',
   'node:readVersionStatus': 'looks at an announcement that is already parsed; reads no bytes',
-  'node:readStoredOperatorStops': opens,
+  'node:readStoredOperatorRestrictions': opens,
   'node:openLog': 'writes only',
   'network:readFileRange': 'returns bytes of a file without interpreting them',
   'network:readFileIfExists': 'returns bytes of a file without interpreting them',

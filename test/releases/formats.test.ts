@@ -3,7 +3,13 @@
 
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { instarVersion, isLaterRelease, toReleaseSeries, withMinimumInstarVersion, type Descriptor } from '@instar/core'
+import {
+  firstReleaseOfMinorVersion,
+  instarVersion,
+  isLaterRelease,
+  withMinimumInstarVersion,
+  type Descriptor
+} from '@instar/core'
 import { expect, test } from 'vitest'
 import * as z from 'zod'
 import { bundleManifestSchema } from '../../packages/core/src/bundle/manifest.js'
@@ -52,7 +58,7 @@ const additions = { '0.4.0': readFields('fields-new-in-0.4.0.json') }
 function undecided(schema: z.ZodType, known: readonly FormatFeature[], form = 'descriptor'): string[] {
   return fieldsOf(schema).filter(line => {
     if (ofOldest[form]!.includes(line)) return false
-    const [first = toReleaseSeries(instarVersion)] =
+    const [first = firstReleaseOfMinorVersion(instarVersion)] =
       Object.entries(additions).find(([, added]) => added[form]!.includes(line)) ?? []
     return !known.some(each => each.since === first && covers(each, line))
   })
@@ -84,7 +90,7 @@ test('a new field and a new value are noticed until a feature covers them', () =
     channel: z.string().optional(),
     reverts: z.literal([true, 'all']).optional()
   })
-  const since = toReleaseSeries(instarVersion)
+  const since = firstReleaseOfMinorVersion(instarVersion)
   const channel = { field: 'channel', since }
   const reverts = (value: RegExp) => ({ field: 'reverts', value, since })
   expect(undecided(grown, descriptorFeatures)).toEqual(['channel {type:string}', 'reverts =all'])

@@ -3,14 +3,14 @@
 import { mkdir, mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { instarVersion, isLaterRelease, messageOf, toReleaseSeries } from '@instar/core'
+import { firstReleaseOfMinorVersion, instarVersion, isLaterRelease, messageOf } from '@instar/core'
 import { afterFile } from '../after-file.js'
 import { createHome, releases, run, vectors } from './home.js'
 import { clone, Installation } from './installation.js'
 import { addUnknownFields } from './novelty.js'
 
 /** The predecessor of this build: the newest release of an earlier series. Test vectors of this build's own series do not count as such a release. */
-export const lastRelease = releases.findLast(each => isLaterRelease(toReleaseSeries(instarVersion), each))!
+export const lastRelease = releases.findLast(each => isLaterRelease(firstReleaseOfMinorVersion(instarVersion), each))!
 
 const fastCompression = '--use-compress-program=gzip -1'
 const made = new Map<string, Promise<string>>()

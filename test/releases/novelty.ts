@@ -15,7 +15,10 @@ const feature = `{field:"novelty",since:"${instarVersion}"}`
 const edits = {
   descriptorSchema: [/runtime:\s*(\w+)\(\s*\)\s*\.\s*regex/g, 'novelty:$1().optional(),$&'],
   features: [/\bdescriptorFeatures=\s*\[(?=\s*\{\s*field:)/g, `$&${feature},`],
-  withMinimumInstarVersion: [/function withMinimumInstarVersion\(\s*(\w+),[^)]*\)\s*\{/g, '$&if($1.notes==="novelty")$1={...$1,novelty:"new"};'],
+  withMinimumInstarVersion: [
+    /function withMinimumInstarVersion\(\s*(\w+),[^)]*\)\s*\{/g,
+    '$&if($1.notes==="novelty")$1={...$1,novelty:"new"};'
+  ],
   settingsSchema: [/shareOutput:\s*(\w+)\(\s*\)\s*\.\s*optional/g, 'novelty:$1().optional(),$&'],
   addedSettings: [/\baddedSettings=\s*\[/g, `$&${feature},`]
 } as const

@@ -13,8 +13,7 @@ import {
   type Strategy
 } from '@instar/core'
 import {
-  allOtherStepsKey,
-  chooseReleasePosition,
+  chooseReleaseAncestry,
   describeVersionHalt,
   draftPromotion,
   draftRelease,
@@ -23,8 +22,9 @@ import {
   hashContract,
   listChannelsToRevert,
   listReleaseParents,
-  OpenQuestionsError,
+  migrationStepWildcard,
   stripUpgradeCode,
+  UnansweredQuestionsError,
   type BuiltClass,
   type PlannerContext,
   type ReleaseDraft,
@@ -260,7 +260,8 @@ export class SimulatedAuthor {
       } catch (thrown) {
         const refusal = expectInstarError(thrown)
         this.refusals.push(refusal)
-        const answers = refusal instanceof OpenQuestionsError ? refusal.questions.map(each => each.answer) : undefined
+        const answers =
+          refusal instanceof UnansweredQuestionsError ? refusal.questions.map(each => each.answer) : undefined
         if (answers !== undefined) await assertSuggestedOptionsWork(written!, options, answers)
         options = (answers ?? [extractSuggestedOptions(refusal.message)]).reduce(mergeReleaseOptions, options)
       }
@@ -276,7 +277,7 @@ export class SimulatedAuthor {
     if (this.#isProgram)
       return options.had === undefined
         ? options
-        : { ...options, had: { ...this.#earlierNames(sources), [allOtherStepsKey]: 'none' } }
+        : { ...options, had: { ...this.#earlierNames(sources), [migrationStepWildcard]: 'none' } }
     const { reads = [] } = options
     const unread = reads.filter(
       each => this.#lackedAt(each, sources).length > 0 || !hasAllMethods(sources, this.#world.sourcesAt(each))
@@ -302,7 +303,7 @@ export class SimulatedAuthor {
   #write(id: number, change: ReleaseChange, options: ExtraReleaseOptions, knowledge: PlannerContext): PreparedRelease {
     const { log, status } = knowledge
     const at = (version: number) => this.#world.sourcesAt(version)
-    const place = chooseReleasePosition(log, status, options)
+    const place = chooseReleaseAncestry(log, status, options)
     const parents = listReleaseParents(place)
     const isKept = (version: number, channel: string) =>
       isVersionInChannel(log, version, channel) && !findInstarUpdate(log, version) && !this.reverted.has(version)

@@ -2,7 +2,7 @@
 import {
   formatShortPeerIds,
   previewCleanUp,
-  satisfiesRuntime,
+  satisfiesInstarRequirement,
   sha256Hex,
   withMinimumInstarVersion,
   type ClassUpgrade,
@@ -273,7 +273,7 @@ describe('a migration of Instar 0.3.0', () => {
     publish(channel === 'stable' ? {} : { channels: { [channel]: 1 } }, {
       program: { ...program, migrate: ['./migrate'] }
     })
-    const isFor030 = () => satisfiesRuntime(world.log.at(-1)!.descriptor.runtime, '0.3.0')
+    const isFor030 = () => satisfiesInstarRequirement(world.log.at(-1)!.descriptor.runtime, '0.3.0')
     return { ...story, publish, isFor030, records: () => world.peers.map(each => world.status(each).steps) }
   }
 

@@ -14,7 +14,7 @@ import {
   type HostPlan,
   listChannelUpgradePath,
   reportsFailure,
-  satisfiesRuntime
+  satisfiesInstarRequirement
 } from '@instar/core'
 import type { PeerStatus, RollOut } from '@instar/node/control'
 import { tallyServiceRollOut } from '../../packages/cli/src/trust/follow-roll-out.js'
@@ -188,7 +188,7 @@ export class PromiseChecker implements Observer {
         `peer ${peer.index} runs version ${host.plan!.object.version}, but says ${running.version}`
       )
     for (const { version, phase, instar } of versions) {
-      const isOver = satisfiesRuntime(`>=${instar ?? ''}`, peer.disk.launch?.trial?.previous ?? config.instar)
+      const isOver = satisfiesInstarRequirement(`>=${instar ?? ''}`, peer.disk.launch?.trial?.previous ?? config.instar)
       if (instar !== undefined && isOver !== (phase === 'committed') && phase !== 'superseded')
         throw new PromiseBreach(
           'F',

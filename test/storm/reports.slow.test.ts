@@ -1,5 +1,5 @@
 // Each story compares what `instar release` reports, in its plan and at its end, with what the peers really do.
-import { shortenPeerId, type Descriptor, type DownLimitGroup } from '@instar/core'
+import { shortenPeerId, type AvailabilityGroup, type Descriptor } from '@instar/core'
 import { findRollOutBlocker } from '@instar/planner'
 import type { TrustState } from '@instar/signer'
 import { describe, expect, it } from 'vitest'
@@ -17,7 +17,7 @@ import { minuteMs, stateOf, type World } from './world.js'
 function planLastVersion(
   world: World,
   status = world.status(world.peers[0]!),
-  groups: readonly DownLimitGroup[] = [],
+  groups: readonly AvailabilityGroup[] = [],
   change = (last: Descriptor) => last
 ) {
   const known = world.log.map(each => each.descriptor)

@@ -1,5 +1,5 @@
 // The two ways in which an operator returns to older data: restoring an old state, and restoring a backup.
-import { carryOverOperatorStops, findRestoreBlocker } from '@instar/core'
+import { carryOverOperatorRestrictions, findRestoreBlocker } from '@instar/core'
 import type { SimulatedPeer } from '../../packages/core/test/simulation.js'
 import { dataAfterRestore } from './data.js'
 import type { OperatorChoices } from './promises.js'
@@ -36,7 +36,7 @@ export function backUp(peer: SimulatedPeer, machine: SimulatedMachine, operator:
   const [{ data }, before] = [machine, structuredClone(operator)]
   return () => {
     peer.kill()
-    const stops = carryOverOperatorStops(
+    const stops = carryOverOperatorRestrictions(
       { journal: peer.disk.journal, policy: {} },
       { journal: copy.journal, policy: {} }
     )

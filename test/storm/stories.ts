@@ -2,9 +2,9 @@
 import {
   draftPromotion,
   draftRelease,
-  OpenQuestionsError,
   type ReleaseSource,
-  type SourceVersionOptions
+  type SourceVersionOptions,
+  UnansweredQuestionsError
 } from '@instar/planner'
 import type { ReleaseChange } from './author.js'
 import { toBuiltProgram } from './sources.js'
@@ -52,7 +52,7 @@ export async function runStormSteps(peers: readonly string[] | number, steps: re
     had: () => world.machines.map(each => each.data?.had),
     /** Returns the suggested options or the message of each rejection during the author's last command. */
     asked: () =>
-      author.refusals.map(each => (each instanceof OpenQuestionsError ? each.options.join(' ') : each.message)),
+      author.refusals.map(each => (each instanceof UnansweredQuestionsError ? each.options.join(' ') : each.message)),
     draft: (options: SourceVersionOptions, sources = [unchangedFolderSource]) =>
       draftRelease(sources, { ...author.terms({}), ...options }, author.knowledge(first)),
     draftPromotion: (version: number) => draftPromotion(version, author.terms({}), author.knowledge(first))

@@ -10,15 +10,15 @@ import {
   newestVersionInChannel,
   type OperatorCommandKind,
   type Remedy,
-  satisfiesRuntime,
+  satisfiesInstarRequirement,
   takesPartInRollOut
 } from '@instar/core'
 import {
   findRollOutBlocker,
   isAwaitingOperatorApproval,
   listAllMembers,
-  OpenQuestionsError,
-  type RollOutBlocker
+  type RollOutBlocker,
+  UnansweredQuestionsError
 } from '@instar/planner'
 import type { SimulatedPeer } from '../../packages/core/test/simulation.js'
 import { mergeReleaseOptions, SimulatedAuthor, type ExtraReleaseOptions } from './author.js'
@@ -63,7 +63,7 @@ export class Storm {
       const { version, supersedes } = published
       const starts = published.classes.map(({ from = version - 1 }) => from)
       for (const each of this.author.refusals)
-        this.#say(`  refused: ${each instanceof OpenQuestionsError ? each.options.join(' ') : each.message}`)
+        this.#say(`  refused: ${each instanceof UnansweredQuestionsError ? each.options.join(' ') : each.message}`)
       const ways =
         published.channels === undefined
           ? ''
@@ -323,7 +323,7 @@ export class Storm {
     const release = update?.descriptor.instar?.release ?? '0.5.0'
     const isWanted = config.updates !== undefined && !badUpdates.has(release) && !halted.has(update?.version ?? 0)
     const isUpdated =
-      !isWanted || (satisfiesRuntime(`>=${release}`, config.instar) && peer.disk.launch?.trial === undefined)
+      !isWanted || (satisfiesInstarRequirement(`>=${release}`, config.instar) && peer.disk.launch?.trial === undefined)
     const { channel } = this.promises.operators[peer.index]!
     const newest = newestVersionInChannel(log, channel) ?? 1
     const waits =

@@ -1,7 +1,7 @@
 // The planner with the types of real contracts. `zod/mini` has no JSON Schemas, so only the types show these changes.
 import { summarizeContract } from '@instar/bundler/contracts'
 import { extensionDescriptionLengthMax } from '@instar/core'
-import { computeReleasePosition, draftUpgrade, hashContract, type BuiltClass } from '@instar/planner'
+import { computeReleaseAncestry, draftUpgrade, hashContract, type BuiltClass } from '@instar/planner'
 import { command, defineContract } from '@instar/simulator-runtime'
 import { expect, it } from 'vitest'
 import * as z from 'zod/mini'
@@ -25,7 +25,7 @@ const classWith = (contract: typeof old) => classModule('new', { contract })
 async function draft(module: BuiltClass, running = old, version = firstVersion) {
   const { log, status } = createPlannerContext([version])
   const published = { at: () => Promise.resolve(classWith(running)) }
-  const place = computeReleasePosition(log, { stable: 1 })
+  const place = computeReleaseAncestry(log, { stable: 1 })
   const { descriptor, hints } = await draftUpgrade({
     ...releaseSettings,
     log,

@@ -4,7 +4,7 @@ import {
   compareContractTypes,
   formatContractDifferences,
   serialiseContractTypes,
-  type ContractTypes
+  type SerialisedContractTypes
 } from '@instar/simulator-runtime/derive'
 import { describeGrpcMethodChange, type GrpcMethodSummary, summarizeGrpcMethod } from './grpc-compatibility.js'
 import { computeNativeSha256 } from './file-hashes.js'
@@ -15,7 +15,7 @@ export interface ContractSummary {
   /** The methods, sorted by name. */
   readonly methods: readonly MethodSummary[]
   /** The types of the arguments and results. They are not part of the contract's hash. Absent for a contract with gRPC methods. */
-  readonly types?: ContractTypes
+  readonly types?: SerialisedContractTypes
 }
 
 interface MethodSummary {

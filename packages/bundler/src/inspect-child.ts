@@ -1,7 +1,11 @@
 import { dirname, isAbsolute, join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import type { ClassDefinition, UpgradeDefinition } from '@instar/simulator-runtime'
-import { describeConfinedFailure, installSourceMappedTraces, lockDown } from '@instar/simulator-runtime/confinement'
+import {
+  describeFailureOfConfinedCode,
+  installSourceMappedStackTraces,
+  lockDown
+} from '@instar/simulator-runtime/confinement'
 import { extractModuleMetadata, type ModuleInspectionReply, type ModuleMetadata } from './module-metadata.js'
 
 /** Imports a module and summarizes its default export. Runs in the child process that `inspectModule` starts. */
@@ -30,12 +34,12 @@ function locateAssets(definition: ClassDefinition | UpgradeDefinition): Pick<Mod
 
 function describeLoadError(thrown: unknown): string {
   const [place] = traceOf(thrown)?.stack ?? []
-  const failure = describeConfinedFailure(thrown, attempts)
+  const failure = describeFailureOfConfinedCode(thrown, attempts)
   return place === undefined || failure.includes('\n') ? failure : `${failure}, at ${place}`
 }
 
 const url = pathToFileURL(process.argv[2] ?? '').href
-const traceOf = installSourceMappedTraces(each => each === url)
+const traceOf = installSourceMappedStackTraces(each => each === url)
 const attempts = lockDown()
 process.on('uncaughtException', thrown => process.send?.({ flaw: describeLoadError(thrown) }, () => process.exit(1)))
 // Wait for the parent's message, because this process may be started before the module has been built.

@@ -14,7 +14,7 @@ import {
 import type { NetworkSpecification } from './network-specification.js'
 import { determinismAdvice, type CheckCounts, type CheckFailure, type CheckReport } from './report.js'
 import type { Specification } from './specification.js'
-import { prepareCheckedVersions, type VersionDefinitions } from './versions.js'
+import { prepareVersionsUnderTest, type VersionDefinitions } from './versions.js'
 import { toModuleUrls, WorkerHistoryChecker, type SpecificationSummary } from './workers/worker-history-checker.js'
 
 /** Limits on the work of a check. A history is a generated sequence of calls and events, such as upgrades. */
@@ -163,7 +163,7 @@ async function createCheckers(
     const examiners = await Promise.all(created)
     return { examiners, unspecified: [], hasNetwork: false, ...examiners[0]?.specified }
   }
-  const lineage = prepareCheckedVersions(
+  const lineage = prepareVersionsUnderTest(
     init.versions as VersionDefinitions,
     (init.specifications ?? []) as readonly Specification[]
   )

@@ -16,7 +16,7 @@ import { deriveHistorySeed } from './random.js'
 import type { SampleCallSource } from './reference/equivalent-calls.js'
 import { areEqualValues } from './plain-values.js'
 import type { CheckFailure } from './report.js'
-import { withoutSecondMember, type CheckedVersions } from './versions.js'
+import { withoutSecondMember, type VersionsUnderTest } from './versions.js'
 
 /**
  * Identifies one generated test, which is a random sequence of calls and events.
@@ -52,14 +52,14 @@ export interface HistoryChecker {
 }
 
 export interface HistoryCheckerInit {
-  readonly lineage: CheckedVersions
+  readonly lineage: VersionsUnderTest
   /**
    * A second copy of the versions, used to predict the correct responses. If possible, it is loaded separately and shares no variables with
    * the checked code.
    */
-  readonly reference?: CheckedVersions
+  readonly reference?: VersionsUnderTest
   /** Loads the modules again, as a new process would. Some tests do this at each restart of the object. */
-  readonly reload?: () => Promise<CheckedVersions>
+  readonly reload?: () => Promise<VersionsUnderTest>
   readonly arguments: ArgumentsByMethod
   readonly seed: number
   /** The folder in which each generated test creates its state. The state is deleted after the test. */
@@ -187,7 +187,7 @@ export class InProcessHistoryChecker implements HistoryChecker {
   #run(unit: GeneratedTest, history: TestHistory, showsStates = false): Promise<HistoryResult> {
     const { folder } = this.#init
     const isAlone = unit.number % singleMemberPeriod > singleMemberPeriod / 2
-    const withMembers = (each: CheckedVersions): CheckedVersions => (isAlone ? withoutSecondMember(each) : each)
+    const withMembers = (each: VersionsUnderTest): VersionsUnderTest => (isAlone ? withoutSecondMember(each) : each)
     const lineage = withMembers(this.#init.lineage)
     const reference = withMembers(this.#init.reference ?? this.#init.lineage)
     const run = { history, pools: this.#source.pools, samples: this.#samples, showsStates }
@@ -240,7 +240,7 @@ function compareRuns(first: HistoryResult, second: HistoryResult): HistoryResult
   }
 }
 
-function createSampleCallSource(lineage: CheckedVersions, source: HistoryGenerator): SampleCallSource {
+function createSampleCallSource(lineage: VersionsUnderTest, source: HistoryGenerator): SampleCallSource {
   return ({ object }) => {
     const version = lineage.revisions.findIndex(revision => lineage.classes.get(revision)?.contract === object.contract)
     const calls = source.pools[version]?.commands.flatMap(each => each.calls) ?? []

@@ -24,7 +24,7 @@ export type VersionDefinitions = TestVersions
  * A class definition, together with the member ids that `ctx.members` lists when a generated test runs on a single node. The first id is
  * that node's own id.
  */
-export type CheckedClass = ClassDefinition & { readonly members: readonly string[] }
+export type ClassUnderTest = ClassDefinition & { readonly members: readonly string[] }
 
 /** A derived upgrade, or an extension (an upgrade that only adds to the contract). Instar generates the simulation objects of both. */
 export interface DerivedUpgradeOrExtension extends DerivedSimulations {
@@ -34,11 +34,11 @@ export interface DerivedUpgradeOrExtension extends DerivedSimulations {
 }
 
 /** The versions to check. Versions with the same contract share a *revision*: the number of the version that introduced that contract (§6). */
-export interface CheckedVersions {
+export interface VersionsUnderTest {
   readonly versions: VersionDefinitions
   /** For each version, the version that last changed its contract. Index 0 is version 1. */
   readonly revisions: readonly number[]
-  readonly classes: ReadonlyMap<number, CheckedClass>
+  readonly classes: ReadonlyMap<number, ClassUnderTest>
   readonly network: NetworkSpecification | undefined
   /** The author's descriptions of how clients call each contract (from `defineCalls`), keyed by the version that introduced the contract. */
   readonly calls: ReadonlyMap<number, CallsSpecification>
@@ -60,16 +60,16 @@ export interface CheckedVersions {
 export const secondMemberId = 'sibling'
 
 /** Prepares versions and specifications for a check. @throws TypeError if a specification belongs to no upgrade */
-export function prepareCheckedVersions(
+export function prepareVersionsUnderTest(
   versions: VersionDefinitions,
   given: ReadonlyArray<Specification | NetworkSpecification | CallsSpecification | undefined>
-): CheckedVersions {
+): VersionsUnderTest {
   const revisions = computeContractRevisions(versions)
   const network = given
     .map(each => (each?.instar === 'specification' ? each.init.network : each))
     .findLast(each => each?.instar === 'network')
   const members = network?.nodes ?? [placeholderPeerId, secondMemberId]
-  const classes = new Map<number, CheckedClass>()
+  const classes = new Map<number, ClassUnderTest>()
   for (const [i, definition] of versions.entries()) {
     if (i === 0 && definition.instar !== 'class') {
       throw new TypeError('Version 1 must be a class (defineClass), and the later versions upgrades.')
@@ -139,7 +139,7 @@ export function haveSameContractTypes(a: Contract, b: Contract): boolean {
   return areSameContracts(a, b) && additions.length === 0 && differences.every(each => each.isUncertain)
 }
 
-function findRevision(classes: CheckedVersions['classes'], contract: Contract): number {
+function findRevision(classes: VersionsUnderTest['classes'], contract: Contract): number {
   const [revision] = [...classes].find(([, each]) => haveSameContractTypes(each.contract, contract)) ?? []
   if (revision !== undefined) return revision
   throw new TypeError(
@@ -151,7 +151,7 @@ function findRevision(classes: CheckedVersions['classes'], contract: Contract): 
  * Returns a copy of the checked versions in which `ctx.members` lists only the node itself. If the author has defined a test network, the
  * members stay unchanged.
  */
-export function withoutSecondMember(lineage: CheckedVersions): CheckedVersions {
+export function withoutSecondMember(lineage: VersionsUnderTest): VersionsUnderTest {
   if (lineage.network !== undefined) return lineage
   const classes = [...lineage.classes].map(
     ([revision, each]) => [revision, { ...each, members: [placeholderPeerId] }] as const
@@ -159,11 +159,11 @@ export function withoutSecondMember(lineage: CheckedVersions): CheckedVersions {
   return { ...lineage, classes: new Map(classes) }
 }
 
-export function revisionOfVersion(lineage: CheckedVersions, version: number): number {
+export function revisionOfVersion(lineage: VersionsUnderTest, version: number): number {
   return lineage.revisions[version - 1] ?? version
 }
 
-export function classOfRevision(lineage: CheckedVersions, revision: number): CheckedClass {
+export function classOfRevision(lineage: VersionsUnderTest, revision: number): ClassUnderTest {
   const found = lineage.classes.get(revision)
   if (found === undefined) throw new RangeError(`there is no revision ${revision}`)
   return found
@@ -173,21 +173,21 @@ export function classOfRevision(lineage: CheckedVersions, revision: number): Che
  * Returns whether the peer stores a complete state for the contract version `revision` while it runs version `current`. The running version
  * always has a complete state. Another version has one only in a twin upgrade, which runs both classes side by side.
  */
-export function hasCompleteState(lineage: CheckedVersions, revision: number, current: number): boolean {
+export function storesOwnCompleteState(lineage: VersionsUnderTest, revision: number, current: number): boolean {
   if (revision === current) return true
   const to = revision > current ? revision : (lineage.revisions.find(each => each > revision) ?? current)
   const upgrade = lineage.versions[to - 1]
   return upgrade?.instar === 'upgrade' && upgrade.map !== undefined
 }
 
-export function contractOfVersion(lineage: Pick<CheckedVersions, 'versions'>, version: number): Contract {
+export function contractOfVersion(lineage: Pick<VersionsUnderTest, 'versions'>, version: number): Contract {
   const definition = lineage.versions[version - 1]
   if (definition === undefined) throw new RangeError(`there is no version ${version}`)
   return definition.instar === 'class' ? definition.contract : definition.to.contract
 }
 
 /** Returns an error message if an upgrade's old contract does not match the preceding version. Otherwise returns `undefined`. */
-export function validateContractSequence(lineage: CheckedVersions): string | undefined {
+export function validateContractSequence(lineage: VersionsUnderTest): string | undefined {
   for (const [i, definition] of lineage.versions.entries()) {
     if (i === 0 || lineage.derived.get(i + 1)?.isExtension === true) continue
     const before = contractOfVersion(lineage, i)

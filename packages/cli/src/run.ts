@@ -1,5 +1,5 @@
 import { CallError, formatCount, InstarError, messageOf } from '@instar/core'
-import type { OpenQuestionsError } from '@instar/planner'
+import type { UnansweredQuestionsError } from '@instar/planner'
 import { CommanderError } from 'commander'
 import { quote } from 'shlex'
 import { listShellCompletions, shellCompletionArgument } from './completion.js'
@@ -55,7 +55,7 @@ function printError(thrown: unknown, argv: readonly string[], io: Io): void {
     return
   }
   if (thrown instanceof InstarError && 'questions' in thrown)
-    io.err(formatOpenQuestions(thrown as OpenQuestionsError, argv))
+    io.err(formatOpenQuestions(thrown as UnansweredQuestionsError, argv))
   else if (isKnown) {
     const [first, ...listing] = splitErrorMessageLines(thrown, thrown.message)
     io.err([`instar: ${first} (${code})`, listing])
@@ -66,7 +66,10 @@ function printError(thrown: unknown, argv: readonly string[], io: Io): void {
  * Formats the questions that the user must answer before signing. Then repeats the user's command line, and adds the options that answer
  * the questions. The value of `--ticket` is redacted, because CI servers keep their logs.
  */
-function formatOpenQuestions({ questions, options, code }: OpenQuestionsError, argv: readonly string[]): OutputLines {
+function formatOpenQuestions(
+  { questions, options, code }: UnansweredQuestionsError,
+  argv: readonly string[]
+): OutputLines {
   const words = argv.map((word, i) => {
     if (argv[i - 1] === '--ticket' || word.startsWith('--ticket='))
       return word.replace(/^(--ticket=)?.*/s, '$1<ticket>')

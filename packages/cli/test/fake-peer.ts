@@ -4,7 +4,7 @@ import { ControlServer } from '@instar/node'
 import type {
   ControlEvent,
   GarbageItem,
-  NeighbourTrustHeads,
+  NeighbourTrustDocumentVersions,
   PeerControl,
   PeerStatus,
   WatchedResult
@@ -30,7 +30,7 @@ export interface FakePeer extends PeerControl {
   /** Documents that this peer lacks, and receives from connected peers when it catches up. */
   readonly ahead: Uint8Array[]
   /** The responses of connected peers when this peer requests their newest documents. At first, no peer is connected. */
-  readonly neighbours: NeighbourTrustHeads[]
+  readonly neighbours: NeighbourTrustDocumentVersions[]
   readonly stuck: GarbageItem[]
   /** Whether the peer keeps running after a request to stop. */
   stays: boolean

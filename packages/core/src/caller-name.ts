@@ -36,11 +36,11 @@ export function isAnonymousCaller(name: string): boolean {
  * Returns the caller name that the service sees. All clients of one token appear as `token:<name>`, over HTTP and over libp2p. A program
  * that runs at a member and calls over HTTP appears under that member's peer id.
  */
-export function toVisibleCallerName(name: string): string {
+export function toCallerNameSeenByService(name: string): string {
   return /^(?:http:)?(token:[^:]+)/.exec(name)?.[1] ?? name.replace(/^http:member:/, '')
 }
 
 /** Whether user-facing messages identify this caller by its token or by its HTTP listener, instead of by a peer id. */
 export function isTokenOrHttpCaller(name: string): boolean {
-  return isHttpCaller(toVisibleCallerName(name)) || toVisibleCallerName(name).startsWith('token:')
+  return isHttpCaller(toCallerNameSeenByService(name)) || toCallerNameSeenByService(name).startsWith('token:')
 }

@@ -117,7 +117,7 @@ export function computeBackoffMs(timing: Pick<Timing, 'retryMinMs' | 'retryMaxMs
  * Whether a failed attempt to load a version's code or to convert the state is final, so that the peer does not retry. The peer retries
  * only failures that its own machine may have caused, such as a killed process.
  */
-export function isFinalFailure(
+export function isUpgradeFailurePermanent(
   { upgradeAttemptsMax }: Timing,
   attempt: number,
   { transient, wasKilled }: { readonly transient?: boolean; readonly wasKilled?: boolean }

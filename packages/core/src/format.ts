@@ -1,6 +1,6 @@
 // Formats durations, sizes, counts and peer ids for all messages. This module imports no package, because scheduling functions load it too.
 
-import { isTokenOrHttpCaller, toVisibleCallerName } from './caller-name.js'
+import { isTokenOrHttpCaller, toCallerNameSeenByService } from './caller-name.js'
 
 const timeUnits = [
   ['d', 86_400_000],
@@ -40,7 +40,7 @@ export function stripFullStop(text: string): string {
 
 /** Shortens a peer id to its last eight characters, because all ids share a prefix. The command line replaces this short id with the peer's name. */
 export function shortenPeerId(peer: string): string {
-  return isTokenOrHttpCaller(peer) ? toVisibleCallerName(peer) : `…${peer.slice(-8)}`
+  return isTokenOrHttpCaller(peer) ? toCallerNameSeenByService(peer) : `…${peer.slice(-8)}`
 }
 
 /**
@@ -68,7 +68,7 @@ export function createPeerIdReplacer(names: ReadonlyMap<string, string>): (text:
  * Describes the progress of a download. The sizes count uncompressed file bytes, while the rate counts the compressed bytes that cross the
  * network.
  */
-export function describeDownload({
+export function describeDownloadProgress({
   done = 0,
   total,
   bytesPerSecond,

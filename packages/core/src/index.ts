@@ -17,7 +17,7 @@ export {
   reportsFailure,
   selectDecisionRelevantFields,
   type VersionRef,
-  waitKinds
+  waitReasonKinds
 } from './announcement/announcement.js'
 export {
   createFailureReason,
@@ -30,12 +30,12 @@ export {
 export { extractErrorLine } from './error-line.js'
 export { peerNamePattern, toPeerName, validateLabels, validatePeerName, type Labels } from './descriptor/labels.js'
 export {
-  type AnnouncedPeerRun,
+  type AnnouncedProcessInfo,
   type DuplicateDetectionState,
   type DuplicatePeerStatus,
   handleDuplicatePeerAnnouncement,
-  markAsChosenDuplicate,
-  refusesCommandsAsDuplicate
+  isReadOnlyDuplicatePeer,
+  markAsChosenByOperator
 } from './announcement/duplicate-run.js'
 export {
   bundleBytesMax,
@@ -95,12 +95,12 @@ export {
   type Token
 } from './call/token.js'
 export { parseTraceparent } from './call/traceparent.js'
-export { extendCallTrail } from './call/call-trail.js'
+export { appendHopToCallTrail } from './call/call-trail.js'
 export {
   isAnonymousCaller,
   isHttpCaller,
   toCallerName,
-  toVisibleCallerName,
+  toCallerNameSeenByService,
   type CallerIdentity
 } from './caller-name.js'
 export { isTimerCaller, stripTimerCallerPrefix, toTimerCallerName } from './call/timer-caller.js'
@@ -110,7 +110,8 @@ export { toIsoExpiry, toIsoTime } from './codec/iso-time.js'
 export { isSameJson, maybeParseJson, parseBoundedJson, toCanonicalJson, type Json } from './codec/json.js'
 export { toOneLine, toPrintableJson } from './codec/printable.js'
 export {
-  canFollowSkippedVersions,
+  canApplyAfterSkippedVersions,
+  canSkipBadUpgrade,
   type ClassUpgrade,
   type Descriptor,
   descriptorBytesMax,
@@ -119,7 +120,6 @@ export {
   extensionDescriptionLengthMax,
   type InstarUpdate,
   isExtension,
-  isSkippableWhenBad,
   listCalledContracts,
   listUpgradeBundles,
   listUpgradeModules,
@@ -131,7 +131,7 @@ export {
 } from './descriptor/descriptor.js'
 export {
   createPeerIdReplacer,
-  describeDownload,
+  describeDownloadProgress,
   formatCount,
   formatDuration,
   formatSize,
@@ -145,7 +145,7 @@ export {
   type Endpoint,
   endpointsOf,
   findBundleInEarlierRelease,
-  hasCustomReadyCheck,
+  hasCustomReadinessCheck,
   isDirectEndpoint,
   listensAtEndpoint,
   listProcessBundles,
@@ -155,7 +155,6 @@ export {
   listSupportedPlatforms,
   mainEndpointName,
   mainProcessOf,
-  mayBeUndeclaredWorker,
   type ProcessBundle,
   type ProcessPlan,
   type Program,
@@ -163,6 +162,7 @@ export {
   rehearsalCommandOf,
   requiredHealthyDurationMs,
   sandboxReleasePath,
+  seemsToUseNoPort,
   validateProgram,
   validateReplicatedUpgrade
 } from './descriptor/program.js'
@@ -174,7 +174,7 @@ export {
   type CodeRef,
   type SimulationModel
 } from './descriptor/fields.js'
-export { formatRaiseTimeoutHint, instarUpdateDowntimeMsMax } from './time-limits.js'
+export { formatHintToRaiseTimeout, instarUpdateDowntimeMsMax } from './time-limits.js'
 export {
   type DeclaredHealthPolicy,
   readyCheckTimeoutMs,
@@ -199,12 +199,12 @@ export { findFirstUnsupportedVersion } from './version-log/version-log.js'
 export type { SystemRequirements } from './descriptor/descriptor.js'
 export {
   defaultRuntimeRequirement,
+  firstReleaseOfMinorVersion,
   instarVersion,
   isLaterRelease,
   isMoreThanOneMinorVersionAhead,
-  isNewerInstar,
-  satisfiesRuntime,
-  toReleaseSeries
+  isNewerThanThisInstar,
+  satisfiesInstarRequirement
 } from './descriptor/runtime.js'
 export { sourceVersionOf, sourceVersionsOf } from './descriptor/source-versions.js'
 export { findOverlapBlocker, usesDataFolder } from './descriptor/overlap.js'
@@ -214,7 +214,7 @@ export {
   describeVolume,
   listFolderVolumes,
   listProgramChangeWarnings,
-  withKeptVolumes
+  markVolumesExcludedFromCopies
 } from './descriptor/volumes.js'
 export { findRemovedFeature } from './descriptor/removed-features.js'
 export { serviceTraitsOf } from './service-traits.js'
@@ -256,9 +256,9 @@ export {
   listPlanModules,
   listPlanPrograms,
   type ObjectPlan,
-  planKeepsState,
+  planLeavesStateUnchanged,
   type RestorableState,
-  type ReverseStep,
+  type ReverseTransformStep,
   type Rollback,
   type SimulationPlan,
   type StateKeyPrefixes,
@@ -295,13 +295,13 @@ export { encodeTicket, parseTicket, type Ticket, type TicketInvitation } from '.
 export { accept, ignore, reject, type Verdict } from './verdict.js'
 export { evaluateUpgradeGates, findFirstClosedGate } from './gates/all-gates.js'
 export {
-  describeUngroupedReplicas,
-  evaluateLimitGate,
+  evaluateGroupLimitGate,
+  explainReplicasWithoutGroup,
   findGroupWithoutFreeSlot,
   formatGroupName
 } from './gates/limit-gate.js'
 export { buildSlotView } from './hosting/availability.js'
-export { listDownLimitGroups, type DownLimitGroup } from './roster/slots.js'
+export { listAvailabilityGroups, type AvailabilityGroup } from './roster/slots.js'
 export {
   evaluateHealthGate,
   listInconclusivePeersCausingPause,
@@ -315,14 +315,14 @@ export {
   type MaintenanceWindow
 } from './descriptor/maintenance-window.js'
 export { toLocalTime, type LocalTime } from './descriptor/local-time.js'
-export { areBothVersionsDown } from './hosting/supervise.js'
+export { areOldAndNewVersionsDown } from './hosting/supervise.js'
 export { describeUpgradeDeadline, listOverdueVersions } from './gates/overdue.js'
-export { listPeerWaits, selectStuckPeerWaits, type PeerWait } from './gates/peer-waits.js'
+export { listWaitsForPeers, selectWaitsForStuckPeers, type WaitForPeer } from './gates/peer-waits.js'
 export { isJournalEntry, type JournalEntry, type OperatorCommand } from './state/journal-entries.js'
-export { blockingPeerShare, findFirstDivergentVersion, isAdmittedPeer } from './gates/peer-queries.js'
+export { findFirstDivergentVersion, isAdmittedPeer, peerShareToBlockUpgrade } from './gates/peer-queries.js'
 export { evaluateDowntimeGate, lacksScheduleApproval } from './gates/schedule-gate.js'
 export {
-  findUnapprovedFirstVersion,
+  findRejoinVersionNeedingApproval,
   hasSyncedWithMember,
   isJoinBlockedByUnknownVersion,
   listReachableMembers,
@@ -330,8 +330,8 @@ export {
   runsStandalone
 } from './lifecycle/join.js'
 export {
+  buildAdviceToSkipVersion,
   buildProblemAdvice,
-  buildSkipAdvice,
   describeRemoteProblem,
   isInconclusiveCode,
   isLocalBlockerCode,
@@ -350,19 +350,19 @@ export { isRevertHalt, revertHaltReasonPrefix } from './legacy-messages.js'
 export { listAnnouncedProblems, listLocalProblems } from './problems/problems.js'
 export type { OperatorCommandKind, Remedy } from './problems/advice.js'
 export {
-  carryOverOperatorStops,
-  findOperatorStop,
+  carryOverOperatorRestrictions,
+  findOperatorRestriction,
   needsOperatorConsent,
-  type StoredOperatorStops
+  type StoredOperatorRestrictions
 } from './state/stop.js'
 export { buildCompactedJournal } from './lifecycle/start.js'
 export { findDivergedVersion, lowestRunnableVersion, rollbackTargetOf } from './state/history.js'
 export { findSnapshotRevert } from './state/stop.js'
 export {
   describeDivergence,
+  findHaltOfServiceVersion,
   findHaltOrFork,
-  findInstarUpdateStop,
-  findServiceVersionHalt,
+  findReasonToStopInstarUpdate,
   lacksUpgradePathToRepairVersion,
   mayInstallVersion
 } from './state/stop.js'
@@ -381,25 +381,25 @@ export { describeCrashLoop, detectCrashLoop } from './health/crashes.js'
 export type { Effect } from './state/effect.js'
 export {
   acceptableMedianLatencyMs,
-  failingRouteErrorsMin,
+  errorsToMarkRouteFailing,
   type InconclusiveRehearsalKind,
   inconclusiveRehearsalKinds,
   isServerErrorStatus,
   type ResponseStats
 } from './health/inconclusive.js'
 export {
-  findCommittedUntestedVersion,
   findFailureAfterCommit,
   findInconclusiveReason,
-  findMonitoredVersion
+  findMonitoredVersion,
+  findVersionAwaitingHealthVerdict
 } from './hosting/monitored-version.js'
 export {
   dataLossKinds,
   describeCountedData,
   describeDataLoss,
   isDeclaredLoss,
-  isTransientDataName,
   listUnacceptedLosses,
+  nameSuggestsTemporaryData,
   validateDeclaredLosses,
   type DataCount,
   type DataCountRequest,
@@ -419,12 +419,12 @@ export {
 export { findLastReplay } from './state/replays.js'
 export {
   coverageStatements,
-  noReplayReasons,
+  reasonsForSkippingReplay,
   rehearsalCoverageSchema,
   type CoverageKind,
   type RehearsalCoverage
 } from './health/coverage.js'
-export { findRunningVersionTestCoverage } from './state/running-coverage.js'
+export { findTestCoverageOfRunningVersion } from './state/running-coverage.js'
 export type { CallStats, FailedCall, FailedOutgoingCall, ProbeOutcome } from './health/evaluate-health.js'
 export type {
   CoreEvent,
@@ -439,11 +439,11 @@ export {
   buildUpgradeWaveOrder,
   countsTowardsRollingLimit,
   estimateIntroductionMs,
-  findRollingLimits,
   hasWaves,
   isInStage,
   isIntroducedInWaves,
-  passedShareToStartNextWave,
+  listRollingStrategiesForPeer,
+  passRateToStartNextWave,
   sortIntoWaves,
   toWavePeer,
   type WaveOrder,
@@ -459,7 +459,7 @@ export { createSkipReason, planVersionSkips, skipsEarlierVersion } from './state
 export { firstStartWaitReason } from './lifecycle/trial/first-start.js'
 export { effectiveRollbackMode, needsRoundTripTest, nextUpgradeVersion } from './hosting/goal.js'
 export {
-  unmeasuredRehearsalDefaults,
+  rehearsalSummaryWithoutMeasurements,
   type DetectedCodeFeatures,
   type RollbackTestPlans,
   type RollbackTestResult,
@@ -470,7 +470,7 @@ export { step } from './lifecycle/step.js'
 export { buildTrialReport, type TrialReport } from './lifecycle/trial/trial-report.js'
 export {
   hasService,
-  matchesCertifiedClass,
+  matchesClassInCertificate,
   noServiceClassName,
   validateCertificateForPeer,
   type PeerAdmission
@@ -493,13 +493,13 @@ export {
 } from './roster/entry.js'
 export { findEarlyStartPlan } from './lifecycle/early-start.js'
 export { admittedPeersMax, unadmittedPeersMax, type Roster } from './roster/roster.js'
-export { computeRollOutPosition, toPositionedPeer } from './roster/roll-out-position.js'
+export { computeRollOutPosition, toPeerWithRollOutPosition } from './roster/roll-out-position.js'
 export { countMatchingPrefix, takeFirst } from './roster/sorted-list.js'
 export {
   findCalledContractId,
   findContractIdAtVersion,
   listVersionsWithContract,
-  type CalledClass
+  type ClassNameAndVersion
 } from './version-log/contract-ids.js'
 export {
   declaresCallsToClass,
@@ -537,11 +537,11 @@ export {
 } from './lifecycle/retire/clean.js'
 export { currentAndPendingUpgrades, findUnrunnableVersion } from './hosting/programs.js'
 export {
+  canRevertAndKeepCurrentData,
   findStateLayoutVersion,
   haveCompatibleState,
   isRevertibleToSnapshot,
   isRevertibleToVersion,
-  isRevertibleWithCurrentData,
   lacksUpgradeToRepairVersion
 } from './version-log/layout.js'
 export { createThrottle } from './primitives/throttle.js'
@@ -552,7 +552,7 @@ export {
   type ContainerGrant,
   defaultLinuxCapabilities,
   describeGrant,
-  formatConfigCommand,
+  formatCommandToSetConfig,
   formatGrantCommands,
   grantNamePattern,
   hasContainers,
@@ -562,17 +562,22 @@ export {
 export { listDatabaseVolumes, listRequiredConfigNames, toDatabaseBinding } from './descriptor/volumes.js'
 export {
   committedInstarRelease,
-  extractUpdateProgress,
+  effectiveRunningVersion,
+  getAnnouncedUpdateProgress,
   listPendingUpdates,
-  listPublishedUpdates,
-  versionInUse
+  listPublishedUpdates
 } from './hosting/instar-releases.js'
 export { type InstarUpdateTask, type LauncherReport } from './state/update.js'
 export { createVersionProgress } from './state/step-context.js'
 export { findRollOutSettings, isNotYetInstalled } from './state/roll-out-settings.js'
 
 export { channelPattern, stableChannel } from './descriptor/channel-name.js'
-export { baseVersionInChannel, channelsOf, listParentVersions, validateChannels } from './descriptor/source-versions.js'
+export {
+  channelsOf,
+  listParentVersions,
+  previousVersionInChannel,
+  validateChannels
+} from './descriptor/source-versions.js'
 export {
   buildChannelField,
   describeMissingUpgradePath,
@@ -584,14 +589,14 @@ export {
   usesChannels
 } from './state/upgrade-path.js'
 export {
+  cannotReachVersionInChannel,
   channelOf,
   findMigrationIntroducedByVersion,
-  findPromotedSourceRelease,
+  findReleasePromotedByVersion,
   isVersionInChannel,
   lacksUpgradePathInChannel,
   listMissingMigrations,
   listVersionsWithAncestors,
-  missesVersion,
   takesPartInRollOut
 } from './version-log/channels.js'
 export {
@@ -601,23 +606,23 @@ export {
   newestVersionInChannel
 } from './version-log/version-log.js'
 export {
-  formatStepList,
+  formatMigrationStepNames,
   isMigrationStepFileName,
-  legacyStepName,
   listBaselineMigrationSteps,
   listCompatibleMigrationSteps,
   listRequiredMigrationSteps,
   listUnappliedMigrationSteps,
   migrationStepsMax,
   recordedStepName,
-  sortSteps,
+  sortMigrationStepNames,
+  stepNameForLegacyMigration,
   type MigrationSteps
 } from './descriptor/migration-steps.js'
 export {
+  configKeyPrefixForEnvFilePath,
   declaresEnvFiles,
-  envFileListVariableName,
-  envSourceFileKeyPrefix,
-  inlineEnvListVariableName,
+  envVarListingEnvFiles,
+  envVarListingInlineVariables,
   isComposeProgram,
   type ProgramEnvFields,
   receivesImportedEnvValue
@@ -626,5 +631,5 @@ export { migrationStepsAtVersion, planMigrationSteps, type MigrationStepPlan } f
 export {
   listAppliedMigrationSteps,
   listAppliedOptionalSteps,
-  planPeerMigrationSteps
+  planMigrationStepsForPeer
 } from './state/applied-migration-steps.js'

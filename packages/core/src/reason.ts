@@ -3,7 +3,7 @@
 // publish. No decision depends on the text of a reason.
 
 import type { ErrorCode, InstarError } from './errors.js'
-import { formatRaiseTimeoutHint } from './time-limits.js'
+import { formatHintToRaiseTimeout } from './time-limits.js'
 import { stripFullStop } from './format.js'
 import { isLegacyHaltCause } from './legacy-messages.js'
 
@@ -26,7 +26,7 @@ const publicFailureMessages = {
   migration: 'its migration failed',
   transform: 'it could not convert the state',
   programEnded: 'its program ended before it was ready',
-  programLate: `its program was not ready in time ${formatRaiseTimeoutHint('limitFactor', '--start-timeout')}`,
+  programLate: `its program was not ready in time ${formatHintToRaiseTimeout('limitFactor', '--start-timeout')}`,
   late: 'it exceeded a time limit',
   unsettled: 'the running program is not settled',
   programCheck: 'a check of its program failed',

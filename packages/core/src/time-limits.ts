@@ -7,7 +7,7 @@ import type { Timing } from './config.js'
  * Returns the hint at the end of a timeout message, which names the setting that raises the limit.
  * @param option the author's option that sets the limit, if there is one
  */
-export function formatRaiseTimeoutHint(setting: keyof Timing, option?: string): string {
+export function formatHintToRaiseTimeout(setting: keyof Timing, option?: string): string {
   return `(to allow more, raise ${option === undefined ? '' : `${option}, or `}timing.${setting} at the peer)`
 }
 

@@ -2,11 +2,11 @@ import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { propertyRuns } from '../../../test/property-budget.js'
 import {
-  type AnnouncedPeerRun,
+  type AnnouncedProcessInfo,
   type DuplicateDetectionState,
   handleDuplicatePeerAnnouncement,
-  markAsChosenDuplicate,
-  refusesCommandsAsDuplicate
+  isReadOnlyDuplicatePeer,
+  markAsChosenByOperator
 } from '../src/index.js'
 import { omitUndefined } from '../src/primitives/defined.js'
 
@@ -32,11 +32,11 @@ class Copies {
   hears(i: Place): void {
     const { id, chosen, other, ...from } = this.runs[i === 0 ? 1 : 0]
     const startedMs = this.#startedMs[i === 0 ? 1 : 0]
-    const announced: AnnouncedPeerRun = {
+    const announced: AnnouncedProcessInfo = {
       id,
       startedMs,
       chosen,
-      refusesCommands: refusesCommandsAsDuplicate(from),
+      refusesCommands: isReadOnlyDuplicatePeer(from),
       ...omitUndefined({ other })
     }
     this.runs[i] = handleDuplicatePeerAnnouncement(this.runs[i], announced, this.#startedMs[i])
@@ -57,7 +57,7 @@ describe('two running copies of one peer', () => {
         const copies = new Copies(ids, [5, 5 + laterMs])
         for (const i of heard) {
           copies.hears(i)
-          expect(copies.runs.filter(refusesCommandsAsDuplicate).length).toBeLessThan(2)
+          expect(copies.runs.filter(isReadOnlyDuplicatePeer).length).toBeLessThan(2)
         }
         const isFirst = laterMs > 0 || ids[0] < ids[1]
         expect(copies.settle()).toEqual(isFirst ? ['first', 'second'] : ['second', 'first'])
@@ -71,7 +71,7 @@ describe('two running copies of one peer', () => {
       const copies = new Copies([1, 2], [0, 60_000])
       copies.settle()
       for (const choice of choices) {
-        copies.runs[choice] = markAsChosenDuplicate(copies.runs[choice])
+        copies.runs[choice] = markAsChosenByOperator(copies.runs[choice])
         expect(copies.settle()).toEqual(choice === 0 ? ['alone', 'dismissed'] : ['dismissed', 'alone'])
       }
     }
@@ -86,6 +86,6 @@ describe('two running copies of one peer', () => {
 })
 
 it('a peer that was restored from a backup is not suspended by its own old announcement', () => {
-  const past: AnnouncedPeerRun = { id: idOf(9), startedMs: 1, chosen: 3, refusesCommands: false, other: idOf(8) }
+  const past: AnnouncedProcessInfo = { id: idOf(9), startedMs: 1, chosen: 3, refusesCommands: false, other: idOf(8) }
   expect(handleDuplicatePeerAnnouncement(run(1), past, 5000).standing).toBe('alone')
 })

@@ -1,9 +1,9 @@
 import { expect, it } from 'vitest'
 import {
   buildRehearsalCoverage,
-  noReplayReasons,
-  rehearsalCoverageSchema,
-  toCoverageLetters
+  encodeCoverageAsLetters,
+  reasonsForSkippingReplay,
+  rehearsalCoverageSchema
 } from '../src/health/coverage.js'
 
 const nothing = { reads: 0, differences: [] }
@@ -25,12 +25,12 @@ it('has the names and numbers of a rehearsal, but announces only letters', () =>
     gaps: 'did not count all data: old.db is damaged',
     losses: 'dropped data on purpose (drafts: 12 rows before, 0 after)'
   })
-  expect(toCoverageLetters(coverage)).toBe('rclga')
+  expect(encodeCoverageAsLetters(coverage)).toBe('rclga')
 })
 
 it('announces each public reason for a skipped replay with a letter of its own', () => {
-  const letters = [...Object.values(noReplayReasons), 'of a secret'].map(skipped =>
-    toCoverageLetters(
+  const letters = [...Object.values(reasonsForSkippingReplay), 'of a secret'].map(skipped =>
+    encodeCoverageAsLetters(
       buildRehearsalCoverage(2, { skipped: undefined, replay: { ...nothing, skipped }, count: undefined })
     )
   )
@@ -39,5 +39,5 @@ it('announces each public reason for a skipped replay with a letter of its own',
 
 it('cuts the reason of a skipped rehearsal to the length that other peers accept', () => {
   const coverage = buildRehearsalCoverage(2, { skipped: 'x'.repeat(5000), replay: nothing, count: undefined })
-  expect(toCoverageLetters(rehearsalCoverageSchema.parse(coverage))).toBe('u')
+  expect(encodeCoverageAsLetters(rehearsalCoverageSchema.parse(coverage))).toBe('u')
 })

@@ -1,8 +1,8 @@
 import { expect, it } from 'vitest'
 import {
+  canRevertAndKeepCurrentData,
   describeClassUpgrade,
   encodeDescriptor,
-  isRevertibleWithCurrentData,
   parseDescriptor,
   withMinimumInstarVersion,
   type ClassUpgrade,
@@ -60,7 +60,7 @@ it('names what a rollback loses', () => {
 it("does not revert a program's extension by a rollback, which might return to the snapshot", () => {
   const program = { files: { any: 'a'.repeat(64) }, run: ['./serve'], config: [] }
   expect(
-    [{}, { program }].map(over => isRevertibleWithCurrentData(classUpgrade(2, { ...asExtension, ...over })))
+    [{}, { program }].map(over => canRevertAndKeepCurrentData(classUpgrade(2, { ...asExtension, ...over })))
   ).toEqual([true, false])
 })
 

@@ -1,10 +1,10 @@
 import { describe, expect, it } from 'vitest'
 import {
   buildCompactedJournal,
-  carryOverOperatorStops,
+  carryOverOperatorRestrictions,
   findOperatorCommandBlocker,
-  findOperatorStop,
-  findUnapprovedFirstVersion,
+  findOperatorRestriction,
+  findRejoinVersionNeedingApproval,
   type CoreEvent
 } from '../src/index.js'
 import { classUpgrade, createVersionLog, repairDescriptor } from './descriptors.js'
@@ -140,7 +140,7 @@ describe("an operator's no", () => {
       { type: 'policy', set: { hold: 'unload', approve: true } }
     ] as const
     expect(
-      carryOverOperatorStops({ journal: present, policy: { highestVersion: 5 } }, { journal: older, policy: {} })
+      carryOverOperatorRestrictions({ journal: present, policy: { highestVersion: 5 } }, { journal: older, policy: {} })
     ).toEqual([
       present[0],
       { ...older[0], held: true },
@@ -185,7 +185,7 @@ describe('a command', () => {
     for (const fact of [order('hold'), order('hold', 2), policy({ highestVersion: 1 })]) peer.input(fact)
     expect(findOperatorCommandBlocker(peer.state, 'resume', 2)).toBeUndefined()
     const commands = [order('resume', 2), policy({ highestVersion: 2 }), order('resume')].map(fact => {
-      const { command } = findOperatorStop(peer.state, 2)!
+      const { command } = findOperatorRestriction(peer.state, 2)!
       peer.input(fact)
       return command
     })
@@ -252,17 +252,20 @@ describe('a peer that asks', () => {
     expect(peer.state.running).toBe(1)
     peer.trust({ fact: 'resume', version: 2, order: 'first' })
     wait(peer)
-    expect([peer.state.running, findOperatorStop(peer.state, 2)?.scope]).toEqual([1, 'unapproved'])
+    expect([peer.state.running, findOperatorRestriction(peer.state, 2)?.scope]).toEqual([1, 'unapproved'])
   })
 
   it('keeps asking after a restore, and joins again after a reset only with an approval', () => {
     const { peer } = asking(1)
-    const carried = carryOverOperatorStops({ journal: peer.disk.journal, policy: {} }, { journal: [], policy: {} })
+    const carried = carryOverOperatorRestrictions(
+      { journal: peer.disk.journal, policy: {} },
+      { journal: [], policy: {} }
+    )
     peer.kill()
     Object.assign(peer.disk, { meta: undefined, journal: [{ type: 'reset', atMs: 0, ran: 1 }, ...carried] })
     peer.boot()
-    expect(findUnapprovedFirstVersion(peer.state, { wallMs: 0, monoMs: 0 })).toBe(1)
+    expect(findRejoinVersionNeedingApproval(peer.state, { wallMs: 0, monoMs: 0 })).toBe(1)
     peer.input(order('approve', 1))
-    expect(findUnapprovedFirstVersion(peer.state, { wallMs: 0, monoMs: 0 })).toBeUndefined()
+    expect(findRejoinVersionNeedingApproval(peer.state, { wallMs: 0, monoMs: 0 })).toBeUndefined()
   })
 })

@@ -2,8 +2,8 @@ import { describe, expect, it } from 'vitest'
 import {
   defaultTiming,
   describeUpgradeDeadline,
-  listPeerWaits,
-  selectStuckPeerWaits,
+  listWaitsForPeers,
+  selectWaitsForStuckPeers,
   type ClassUpgrade
 } from '../src/index.js'
 import { certifiedAdmission, createAnnouncement, receiveAnnouncement } from './claims.js'
@@ -35,7 +35,7 @@ describe('a wait for a peer that has crashed', () => {
       simulation.run(() => peers.every(peer => peer.state.roster.size === 2))
       peers[dead]!.kill()
       const untilOf = (peer: SimulatedPeer): number | undefined =>
-        listPeerWaits(peer.state, peer.now).find(wait => wait.peer === peers[dead]!.id)?.untilMs
+        listWaitsForPeers(peer.state, peer.now).find(wait => wait.peer === peers[dead]!.id)?.untilMs
       publishUpgrade()
       const living = peers.filter(each => each !== peers[dead])
       const promised = new Map<SimulatedPeer, number>()
@@ -104,7 +104,7 @@ describe('a wait for a live peer', () => {
 
   it('becomes a problem if that peer makes no progress and gives no reason', () => {
     const { simulation, peer } = besideIdlePeer({})
-    const stuck = () => selectStuckPeerWaits(peer.state, peer.now, listPeerWaits(peer.state, peer.now))
+    const stuck = () => selectWaitsForStuckPeers(peer.state, peer.now, listWaitsForPeers(peer.state, peer.now))
     simulation.run(() => phaseOf(peer, 2) === 'waiting')
     expect(stuck()).toEqual([])
     simulation.run(() => stuck().length === 1, hour / 4)

@@ -1,5 +1,6 @@
 import {
   type Announcement,
+  type AvailabilityGroup,
   buildCompactedJournal,
   buildRoutingTable,
   type CoreEvent,
@@ -9,7 +10,6 @@ import {
   defaultTiming,
   type Descriptor,
   descriptorHash,
-  type DownLimitGroup,
   type Effect,
   type EffectOutcome,
   fullTextOf,
@@ -22,6 +22,7 @@ import {
   type OldStateBackup,
   type PeerConfig,
   type PeerState,
+  rehearsalSummaryWithoutMeasurements,
   type ScheduleDecision,
   selectDecisionRelevantFields,
   sha256Hex,
@@ -29,8 +30,7 @@ import {
   type StateRehearsalSummary,
   step,
   type SwitchStage,
-  type Timing,
-  unmeasuredRehearsalDefaults
+  type Timing
 } from '../src/index.js'
 import { network } from './descriptors.js'
 import { omitUndefined } from '../src/primitives/defined.js'
@@ -57,7 +57,7 @@ interface Disk {
   /** For each version, the migration steps that are recorded in its newest old state. */
   records: Map<number, StateMeta['steps']>
   /** The signed group definitions that the peer has received. */
-  groups?: readonly DownLimitGroup[]
+  groups?: readonly AvailabilityGroup[]
   epoch: number
   /** The release of Instar that the launcher starts. `launch` is the launcher's report to the peer. */
   instar?: string
@@ -515,7 +515,7 @@ export class SimulatedPeer {
                   ok: true,
                   rehearsed: {
                     ...rehearsalMeasurements,
-                    ...(effect.isSample && unmeasuredRehearsalDefaults),
+                    ...(effect.isSample && rehearsalSummaryWithoutMeasurements),
                     ...tested,
                     ...untested,
                     stateVersion,

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import {
-  buildSkipAdvice,
+  buildAdviceToSkipVersion,
   createFailureReason,
   detectCrashLoop,
   fullTextOf,
@@ -169,7 +169,7 @@ it.for([
   'the authors are advised to retry a version only if the peer does not keep trying: %j',
   ([announced, commands]) => {
     const [problem] = listAnnouncedProblems({ version: 2, ...announced })
-    const { remedies } = buildSkipAdvice(problem!, { log: createVersionLog(3), running: 1 }, false)
+    const { remedies } = buildAdviceToSkipVersion(problem!, { log: createVersionLog(3), running: 1 }, false)
     expect(remedies.map(each => each.command)).toEqual(commands)
   }
 )

@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { propertyRuns } from '../../../test/property-budget.js'
-import { computeWaveWait, sortIntoWaves, type WaveOrder, type WaveStatus } from '../src/gates/waves.js'
+import { findReasonToWaitForWave, sortIntoWaves, type WaveOrder, type WaveStatus } from '../src/gates/waves.js'
 import * as plain from './plain-waves.js'
 
 const id = fc.nat(40).map(String)
@@ -44,7 +44,7 @@ it('sorts and decides like the dumb twin', () => {
       fc.array(peer, { maxLength: 40, size: 'max' }),
       (order, own, isPunctual, others) => {
         const self = { ...own, ...(isPunctual && { isPunctual }) }
-        const wait = computeWaveWait(order, self, others)
+        const wait = findReasonToWaitForWave(order, self, others)
         kinds.add(wait?.kind)
         expect(wait).toEqual(plain.computeWaveWait(order, self, others))
         expect(sortIntoWaves(order, others)).toEqual(plain.sortIntoWaves(order, others))

@@ -1,7 +1,7 @@
 import {
   CallError,
   createFailureReason,
-  formatRaiseTimeoutHint,
+  formatHintToRaiseTimeout,
   messageOf,
   unlessAborted,
   type Json,
@@ -25,7 +25,7 @@ export async function callProbeMethod(
   const signal = AbortSignal.any([stopping, late])
   const tooLate = () =>
     new CallError('DeadlineExceeded', {
-      message: `it did not answer within ${timeoutMs} ms ${formatRaiseTimeoutHint('limitFactor', 'health.probe.timeoutMs')}`
+      message: `it did not answer within ${timeoutMs} ms ${formatHintToRaiseTimeout('limitFactor', 'health.probe.timeoutMs')}`
     })
   const call = {
     version,

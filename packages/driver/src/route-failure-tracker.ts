@@ -1,4 +1,4 @@
-import { failingRouteErrorsMin } from '@instar/core'
+import { errorsToMarkRouteFailing } from '@instar/core'
 import { RouteTable } from './routes.js'
 
 const routesMax = 500
@@ -53,7 +53,7 @@ export class RouteFailureTracker {
 
   recordFailure(route: string): void {
     const entry = this.#working.get(route)
-    if (entry === undefined || ++entry.errors < failingRouteErrorsMin) return
+    if (entry === undefined || ++entry.errors < errorsToMarkRouteFailing) return
     if (this.#isEvaluating && entry.period < this.#period) this.#failing.add(route)
     else this.#working.delete(route)
   }

@@ -9,7 +9,7 @@ import {
   type PeerState,
   type VersionLog
 } from '@instar/core'
-import { encodeMembers, type MemberWithGroups } from '@instar/simulator-runtime/host'
+import { encodeNetworkMembers, type MemberWithGroups } from '@instar/simulator-runtime/host'
 
 export interface MemberListWatcherInit {
   readonly state: () => Pick<PeerState, 'config' | 'log' | 'roster'> & { readonly isLoadingRoster?: boolean }
@@ -163,7 +163,7 @@ function isSameMember({ className, name, member }: AdmittedMember, other: Admitt
 function encodeByClass(log: VersionLog, found: readonly AdmittedMember[]): string {
   const allNames = new Set(log.flatMap(({ descriptor }) => descriptor.classes.map(each => each.newClass)))
   const classes = Map.groupBy(allNames, name => JSON.stringify(findClassLineage(log, name)))
-  return encodeMembers(
+  return encodeNetworkMembers(
     Array.from(classes.values(), names => ({
       names,
       members: found.filter(each => names.includes(each.className)).map(each => each.member)

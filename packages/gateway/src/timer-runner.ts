@@ -9,7 +9,7 @@ import {
 } from '@instar/core'
 import type { HostManager } from '@instar/host'
 import { encodeValue } from '@instar/simulator-runtime/codec'
-import { anyTimerRevision, timerLimits, type TimerInfo } from '@instar/simulator-runtime/host'
+import { runningRevisionPlaceholder, timerLimits, type TimerInfo } from '@instar/simulator-runtime/host'
 import type { Logger } from 'pino'
 
 /** The parts of a peer's engine that determine which versions the peer serves. */
@@ -124,7 +124,7 @@ export function findTimerRoute(engine: RouteSource, revision: number): VersionRo
   const { entries } = engine.routes()
   const { log, running } = engine.state
   const served = entries.filter(each => each.state === 'served')
-  if (revision === anyTimerRevision) return served.find(each => each.version === running)
+  if (revision === runningRevisionPlaceholder) return served.find(each => each.version === running)
   const own = served.find(each => each.revision === revision)
   if (own !== undefined) return own
   // Fall back to a served version with the same contract. A repair (a version that supersedes bad ones) can keep or restore a contract, and

@@ -12,7 +12,7 @@ import { promisify } from 'node:util'
 import * as grpc from '@grpc/grpc-js'
 import { CallError } from '@instar/core'
 
-import { decodeValue, encodeValue, toGrpcBody } from '@instar/simulator-runtime/codec'
+import { decodeValue, encodeValue, frameGrpcMessage } from '@instar/simulator-runtime/codec'
 import { expect, onTestFinished, test } from 'vitest'
 import { checkListener } from '../src/check-listeners.js'
 import { rejectGrpcConnection } from '../src/grpc/grpc-connection.js'
@@ -138,7 +138,7 @@ test('a cancelled upload reaches the program as a cancellation, and not as its e
   session
     .request(headers, { signal: cancel.signal })
     .on('error', () => undefined)
-    .write(toGrpcBody(Buffer.from('half')))
+    .write(frameGrpcMessage(Buffer.from('half')))
   const [stream, , , raw] = (await once(program, 'stream')) as [ServerHttp2Stream, unknown, unknown, string[]]
   expect(raw.join()).toContain('colour,red,colour,blue')
   let isEnded = false
@@ -191,7 +191,9 @@ test('a stream that is cut within a message ends with UNAVAILABLE too', async ()
   onTestFinished(() => void program.close())
   program.on('stream', (stream: ServerHttp2Stream) => {
     stream.on('error', () => undefined).respond({ 'content-type': 'application/grpc' })
-    stream.write(Buffer.concat([toGrpcBody(Buffer.from('whole')), toGrpcBody(Buffer.from('half')).subarray(0, 7)]))
+    stream.write(
+      Buffer.concat([frameGrpcMessage(Buffer.from('whole')), frameGrpcMessage(Buffer.from('half')).subarray(0, 7)])
+    )
   })
   await once(program, 'listening')
   const { port, gate } = await startListener({ grpcPort: (program.address() as AddressInfo).port })

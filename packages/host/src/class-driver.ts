@@ -1,7 +1,7 @@
 import {
   omitUndefined,
-  planKeepsState,
-  unmeasuredRehearsalDefaults,
+  planLeavesStateUnchanged,
+  rehearsalSummaryWithoutMeasurements,
   type DetectedCodeFeatures,
   type HostPlan,
   type ProbeOutcome
@@ -59,7 +59,7 @@ export class ClassDriver extends HostManager implements Driver {
       ...(watch && { watch }),
       // Under `instar dev`, skip the check for lost data. The peer then holds only test data, so a loss must not block the author.
       ...(dev === undefined && omitUndefined({ counts })),
-      running: planKeepsState(plan) ? serving : undefined,
+      running: planLeavesStateUnchanged(plan) ? serving : undefined,
       log: log.child({ rehearsal: plan.object.version }),
       copyState: (to, options) => this.copyState(to, options)
     }
@@ -117,13 +117,13 @@ export class ClassDriver extends HostManager implements Driver {
 
 /** Whether a host plan only replaces code: it converts no state, and includes no simulation object. */
 function isCodeOnlyPlan(plan: HostPlan): boolean {
-  return plan.past.length + plan.future.length === 0 && planKeepsState(plan)
+  return plan.past.length + plan.future.length === 0 && planLeavesStateUnchanged(plan)
 }
 
 /** Returns an empty, successful result for a rehearsal that consists only of the replay of queries. */
 function toEmptyResult({ object }: HostPlan): StateRehearsalResult {
   const report = {
-    ...unmeasuredRehearsalDefaults,
+    ...rehearsalSummaryWithoutMeasurements,
     stateVersion: object.version,
     entriesAfter: 0,
     copyMs: 0,

@@ -1,6 +1,6 @@
 import { existsSync } from 'node:fs'
 import { basename, dirname, posix, relative, resolve } from 'node:path'
-import { envFileListVariableName, inlineEnvListVariableName } from '@instar/core'
+import { envVarListingEnvFiles, envVarListingInlineVariables } from '@instar/core'
 import * as z from 'zod'
 import { assignNetworks, type ServiceNetworks } from './compose-networks.js'
 import { findDockerCompose, type ComposeService, type MergedComposeFile } from './compose-tool.js'
@@ -154,8 +154,8 @@ function mergeEnvFiles(
     env[name] = variables.createPlaceholder(name, isRequired)
   Object.assign(env, environment)
   if (files.length > 0) {
-    env[envFileListVariableName] = files.map(each => toPublicPath(project, each.path)).join(':')
-    env[inlineEnvListVariableName] = Object.keys(environment).join(':')
+    env[envVarListingEnvFiles] = files.map(each => toPublicPath(project, each.path)).join(':')
+    env[envVarListingInlineVariables] = Object.keys(environment).join(':')
   }
   return { env, sources: new Map(names.map(each => [each.name, each.path])) }
 }

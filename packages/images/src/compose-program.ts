@@ -1,6 +1,6 @@
 import { dirname, resolve } from 'node:path'
 import {
-  envFileListVariableName,
+  envVarListingEnvFiles,
   InstarError,
   listFolderVolumes,
   listProgramProcesses,
@@ -103,7 +103,7 @@ async function build(
     ...(first as BuiltImageService['process']),
     ...omitUndefined(chosen),
     name: main,
-    env: { [envFileListVariableName]: '', ...first?.env },
+    env: { [envVarListingEnvFiles]: '', ...first?.env },
     config: [...required, ...optional],
     endpoints: markOptionalPorts(endpoints, processes),
     ...(optional.length > 0 && { optionalConfig: [...optional] }),

@@ -12,10 +12,10 @@ export type {
   ContractRequest,
   DocumentVerdict,
   ExportedAnnouncement,
+  GarbageCollectionReport,
   GarbageItem,
-  GarbageReport,
   HoldTarget,
-  NeighbourTrustHeads,
+  NeighbourTrustDocumentVersions,
   OperatorCallRequest,
   OperatorCallResponse,
   PeerBundleAvailability,
@@ -31,15 +31,15 @@ export { isTimeZone } from './operator/schema/policy-schema.js'
 export type { PolicyRuleName, PolicyRuleStatus } from './operator/settings/policy-rules.js'
 export type {
   DeadLetterRetryResponse,
+  DeadLetterSelector,
   DeadLetterSummary,
-  DeadLetterTarget,
-  QueuedCallSummary,
-  QueuedCallTarget
+  QueuedCallSelector,
+  QueuedCallSummary
 } from './operator/schema/outbox.js'
 export type { PolicyChange } from './operator/schema/policy.js'
 export {
-  configCharactersMax,
   configNamePattern,
+  configValueLengthMax,
   type ConfigChange,
   type ConfigReport
 } from './operator/schema/service-config.js'
@@ -54,12 +54,12 @@ export type {
 } from './operator/schema/roll-out.js'
 export {
   describeReachability,
-  describeStateDetail,
   describeVersionProgress,
+  describeVersionStateDetail,
   formatTrialCounts,
   untestedVersionText
 } from './operator/status/format-status.js'
-export type { TimerSummary, TimerTarget } from './operator/schema/timers.js'
+export type { TimerSelector, TimerSummary } from './operator/schema/timers.js'
 export { createTokenSecret, deriveTokenPublicKey } from '@instar/rpc/token'
 export type { ControlEvent } from './operator/schema/events.js'
 export type {
@@ -67,7 +67,7 @@ export type {
   NeededOldVersion,
   NeighbourStatus,
   PeerCounts,
-  PeerPage,
+  PeerListPage,
   PeerStatus
 } from './operator/schema/status.js'
 export type { FaultSummary, GateExplanation, WhyReport } from './operator/schema/why.js'

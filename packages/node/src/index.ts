@@ -7,7 +7,7 @@ export { restorePeer, type RestorePreview } from './peer/restore-peer.js'
 export type { PeerOptions } from './operator/settings/options.js'
 export {
   adoptFolders,
-  configureBeforeStart,
+  configureStoppedOrNewPeer,
   configureStoppedPeer,
   listWritableFolders,
   loadGrantedPaths,
@@ -18,7 +18,11 @@ export {
 // The published package bundles its own copy of these error classes. Callers must import them from here, or `instanceof` fails.
 export { CallError, InstarError } from '@instar/core'
 export { instarVersion } from '@instar/core'
-export { loadTrustStateAndVersionPosition, type PeerVersionPosition } from './peer/stored-releases.js'
+export { loadTrustStateAndPeerVersions, type PeerClassAndVersions } from './peer/stored-releases.js'
 export { summarisePeerData } from './peer/summarise-data.js'
-export { isSelfUpdateEnabled, maybeClearStartMarker, needsLauncher } from './storage/launcher-files.js'
+export {
+  clearStartMarkerOnEnvironmentError,
+  isSelfUpdateEnabled,
+  shouldLaunchNewerInstar
+} from './storage/launcher-files.js'
 export { setHeapGrowth } from '@instar/rpc'

@@ -1,38 +1,38 @@
-export { assertCalledContractsServed, listCallerWarnings } from './draft/affected-callers.js'
+export { assertCalledContractsAreServed, listCallerWarnings } from './draft/affected-callers.js'
 export { assertReleaseNotBlocked } from './draft/channel-checks.js'
-export { assertNoRemovedFeature } from './draft/class-change.js'
+export { assertUsesOnlySupportedFeatures } from './draft/class-change.js'
 export { draftPromotion } from './draft/draft-promotion.js'
 export { draftRelease, type ReleaseSource } from './draft/draft-release.js'
 export {
   draftRevert,
   findRevertTarget,
   listChannelsToRevert,
-  revertDataDescriptions,
+  revertDataChoiceDescriptions,
   type RevertDataChoice
 } from './draft/draft-revert.js'
 export { draftUpgrade, type ReleaseDraft } from './draft/draft-upgrade.js'
 export {
-  allOtherStepsKey,
   generatedProgramClassName,
+  migrationStepWildcard,
   stripUpgradeCode,
   type AuthorRollOutSettings,
   type BuiltClass,
   type BuiltProgram,
   type BuiltSchedule,
-  type NamedSourceVersion,
+  type FromOptionValue,
   type PlannerContext,
   type ReleaseSettings,
   type SourceVersionOptions
 } from './draft/inputs.js'
 export { createUnknownContractError, hashContract } from './draft/link-contracts.js'
 export {
-  chooseReleasePosition,
-  computeReleasePosition,
+  chooseReleaseAncestry,
+  computeReleaseAncestry,
   listReleaseParents,
   resolveChannelNames
 } from './draft/release-position.js'
 export { planChannelUpgradePaths, type ChannelUpgradePath } from './draft/release-position.js'
-export { OpenQuestionsError } from './draft/questions.js'
+export { UnansweredQuestionsError } from './draft/questions.js'
 export { chooseRollbackMode } from './draft/rollback-mode.js'
 export {
   assertNotForked,
@@ -49,9 +49,9 @@ export {
 } from './roll-out/predictions.js'
 export {
   describeVersionHalt,
-  findLastServiceVersion,
+  findLastServiceVersionUpTo,
   isAwaitingOperatorApproval,
-  isLocalPeerServing,
+  isLocalPeerMemberWithService,
   isReverted,
   listAllMembers,
   listLiveRollOutParticipants,

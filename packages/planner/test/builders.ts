@@ -3,12 +3,12 @@
 import type { BuiltBundle, ContractSummary, ModuleMetadata } from '@instar/bundler'
 import {
   appendVersion,
-  baseVersionInChannel,
   classesAtVersion,
   encodeDescriptor,
   listParentVersions,
   omitUndefined,
   parseDescriptor,
+  previousVersionInChannel,
   revertHaltReasonPrefix,
   sha256Hex,
   sourceVersionOf,
@@ -123,7 +123,7 @@ function publish(
     ...place,
     ...(steps && { steps: [{ className: 'Shop', files: {}, gone: [], accepted: [], had: {}, ...steps }] }),
     classes: sources.flatMap(from =>
-      (classes ?? [change]).map(each => toUpgrade(each, log, from, baseVersionInChannel(place)))
+      (classes ?? [change]).map(each => toUpgrade(each, log, from, previousVersionInChannel(place)))
     )
   })
 }

@@ -1,6 +1,6 @@
 import { addAbortListener } from 'node:events'
 import { setTimeout as delay } from 'node:timers/promises'
-import { formatRaiseTimeoutHint, omitUndefined } from '@instar/core'
+import { formatHintToRaiseTimeout, omitUndefined } from '@instar/core'
 import type { Logger } from 'pino'
 import type { HostOutput } from './host-output.js'
 import type { ProcessExit } from './process-exit.js'
@@ -72,7 +72,7 @@ export class RunningCommand {
     const timer = setTimeout(() => {
       this.#log.warn(
         { graceMs },
-        `killing a program that has not ended in time, and may still be saving ${formatRaiseTimeoutHint('limitFactor', '--stop-timeout')}`
+        `killing a program that has not ended in time, and may still be saving ${formatHintToRaiseTimeout('limitFactor', '--stop-timeout')}`
       )
       void this.kill()
     }, graceMs)

@@ -27,7 +27,7 @@ import type {
   HostRuntimeStats,
   InPlaceSwitchResult
 } from './host-types.js'
-import { createSinglePeerMembership, encodeMembers, MembershipSnapshot } from './members.js'
+import { createSinglePeerMembership, encodeNetworkMembers, MembershipSnapshot } from './members.js'
 import { createHostStateComponents, type BackgroundWorkContext, type HostStateComponents } from './open-state.js'
 import { applyHostPlanToState } from './open/apply-plan.js'
 import {
@@ -41,7 +41,7 @@ import { type LoadedCode, loadHostPlanCode, loadUpgradeStepCode, ModuleCache } f
 import { putMetaRecord } from './state/meta.js'
 import { toKeySpacePrefix } from './state/key-spaces.js'
 import { startRollbackCompatibilityCheck } from './open/rollback-read-check.js'
-import { estimateKeySpacesBytes, listOldStatesWithSizes } from './state/state-sizes.js'
+import { estimateStateSizeBytes, listOldStatesWithSizes } from './state/state-sizes.js'
 import { UpgradeStatePreparation } from './build/state-preparation.js'
 import { ProgramClient } from './call/program-client.js'
 import { copyState, type CopiedState, type StateCopyProgress, type StateSampleLimits } from './rehearse/copy-state.js'
@@ -87,7 +87,9 @@ export class HostRuntime {
     this.#configs = new ConfigResolver(init.config)
     this.#program = new ProgramClient(init.plan.object.port)
     this.#modules = new ModuleCache(init.load)
-    this.#members = new MembershipSnapshot(init.members ?? encodeMembers([createSinglePeerMembership(init.peer)]))
+    this.#members = new MembershipSnapshot(
+      init.members ?? encodeNetworkMembers([createSinglePeerMembership(init.peer)])
+    )
     const members = (): MembershipSnapshot => this.#members
     const requests = new RequestEnvironment({
       ...init,
@@ -238,12 +240,12 @@ export class HostRuntime {
       leftOvers.clean()
     })
     if (!leftOvers.isRunning && listStatesToSetAside(simulations.meta).length > 0) leftOvers.clean()
-    return listOldStatesWithSizes(simulations.meta, spaces => estimateKeySpacesBytes(db, spaces))
+    return listOldStatesWithSizes(simulations.meta, spaces => estimateStateSizeBytes(db, spaces))
   }
 
   /**
    * Replaces the list of network members. Requests that start from now on see the new list.
-   * @param encoded a result of `encodeMembers`
+   * @param encoded a result of `encodeNetworkMembers`
    */
   setMembers(encoded: string): void {
     this.#members = new MembershipSnapshot(encoded)

@@ -16,7 +16,7 @@ export interface HostRuntimeInit {
   readonly network: string
   /** The id of this peer. A rehearsal has none. */
   readonly peer?: string | undefined
-  /** The initial list of network members, encoded by `encodeMembers`. By default, this peer is the only member. */
+  /** The initial list of network members, encoded by `encodeNetworkMembers`. By default, this peer is the only member. */
   readonly members?: string | undefined
   /** The operator's configuration values. Default: none. */
   readonly config?: ConfigValues

@@ -14,7 +14,7 @@ export type {
   TwinBuildProgress
 } from './host-types.js'
 export { isUnawaitedCallError } from './call/pending-flow-calls.js'
-export { encodeMembers, type MemberWithGroups } from './members.js'
+export { encodeNetworkMembers, type MemberWithGroups } from './members.js'
 export { HostRuntime, type StateCopyOptions } from './host-runtime.js'
 export type { CopiedState, StateCopyProgress, StateSampleLimits } from './rehearse/copy-state.js'
 export type { EntryReplayResult } from './rehearse/replay-entries.js'
@@ -24,7 +24,7 @@ export {
   type TransformRehearsalResult
 } from './rehearse/transform-rehearsal.js'
 export type { QueuedCall, QueuedCallListOptions, QueuedCallSelection } from './outbox/queued-call.js'
-export { anyTimerRevision, membersChangedTimerName, timerLimits } from './timers/timer.js'
+export { membersChangedTimerName, runningRevisionPlaceholder, timerLimits } from './timers/timer.js'
 export type { DueTimers, TimerControl, TimerInfo, TimerSelection } from './timers/timers.js'
 export type { DeadLetter } from './outbox/dead-letter.js'
 export type {
@@ -36,12 +36,12 @@ export type {
 export { markRestoredCallsAsPossiblyDelivered } from './outbox/restored-calls.js'
 export { collectProgramConfigValidators, ConfigResolver } from './code/config-resolver.js'
 export { classifyOutgoingCallError, exceptionChannel } from './code/call-errors.js'
-export { addFailedStepToError } from './code/load-code.js'
+export { addFailedVersionToError } from './code/load-code.js'
 export { planStateVersionChanges, type StateVersionChange } from './open/changes.js'
 export { selectRetainedStateAsRollbackTarget } from './open/retained-states.js'
 export {
   createInitialMetaRecord,
-  keepOnlyCurrentState,
+  pickMetaOfCurrentState,
   prepareMetaRecordForServing,
   readValidatedMetaRecord,
   writeMetaRecord,
@@ -57,10 +57,10 @@ export {
   toStateDatabaseError
 } from './state/database.js'
 export { readStateMeta, type StoredMetaRecord, writeStateMarkerFile } from './state/meta.js'
-export { backgroundPauseFactorMax, BackgroundThrottle } from './state/background-throttle.js'
+export { BackgroundThrottle, pauseToWorkRatioMax } from './state/background-throttle.js'
 export {
   clearUniqueWritesMark,
-  exportStateToAsideFolder,
+  exportStateForOperator,
   listSetAsideData,
   listStatesToSetAside,
   markStatesWithUniqueWrites,

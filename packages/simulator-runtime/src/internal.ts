@@ -29,7 +29,7 @@ export {
   type TestVersions
 } from './testing/test-plans.js'
 export type { BinaryLevelDatabase } from '@instar/disk/level'
-export { encodeMembers, MembershipSnapshot, placeholderPeerId, type ClassMembers } from './members.js'
+export { encodeNetworkMembers, MembershipSnapshot, placeholderPeerId, type ClassMembers } from './members.js'
 export { isUnawaitedCallError, suppressUnhandledCallRejection } from './call/pending-flow-calls.js'
 export { createContractStub, wrapPeerCallError } from './call/peer-calls.js'
 export { inspectValidator } from './definition/derive/shapes/inspect.js'

@@ -28,7 +28,7 @@ export function createSinglePeerMembership(id = placeholderPeerId): ClassMembers
  * Encodes the member list as JSON for a host. The host parses it only when its class asks for the members, so an unused list costs almost
  * nothing.
  */
-export function encodeMembers(classes: readonly ClassMembers[]): string {
+export function encodeNetworkMembers(classes: readonly ClassMembers[]): string {
   return JSON.stringify(classes)
 }
 
@@ -40,7 +40,7 @@ export class MembershipSnapshot {
 
   /**
    * Wraps an encoded member list, which is parsed on first use.
-   * @param encoded a result of {@link encodeMembers}, or an empty string while the peer loads its roster
+   * @param encoded a result of {@link encodeNetworkMembers}, or an empty string while the peer loads its roster
    */
   constructor(encoded: string) {
     this.#encoded = encoded

@@ -3,12 +3,12 @@ import { CallError, parseTraceparent } from '@instar/core'
 import {
   decodeValue,
   encodeValue,
+  frameGrpcMessage,
   InvalidInput,
   parseGrpcTimeout,
   parseServedContract,
   parseSessionName,
-  readGrpcMessage,
-  toGrpcBody
+  readGrpcMessage
 } from '@instar/simulator-runtime/codec'
 import { parseResponseBody } from '../../../packages/driver/dist/replay/response-summary.js'
 import { parseCounterOutputLine } from '../../../packages/program/dist/count/counter-output.js'
@@ -74,7 +74,7 @@ export function runtimeDecoders(): readonly Decoder[] {
     {
       name: 'gRPC message',
       covers: ['simulator-runtime:readGrpcMessage'],
-      seeds: [toGrpcBody(deriveBytes('message')), toGrpcBody(gzipSync('message')).fill(1, 0, 1)],
+      seeds: [frameGrpcMessage(deriveBytes('message')), frameGrpcMessage(gzipSync('message')).fill(1, 0, 1)],
       decode: bytes => readGrpcMessage(Buffer.from(bytes), 'gzip')
     },
     {

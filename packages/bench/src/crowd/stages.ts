@@ -47,7 +47,7 @@ export const crowdStages: readonly CrowdStage[] = [
       'announcements per member': 'announcements',
       'announcements of the peer': 'announcements',
       'wave of the peer': 'wave',
-      'replay time': 's',
+      'emulated time': 's',
       'replay time': 's',
       'early upgrades': 'upgrades',
       'unfinished roll-outs': 'roll-outs'
@@ -175,7 +175,7 @@ async function measureRelease(network: EmulatedNetwork, { recording, quick }: St
     'announcements per member': (neighbours.counts.sent - before.sent) / crowd.members.length,
     'announcements of the peer': neighbours.real.seq - before.seq,
     'wave of the peer': rollOut.realWave + 1,
-    'replay time': rollOut.elapsedMs / 1000,
+    'emulated time': rollOut.elapsedMs / 1000,
     'replay time': sum('time') - publishing.time - trial.time,
     'early upgrades': Number(isEarly),
     'unfinished roll-outs': Number(!(await network.poll(isComplete, minuteMs / 4, 3000)))

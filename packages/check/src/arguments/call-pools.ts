@@ -7,8 +7,8 @@ import {
   contractOfVersion,
   haveSameContractTypes,
   revisionOfVersion,
-  type CheckedVersions,
-  type DerivedUpgradeOrExtension
+  type DerivedUpgradeOrExtension,
+  type VersionsUnderTest
 } from '../versions.js'
 import { createArbitraryFromSchema, UnsupportedSchemaError, type ValidatorJsonSchema } from './from-json-schema.js'
 import { toJsonSchema } from './from-shape.js'
@@ -36,7 +36,7 @@ const poolSize = 60
  * @throws TypeError that lists the methods whose arguments the author has to provide
  */
 export function generateCallPools(
-  lineage: CheckedVersions,
+  lineage: VersionsUnderTest,
   given: ArgumentsByMethod,
   seed: number
 ): readonly VersionCallPool[] {
@@ -79,7 +79,7 @@ function withOldCalls(
  * version still applies if its method's argument types have not changed.
  */
 function collectInheritedFunctions<T>(
-  lineage: CheckedVersions,
+  lineage: VersionsUnderTest,
   version: number,
   field: 'arguments' | 'assume'
 ): Record<string, T | undefined> {
@@ -101,7 +101,7 @@ export function listMethodCallPools(pools: readonly VersionCallPool[]): readonly
 }
 
 function generateVersionCallPool(
-  lineage: CheckedVersions,
+  lineage: VersionsUnderTest,
   version: number,
   given: ArgumentsByMethod,
   seed: number

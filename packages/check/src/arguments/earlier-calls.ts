@@ -29,7 +29,7 @@ const callsPerMethodMax = 8
 const reusedNumberMax = 2 ** 41
 
 /** Remembers the last calls of each method at all versions, so that later calls can use the ids and cursors in their results. */
-export class EarlierCallCache {
+export class RecentCallCache {
   readonly #byMethod = new Map<string, CompletedCall[]>()
 
   add({ version, method, args }: CheckedCall, answer: CallResponse, isCommand: boolean): void {

@@ -8,8 +8,8 @@ import { isErrorResponse, isPeerCallUnsupportedResponse, type CallResponse } fro
 import {
   contractOfVersion,
   revisionOfVersion,
-  type CheckedVersions,
-  type DerivedUpgradeOrExtension
+  type DerivedUpgradeOrExtension,
+  type VersionsUnderTest
 } from '../versions.js'
 import { formatCoverageGapId, type CheckGap, type GeneratedTestCoverage } from './gaps.js'
 
@@ -21,13 +21,13 @@ const growthMin = 10
 
 /** Records the coverage that one generated test achieves on the real code. */
 export class CoverageRecorder {
-  readonly #lineage: CheckedVersions
+  readonly #lineage: VersionsUnderTest
   readonly #open = new Map<string, CheckGap>()
   readonly #closed = new Set<string>()
   readonly #firstResponses = new Map<string, CallResponse>()
   readonly #growth = new Map<string, number>()
 
-  constructor(lineage: CheckedVersions) {
+  constructor(lineage: VersionsUnderTest) {
     this.#lineage = lineage
     for (let version = 2; version <= lineage.versions.length; version++)
       this.#recordGap('neverUpgraded', `version ${version}`, false)

@@ -22,15 +22,15 @@ import {
   isErrorResponse,
   ReferenceObject,
   type CallResponse,
-  type CheckedRequestContext
+  type TestRequestContext
 } from '../reference/reference-object.js'
 import type { ReferenceModel } from '../reference/reference-model.js'
 import {
   classOfRevision,
   contractOfVersion,
   revisionOfVersion,
-  type CheckedVersions,
-  type DerivedUpgradeOrExtension
+  type DerivedUpgradeOrExtension,
+  type VersionsUnderTest
 } from '../versions.js'
 import {
   convertArgumentsToNewVersion,
@@ -40,10 +40,10 @@ import {
   type ConverterDirection
 } from './round-trip.js'
 import { StateConverter } from './state-converter.js'
-import { WriteBackDataLossChecker } from './write-back.js'
+import { FieldErasureChecker } from './write-back.js'
 
 interface DerivedUpgradeOracleInit {
-  readonly lineage: CheckedVersions
+  readonly lineage: VersionsUnderTest
   /** The running version, and the range of served versions. */
   readonly life: Readonly<Record<'low' | 'current' | 'high', number>>
   readonly reference: () => ReferenceModel
@@ -171,17 +171,17 @@ export class DerivedUpgradeOracle {
    * `version` is not older than the running version. Also returns `undefined` if an upgrade between the two is neither derived nor an
    * extension.
    */
-  createWriteBackDataLossChecker(
+  createFieldErasureChecker(
     version: number,
     probes: readonly CheckedCall[],
-    moment: CheckedRequestContext
-  ): WriteBackDataLossChecker | undefined {
+    moment: TestRequestContext
+  ): FieldErasureChecker | undefined {
     const { lineage, life } = this.#init
     const steps = version < life.current ? this.#listSteps(version, life.current) : []
     if (this.#running === undefined || steps.at(-1)?.version !== revisionOfVersion(lineage, life.current))
       return undefined
     const queries = probes.filter(each => each.version === life.current)
-    return new WriteBackDataLossChecker({ steps, object: this.#running, queries, moment })
+    return new FieldErasureChecker({ steps, object: this.#running, queries, moment })
   }
 
   /** An instance of the running version's class that holds the real state, as of the last {@link refresh}. */
@@ -255,7 +255,7 @@ export class DerivedUpgradeOracle {
 
   #createObject(version: number, entries: StoredEntries): ReferenceObject {
     const { lineage } = this.#init
-    const definition = lineage.versions[version - 1] as CheckedVersions['versions'][number]
+    const definition = lineage.versions[version - 1] as VersionsUnderTest['versions'][number]
     const first = classOfRevision(lineage, revisionOfVersion(lineage, version))
     const { implementation, config } = definition.instar === 'class' ? definition : definition.to
     const code =

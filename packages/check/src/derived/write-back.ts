@@ -21,7 +21,7 @@ import { areEqualValues, formatValueInFull, formatValueShort } from '../plain-va
 import { pickRandom, type Random } from '../random.js'
 import { formatCheckedCall, type CheckedCall } from '../reference/calls.js'
 import { decodeStoredValue } from '../reference/memory-state.js'
-import { type CheckedRequestContext, isErrorResponse, type ReferenceObject } from '../reference/reference-object.js'
+import { isErrorResponse, type ReferenceObject, type TestRequestContext } from '../reference/reference-object.js'
 import type { DerivedUpgradeOrExtension } from '../versions.js'
 import { findMethodPair, type ConverterDirection } from './round-trip.js'
 
@@ -34,14 +34,14 @@ interface HiddenValue extends NestedValue {
   readonly step: DerivedUpgradeOrExtension
 }
 
-interface WriteBackDataLossCheckerInit {
+interface FieldErasureCheckerInit {
   /** The upgrades from the old client's version to the running one, oldest first. */
   readonly steps: readonly DerivedUpgradeOrExtension[]
   /** An instance of the running version's class, which holds the state from before the command. */
   readonly object: ReferenceObject
   /** Queries of the running version. */
   readonly queries: readonly CheckedCall[]
-  readonly moment: CheckedRequestContext
+  readonly moment: TestRequestContext
 }
 
 const attemptsMax = 24
@@ -52,11 +52,11 @@ const hiddenValuesPerQueryMax = 8
  * Checks whether an old client erases new fields when it reads a record and writes it back (read-modify-write). A checker covers one old
  * version. Create a new checker whenever the object's state changes.
  */
-export class WriteBackDataLossChecker {
-  readonly #init: WriteBackDataLossCheckerInit
+export class FieldErasureChecker {
+  readonly #init: FieldErasureCheckerInit
   #hidden: Promise<readonly HiddenValue[]> | undefined
 
-  constructor(init: WriteBackDataLossCheckerInit) {
+  constructor(init: FieldErasureCheckerInit) {
     this.#init = init
   }
 

@@ -1,5 +1,5 @@
 import { createSeededRandom } from '@instar/simulator-runtime/internal'
-import { EarlierCallCache } from '../arguments/earlier-calls.js'
+import { RecentCallCache } from '../arguments/earlier-calls.js'
 import {
   isList,
   isPlainObject,
@@ -9,14 +9,14 @@ import {
   type ArgumentsPredicate
 } from '../arguments/nested-values.js'
 import { listMethodCallPools, type MethodCallPool, type VersionCallPool } from '../arguments/call-pools.js'
-import type { WriteBackDataLossChecker } from '../derived/write-back.js'
+import type { FieldErasureChecker } from '../derived/write-back.js'
 import { formatValueInFull } from '../plain-values.js'
 import { pickRandom, type Random } from '../random.js'
 import {
   isErrorResponse,
   type CallResponse,
-  type CheckedRequestContext,
-  type ReferenceObject
+  type ReferenceObject,
+  type TestRequestContext
 } from '../reference/reference-object.js'
 import { secondMemberId } from '../versions.js'
 import type { CallStep, TestHistory } from './steps.js'
@@ -43,7 +43,7 @@ export class CallChooser {
   readonly #queries: ReadonlySet<MethodCallPool>
   readonly #history: TestHistory
   readonly #objectOf: ReferenceObjectLookup
-  readonly #earlier = new EarlierCallCache()
+  readonly #earlier = new RecentCallCache()
   readonly #addedProbes = new Map<MethodCallPool, readonly CheckedCall[]>()
   /** The queries that fetch the later pages of paginated results. They run once, after an event such as an upgrade. */
   #pages: readonly CheckedCall[] = []
@@ -75,7 +75,7 @@ export class CallChooser {
     const object = this.#objectOf(call.version)
     if (this.#history.isFixed || object === undefined || moment.seed < 0.3) return step
     const fromMember = { ...moment, caller: secondMemberId }
-    const fails = async (at: CheckedRequestContext) =>
+    const fails = async (at: TestRequestContext) =>
       isErrorResponse(await object.copy().call(call.method, call.args, at))
     return (await fails(moment)) && !(await fails(fromMember)) ? { ...step, moment: fromMember } : step
   }
@@ -84,7 +84,7 @@ export class CallChooser {
    * Chooses the call to make for a test step. If `writeBack` is given, the call is often an old client's command that writes back a record
    * from an earlier read (read-modify-write).
    */
-  async choose({ call, moment, isOpening }: CallStep, writeBack?: WriteBackDataLossChecker): Promise<CheckedCall> {
+  async choose({ call, moment, isOpening }: CallStep, writeBack?: FieldErasureChecker): Promise<CheckedCall> {
     const random = createSeededRandom(moment.seed)
     const chance = random()
     // Sometimes keep the call unchanged. Calls with no effect, such as a call with an unknown id, also reveal mistakes.
@@ -125,7 +125,7 @@ export class CallChooser {
   async renewProbes(
     after: 'call' | 'event',
     serves: (version: number) => boolean,
-    moment: CheckedRequestContext
+    moment: TestRequestContext
   ): Promise<void> {
     if (this.#history.isFixed) return
     const random = createSeededRandom(1 - moment.seed)
@@ -146,7 +146,7 @@ export class CallChooser {
     }
   }
 
-  async #listLaterPageCalls(pool: MethodCallPool, moment: CheckedRequestContext): Promise<readonly CheckedCall[]> {
+  async #listLaterPageCalls(pool: MethodCallPool, moment: TestRequestContext): Promise<readonly CheckedCall[]> {
     const { version, method, accepts } = pool
     const object = this.#objectOf(version)
     if (object === undefined) return []
@@ -162,7 +162,7 @@ export class CallChooser {
   async #findQuery(
     query: CheckedCall,
     attempts: number,
-    moment: CheckedRequestContext,
+    moment: TestRequestContext,
     random: Random,
     known?: ReadonlySet<string>
   ): Promise<CheckedCall> {

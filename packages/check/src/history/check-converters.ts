@@ -7,7 +7,7 @@ import { ViolationError } from '../violation.js'
 import { formatCallAndResponse } from '../reference/calls.js'
 import { MemoryState, type StoredEntries } from '../reference/memory-state.js'
 import { isErrorResponse, ReferenceObject } from '../reference/reference-object.js'
-import { classOfRevision, revisionOfVersion, type CheckedVersions } from '../versions.js'
+import { classOfRevision, revisionOfVersion, type VersionsUnderTest } from '../versions.js'
 import { CallChooser } from './call-chooser.js'
 import type { HistoryResult, TranscriptLine } from './result.js'
 import { isLifecycleEvent, type CallStep, type TestHistory } from './steps.js'
@@ -18,7 +18,7 @@ import { isLifecycleEvent, type CallStep, type TestHistory } from './steps.js'
  * all edge cases on the converters.
  */
 export async function checkConvertersInMemory(
-  lineage: CheckedVersions,
+  lineage: VersionsUnderTest,
   history: TestHistory,
   pools: readonly VersionCallPool[]
 ): Promise<HistoryResult> {

@@ -17,7 +17,7 @@ import {
 import { formatValueShort } from '../plain-values.js'
 import { deriveHistorySeed, pickRandom, pickRandomInteger, pickWeighted, type Random } from '../random.js'
 import { ReferenceObject } from '../reference/reference-object.js'
-import { type CheckedVersions, classOfRevision } from '../versions.js'
+import { classOfRevision, type VersionsUnderTest } from '../versions.js'
 import { CallChooser } from './call-chooser.js'
 import { createEdgeCaseClock, createRegularUtcClock, runInTimeZone, type HistoryClock } from './clock.js'
 import { type OpeningCallSequence, OpeningCallsGenerator } from './opening-calls.js'
@@ -55,7 +55,7 @@ const noOpeningCalls: OpeningCallSequence = { steps: [], closingMethods: new Set
 /** Generates sequences of calls and events for the checked versions. The same seed always gives the same sequence. */
 export class HistoryGenerator {
   readonly pools: readonly VersionCallPool[]
-  readonly #lineage: CheckedVersions
+  readonly #lineage: VersionsUnderTest
   readonly #seed: number
   readonly #limits: ValidatorLimits
   readonly #openings: readonly OpeningCallsGenerator[]
@@ -66,7 +66,7 @@ export class HistoryGenerator {
    *
    * @throws TypeError that names the methods whose arguments the author has to provide
    */
-  constructor(lineage: CheckedVersions, given: ArgumentsByMethod, seed: number) {
+  constructor(lineage: VersionsUnderTest, given: ArgumentsByMethod, seed: number) {
     this.#lineage = lineage
     this.#seed = seed
     this.pools = generateCallPools(lineage, given, seed)
@@ -157,7 +157,7 @@ interface HistoryChoices {
 }
 
 function buildHistory(
-  lineage: CheckedVersions,
+  lineage: VersionsUnderTest,
   pools: readonly VersionCallPool[],
   size: keyof typeof historySizes,
   choices: HistoryChoices

@@ -19,14 +19,14 @@ import { areEqualValues, formatValueShort } from '../plain-values.js'
 import { MemoryState } from '../reference/memory-state.js'
 import type { TranslatedCall } from '../reference/equivalent-calls.js'
 import { createViolationError, ViolationError } from '../violation.js'
-import type { CheckedVersions, VersionDefinitions } from '../versions.js'
+import type { VersionDefinitions, VersionsUnderTest } from '../versions.js'
 import type { ExecutionRecorder, InstrumentedClassInfo } from './execution-recorder.js'
 
 type AnyClass = new (...args: never[]) => object
 
 /** Returns the same versions, but with classes that report every call to the recorder. */
 export function instrumentVersions(
-  { versions, revisions, classes, specifications }: CheckedVersions,
+  { versions, revisions, classes, specifications }: VersionsUnderTest,
   recorder: ExecutionRecorder
 ): VersionDefinitions {
   return versions.map((definition, i): VersionDefinitions[number] => {

@@ -6,9 +6,9 @@ import {
   captureCallResponse,
   createPeerCallUnsupportedError,
   isErrorResponse,
-  listSingleNodeMembers,
+  listMembersForSingleNodeTest,
   type CallResponse,
-  type CheckedRequestContext
+  type TestRequestContext
 } from '../reference/reference-object.js'
 import type { MemoryState } from '../reference/memory-state.js'
 import type { ReferenceModel } from '../reference/reference-model.js'
@@ -18,8 +18,8 @@ import {
   hasLosslessRollback,
   revisionOfVersion,
   validateContractSequence,
-  type CheckedVersions,
-  type VersionDefinitions
+  type VersionDefinitions,
+  type VersionsUnderTest
 } from '../versions.js'
 import { instrumentVersions } from './instrument.js'
 import { ExecutionRecorder } from './execution-recorder.js'
@@ -54,15 +54,15 @@ export class ObjectUnderTest {
   readonly stored = new StoredStateReader()
   readonly failures: SimulationObjectFailure[] = []
   /** The time, the seed and the caller of the next calls. */
-  moment: CheckedRequestContext
-  readonly #lineage: CheckedVersions
+  moment: TestRequestContext
+  readonly #lineage: VersionsUnderTest
   readonly #versions: VersionDefinitions
   readonly #lastIds = new Map<string, CommandId>()
   #object: TestObject | undefined
   #runningCalls = 0
   #calls = 0
 
-  constructor(lineage: CheckedVersions, moment: CheckedRequestContext) {
+  constructor(lineage: VersionsUnderTest, moment: TestRequestContext) {
     this.#lineage = lineage
     this.#versions = instrumentVersions(lineage, this.recorder)
     this.moment = moment
@@ -119,7 +119,7 @@ export class ObjectUnderTest {
       })
     )
     Object.assign(first, { initialize })
-    this.#object.setClasses(listSingleNodeMembers(classOfRevision(this.#lineage, 1)))
+    this.#object.setClasses(listMembersForSingleNodeTest(classOfRevision(this.#lineage, 1)))
     for (const caller of callers)
       this.#lastIds.set(caller, { caller, session: await this.#object.openSession(caller), seq: 0 })
   }
@@ -129,7 +129,7 @@ export class ObjectUnderTest {
   }
 
   /** Replaces the definitions by newly loaded ones. The object reads them at its next start. */
-  replaceCode(lineage: CheckedVersions): void {
+  replaceCode(lineage: VersionsUnderTest): void {
     for (const [i, definition] of instrumentVersions(lineage, this.recorder).entries())
       Object.assign(this.#versions[i] as object, definition)
   }
@@ -171,7 +171,7 @@ export interface ReferenceModels {
 }
 
 interface ApplyLifecycleEventInit {
-  readonly lineage: CheckedVersions
+  readonly lineage: VersionsUnderTest
   readonly life: VersionLifecycle
   readonly object: TestObject
   readonly references: ReferenceModels

@@ -23,8 +23,8 @@ import {
 import { listMethodCallPools, type MethodCallPool, type VersionCallPool } from '../arguments/call-pools.js'
 import { pickRandom, type Random } from '../random.js'
 import { formatCallAndResponse, formatCallResponse, type CheckedCall } from '../reference/calls.js'
-import { type CheckedRequestContext, isErrorResponse, ReferenceObject } from '../reference/reference-object.js'
-import { type CheckedVersions, classOfRevision } from '../versions.js'
+import { isErrorResponse, ReferenceObject, type TestRequestContext } from '../reference/reference-object.js'
+import { classOfRevision, type VersionsUnderTest } from '../versions.js'
 import { createRegularUtcClock } from './clock.js'
 import { type CallStep, testCallerNames, type TestHistory } from './steps.js'
 
@@ -33,13 +33,13 @@ export class OpeningCallsError extends TypeError {}
 
 /** The opening calls of one generated test (its first calls, such as a login), and the values from them that later calls reuse. */
 export interface OpeningCallSequence
-  extends Pick<TestHistory, 'withOpeningValues'>, Pick<CheckedRequestContext, 'headers'> {
+  extends Pick<TestHistory, 'withOpeningValues'>, Pick<TestRequestContext, 'headers'> {
   readonly steps: readonly CallStep[]
   /** The commands, such as a logout, that end a login session. They invalidate a cookie, or the token that is passed in their arguments. */
   readonly closingMethods: ReadonlySet<string>
 }
 
-interface OpeningRun extends Pick<CheckedRequestContext, 'headers'> {
+interface OpeningRun extends Pick<TestRequestContext, 'headers'> {
   readonly steps: readonly CallStep[]
   /**
    * The strings and numbers in the arguments and results of the opening calls. They have the same order in each run, so an index identifies
@@ -73,13 +73,13 @@ const slotFillShare = { first: 0.92, later: 0.4 } as const
 
 /** Generates the opening calls (the first calls of a test, such as a login) that the author has defined for one version. */
 export class OpeningCallsGenerator {
-  readonly #lineage: CheckedVersions
+  readonly #lineage: VersionsUnderTest
   readonly #pool: VersionCallPool
   #usage: OpeningValueUsage | undefined
 
   constructor(
     readonly version: number,
-    lineage: CheckedVersions,
+    lineage: VersionsUnderTest,
     pool: VersionCallPool
   ) {
     this.#lineage = lineage
@@ -160,7 +160,7 @@ export class OpeningCallsGenerator {
   }
 }
 
-function copyHeaders({ headers }: TestBrowser): Pick<CheckedRequestContext, 'headers'> {
+function copyHeaders({ headers }: TestBrowser): Pick<TestRequestContext, 'headers'> {
   return [...headers].length === 0 ? {} : { headers: Object.fromEntries(headers) }
 }
 
@@ -168,7 +168,7 @@ function copyHeaders({ headers }: TestBrowser): Pick<CheckedRequestContext, 'hea
 async function changesCookies(
   { method, calls }: MethodCallPool,
   { object, headers }: OpeningRun,
-  moment: CheckedRequestContext
+  moment: TestRequestContext
 ): Promise<boolean> {
   const cookies = headers?.['cookie']?.split('; ')
   if (cookies === undefined) return false
@@ -181,7 +181,7 @@ async function changesCookies(
 async function findSlots(
   { method, calls, accepts }: MethodCallPool,
   { object, values }: OpeningRun,
-  moment: CheckedRequestContext
+  moment: TestRequestContext
 ): Promise<{ readonly slots: readonly ArgumentSlot[]; readonly isClosing: boolean }> {
   async function tryCall(target: ReferenceObject, given: ArgumentList) {
     const before = target.state.copy()

@@ -4,17 +4,17 @@ import { createViolationError } from '../violation.js'
 import {
   assertShadowResultsMatch,
   formatCallList,
-  runCallsOnCopy,
+  runCallsOnObjectCopy,
   type TranslatedCall
 } from '../reference/equivalent-calls.js'
 import {
   isErrorResponse,
   ReferenceObject,
   type CallResponse,
-  type CheckedRequestContext
+  type TestRequestContext
 } from '../reference/reference-object.js'
 import type { ReferenceModel } from '../reference/reference-model.js'
-import { revisionOfVersion, type CheckedVersions } from '../versions.js'
+import { revisionOfVersion, type VersionsUnderTest } from '../versions.js'
 import type { ExecutionRecorder, RecordedShadowRun } from './execution-recorder.js'
 import type { LifecycleEvent, VersionLifecycle } from './steps.js'
 import {
@@ -27,7 +27,7 @@ import {
 } from '../reference/calls.js'
 
 export interface ResponseVerifierInit {
-  readonly lineage: CheckedVersions
+  readonly lineage: VersionsUnderTest
   readonly life: VersionLifecycle
   readonly recorder: ExecutionRecorder
   readonly reference: () => ReferenceModel
@@ -196,15 +196,15 @@ export class ResponseVerifier {
  */
 export async function assertShadowRunConsistent(
   run: RecordedShadowRun,
-  lineage: CheckedVersions,
+  lineage: VersionsUnderTest,
   probes: readonly CheckedCall[],
-  moment: CheckedRequestContext
+  moment: TestRequestContext
 ): Promise<void> {
   const definition = lineage.classes.get(run.revision)
   if (definition === undefined) return
   const object = new ReferenceObject(definition, run.revision, run.before)
   const what = `$${run.method} of version ${run.revision} returns ${formatCallList(run.calls) || 'no call'}`
-  const executed = await runCallsOnCopy(object, run.calls, moment)
+  const executed = await runCallsOnObjectCopy(object, run.calls, moment)
   if (executed === undefined) throw createViolationError('shadow', `${what}, but these calls fail`)
   assertShadowResultsMatch(run.calls, executed, what)
   const called = new ReferenceObject(definition, run.revision, executed.at(-1)?.after ?? run.before)

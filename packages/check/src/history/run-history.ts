@@ -11,17 +11,17 @@ import {
   isErrorResponse,
   ReferenceObject,
   type CallResponse,
-  type CheckedRequestContext
+  type TestRequestContext
 } from '../reference/reference-object.js'
 import { ReferenceModel, type RoundTrippedState } from '../reference/reference-model.js'
 import {
   classOfRevision,
   contractOfVersion,
   findReverseTransformDefinition,
-  hasCompleteState,
   revisionOfVersion,
   secondMemberId,
-  type CheckedVersions
+  storesOwnCompleteState,
+  type VersionsUnderTest
 } from '../versions.js'
 import { CallChooser } from './call-chooser.js'
 import { applyLifecycleEvent, type CommandId, ObjectUnderTest, type ReferenceModels } from './object-under-test.js'
@@ -46,14 +46,14 @@ import {
 import { formatExpectedStates, formatStoredStates, RollbackCompatibilityChecker } from './stored-state.js'
 
 interface HistoryRun {
-  readonly lineage: CheckedVersions
+  readonly lineage: VersionsUnderTest
   /**
    * A second copy of the versions, used to predict the correct responses. If possible, it is loaded separately, so that it shares no
    * variables with the checked code.
    */
-  readonly reference: CheckedVersions
+  readonly reference: VersionsUnderTest
   /** Reloads the versions as a new process would, which resets all module-level variables. */
-  readonly reload?: (() => Promise<CheckedVersions>) | undefined
+  readonly reload?: (() => Promise<VersionsUnderTest>) | undefined
   readonly history: TestHistory
   readonly pools: readonly VersionCallPool[]
   readonly samples: SampleCallSource
@@ -226,7 +226,7 @@ class HistoryRunner {
     if (!this.#lifecycle.serves(planned.call.version)) return
     const step = await this.#chooser.chooseCaller(planned)
     const { beside, moment } = step
-    const writeBack = this.#oracle.createWriteBackDataLossChecker(step.call.version, this.#chooser.probes, moment)
+    const writeBack = this.#oracle.createFieldErasureChecker(step.call.version, this.#chooser.probes, moment)
     const call = await this.#chooser.choose(step, writeBack)
     if ((await this.#preexistingFaults?.isFaulty(call, moment)) === true) return
     this.#executedSteps.push({ ...step, call })
@@ -249,7 +249,7 @@ class HistoryRunner {
     ]
     const isCommand = contractOfVersion(lineage, call.version).methods[call.method]?.kind === 'command'
     const stored = () => this.#real.stored.loadEntries(revision === current ? 'object' : revision)
-    const storedBefore = isCommand && hasCompleteState(lineage, revision, current) ? await stored() : undefined
+    const storedBefore = isCommand && storesOwnCompleteState(lineage, revision, current) ? await stored() : undefined
     const besideBefore =
       beside === undefined ? undefined : await this.#reference.predictResponse(beside, this.#real.moment)
     this.#real.recorder.begin()
@@ -444,7 +444,7 @@ async function assertViewsLossless(
   rewritten: readonly RoundTrippedState[],
   reference: ReferenceModel,
   probes: readonly CheckedCall[],
-  moment: CheckedRequestContext
+  moment: TestRequestContext
 ): Promise<void> {
   for (const probe of probes) {
     for (const { revision, side, object } of rewritten) {
@@ -469,12 +469,16 @@ async function assertViewsLossless(
  * of each earlier class, which receives only the calls to its own version.
  */
 class PreexistingFaults {
-  readonly #lineage: CheckedVersions
+  readonly #lineage: VersionsUnderTest
   readonly #onFault: (call: CheckedCall, message: string) => void
   readonly #objects = new Map<number, ReferenceObject>()
 
   /** @param first an instance of the version 1 class, holding the test's initial state */
-  constructor(lineage: CheckedVersions, first: ReferenceObject, onFault: (call: CheckedCall, message: string) => void) {
+  constructor(
+    lineage: VersionsUnderTest,
+    first: ReferenceObject,
+    onFault: (call: CheckedCall, message: string) => void
+  ) {
     this.#lineage = lineage
     this.#onFault = onFault
     this.#objects.set(1, first.copy())
@@ -484,7 +488,7 @@ class PreexistingFaults {
    * Runs a call, and returns whether the class broke its contract. Always returns false for the newest class: the author can still fix that
    * class, so its faults must fail the check.
    */
-  async isFaulty(call: CheckedCall, moment: CheckedRequestContext): Promise<boolean> {
+  async isFaulty(call: CheckedCall, moment: TestRequestContext): Promise<boolean> {
     const revision = revisionOfVersion(this.#lineage, call.version)
     if (revision === this.#lineage.versions.length) return false
     const object =

@@ -2,12 +2,12 @@ import { canExtendSimulationChain, type SimulationModel } from '@instar/core'
 import { computeContractRevisions } from '@instar/simulator-runtime/internal'
 import type { ArgumentsPredicate } from '../arguments/nested-values.js'
 import type { Random } from '../random.js'
-import type { CheckedRequestContext } from '../reference/reference-object.js'
+import type { TestRequestContext } from '../reference/reference-object.js'
 import {
   findReverseTransformDefinition,
   hasLosslessRollback,
-  type CheckedVersions,
-  type VersionDefinitions
+  type VersionDefinitions,
+  type VersionsUnderTest
 } from '../versions.js'
 import type { CheckedCall } from '../reference/calls.js'
 
@@ -28,7 +28,7 @@ export interface CallStep {
    * The call's time, seed and caller. The clock advances only at calls. It stands still during an event such as an upgrade, so that no data
    * expires during the event.
    */
-  readonly moment: CheckedRequestContext
+  readonly moment: TestRequestContext
   readonly beside?: CheckedCall
   /** Whether this is one of the author's opening calls, such as a login. Its arguments are never replaced. */
   readonly isOpening?: boolean
@@ -42,7 +42,7 @@ export interface TestHistory {
   /** The time zone of the process. */
   readonly zone: string
   /** The time and the caller that the object sees until the test makes its first call. */
-  readonly first: CheckedRequestContext
+  readonly first: TestRequestContext
   /** Commands of version 1 that build the initial state. They run in memory, and are not checked. */
   readonly setup: readonly CallStep[]
   readonly steps: readonly HistoryStep[]
@@ -58,7 +58,7 @@ export interface TestHistory {
 export class VersionLifecycle {
   readonly #versions: VersionDefinitions
   readonly #revisions: readonly number[]
-  readonly #derived: CheckedVersions['derived']
+  readonly #derived: VersionsUnderTest['derived']
   low = 1
   high = 1
   current = 1
@@ -71,7 +71,7 @@ export class VersionLifecycle {
       versions,
       revisions = computeContractRevisions(versions),
       derived = new Map()
-    }: Pick<CheckedVersions, 'versions'> & Partial<CheckedVersions>,
+    }: Pick<VersionsUnderTest, 'versions'> & Partial<VersionsUnderTest>,
     start = 1
   ) {
     this.#revisions = revisions

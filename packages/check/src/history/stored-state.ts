@@ -20,7 +20,7 @@ import {
   type StoredEntries
 } from '../reference/memory-state.js'
 import type { ReferenceModel } from '../reference/reference-model.js'
-import { hasCompleteState, revisionOfVersion, type CheckedVersions } from '../versions.js'
+import { revisionOfVersion, storesOwnCompleteState, type VersionsUnderTest } from '../versions.js'
 import type { VersionLifecycle } from './steps.js'
 
 /** Reads the data that the checked code has actually stored in its database. */
@@ -50,7 +50,7 @@ export class StoredStateReader {
 }
 
 /** Formats the state that each version should have. Leaves out versions whose state cannot be predicted. */
-export async function formatExpectedStates(lineage: CheckedVersions, reference: ReferenceModel): Promise<string> {
+export async function formatExpectedStates(lineage: VersionsUnderTest, reference: ReferenceModel): Promise<string> {
   const parts: string[] = []
   for (const revision of lineage.classes.keys()) {
     const entries = reference.objectOf(revision)?.state.entries()
@@ -61,7 +61,7 @@ export async function formatExpectedStates(lineage: CheckedVersions, reference: 
 
 /** Formats the state that each served version has in the database. */
 export async function formatStoredStates(
-  lineage: CheckedVersions,
+  lineage: VersionsUnderTest,
   reference: ReferenceModel,
   life: VersionLifecycle,
   stored: StoredStateReader
@@ -70,7 +70,7 @@ export async function formatStoredStates(
   const parts: string[] = []
   for (const revision of new Set(lineage.revisions.filter((_, i) => life.serves(i + 1)))) {
     const entries = await stored.loadEntries(revision === current ? 'object' : revision)
-    if (hasCompleteState(lineage, revision, current))
+    if (storesOwnCompleteState(lineage, revision, current))
       parts.push(`v${revision} ${await formatState(entries, revision, reference)}`)
     else if (entries.size > 0) parts.push(`simulation object of v${revision} ${formatStoredEntries(entries)}`)
   }

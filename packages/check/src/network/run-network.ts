@@ -27,14 +27,14 @@ import {
   contractOfVersion,
   findReverseTransformDefinition,
   haveSameContractTypes,
-  type CheckedVersions,
-  type VersionDefinitions
+  type VersionDefinitions,
+  type VersionsUnderTest
 } from '../versions.js'
 import { type NetworkEvent, type NetworkScenario, type NetworkStep, versionIntroductionEvent } from './scenario.js'
 import { atRestCallerName, formatNetworkTranscript, type NetworkTranscriptLine } from './network-transcript.js'
 
-export interface NetworkHistoryRun {
-  readonly lineage: CheckedVersions
+export interface RunNetworkHistoryInit {
+  readonly lineage: VersionsUnderTest
   readonly specification: NetworkSpecification
   readonly scenario: NetworkScenario
   /** A folder for the nodes, which is removed at the end. */
@@ -51,7 +51,7 @@ export interface NetworkHistoryResult extends Pick<HistoryResult, 'calls' | 'eve
  * Runs one generated test on a network of several nodes, and verifies it with the author's functions `answers` and `atRest`. The test also
  * fails if a call between nodes breaks a contract (R6).
  */
-export async function runNetworkHistory(run: NetworkHistoryRun): Promise<NetworkHistoryResult> {
+export async function runNetworkHistory(run: RunNetworkHistoryInit): Promise<NetworkHistoryResult> {
   try {
     return await new NetworkRunner(run).run()
   } finally {
@@ -74,7 +74,7 @@ interface RecordedClientCall {
 }
 
 class NetworkRunner {
-  readonly #run: NetworkHistoryRun
+  readonly #run: RunNetworkHistoryInit
   readonly #coverage: CoverageRecorder
   readonly #history: NetworkHistory
   readonly #nodes = new Map<string, CheckedNode>()
@@ -88,7 +88,7 @@ class NetworkRunner {
   #openNetwork: TestNetwork | undefined
   #failure: NetworkHistoryResult['failure']
 
-  constructor(run: NetworkHistoryRun) {
+  constructor(run: RunNetworkHistoryInit) {
     this.#run = run
     this.#coverage = new CoverageRecorder(run.lineage)
     this.#history = {

@@ -1,7 +1,7 @@
 import { createViolationError } from '../violation.js'
 import { areEqualValues, formatValueDifference, formatValueShort } from '../plain-values.js'
 import type { ExecutedCommand } from './specification-runner.js'
-import { type CheckedRequestContext, isErrorResponse, type ReferenceObject } from './reference-object.js'
+import { isErrorResponse, type ReferenceObject, type TestRequestContext } from './reference-object.js'
 import type { MemoryState } from './memory-state.js'
 
 /** A call at one version that reproduces the effect of a call at a different version. */
@@ -25,7 +25,7 @@ export async function findEquivalentCalls(
   const methods = target.object.contract.methods
   const same = target.origin.filter(({ method }) => methods[method]?.kind === 'command')
   for (const calls of [same, ...[...same, ...samples(target)].map(each => [each])]) {
-    const executed = await runCallsOnCopy(target.object, calls, target.moment)
+    const executed = await runCallsOnObjectCopy(target.object, calls, target.moment)
     const last = executed?.at(-1)
     if (last !== undefined && areEqualValues(await target.reads(last.after), target.value)) return executed
   }
@@ -43,10 +43,10 @@ export async function toValidatedArguments(
 }
 
 /** Runs calls on a copy of an object, sequentially. Returns `undefined` if one of them fails. */
-export async function runCallsOnCopy(
+export async function runCallsOnObjectCopy(
   from: ReferenceObject,
   calls: readonly TranslatedCall[],
-  moment: CheckedRequestContext
+  moment: TestRequestContext
 ): Promise<readonly ExecutedCommand[] | undefined> {
   const object = from.copy()
   const executed: ExecutedCommand[] = []
@@ -71,7 +71,7 @@ export interface EquivalentCallSearchTarget {
   readonly object: ReferenceObject
   readonly value: unknown
   readonly reads: (state: MemoryState) => Promise<unknown>
-  readonly moment: CheckedRequestContext
+  readonly moment: TestRequestContext
   /** The calls that ran at the other version, and whose effect the search must reproduce. */
   readonly origin: readonly ExecutedCommand[]
 }

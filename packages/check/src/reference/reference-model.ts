@@ -1,17 +1,17 @@
 import { createViolationError } from '../violation.js'
 import { areEqualValues } from '../plain-values.js'
-import { classOfRevision, revisionOfVersion, type CheckedVersions } from '../versions.js'
+import { classOfRevision, revisionOfVersion, type VersionsUnderTest } from '../versions.js'
 import {
   assertCallsHaveSpecifiedEffect,
   findEquivalentCalls,
   formatCallList,
-  runCallsOnCopy,
+  runCallsOnObjectCopy,
   toValidatedArguments,
   type SampleCallSource,
   type TranslatedCall
 } from './equivalent-calls.js'
 import { SpecificationRunner, type ExecutedCommand, type UpgradeSide } from './specification-runner.js'
-import { isErrorResponse, ReferenceObject, type CallResponse, type CheckedRequestContext } from './reference-object.js'
+import { isErrorResponse, ReferenceObject, type CallResponse, type TestRequestContext } from './reference-object.js'
 import type { MemoryState } from './memory-state.js'
 import type { CheckedCall } from './calls.js'
 
@@ -39,7 +39,7 @@ export interface RoundTrippedState {
  * model stops predicting those versions. For a derived upgrade, the `DerivedUpgradeOracle` then computes their expected states instead.
  */
 export class ReferenceModel {
-  readonly #lineage: CheckedVersions
+  readonly #lineage: VersionsUnderTest
   readonly #specifications: ReadonlyMap<number, SpecificationRunner>
   readonly #samples: SampleCallSource
   #objects = new Map<number, ReferenceObject>()
@@ -49,7 +49,7 @@ export class ReferenceModel {
    */
   #unknown = new Set<number>()
 
-  private constructor(lineage: CheckedVersions, samples: SampleCallSource) {
+  private constructor(lineage: VersionsUnderTest, samples: SampleCallSource) {
     this.#lineage = lineage
     this.#samples = samples
     this.#specifications = new Map(
@@ -58,7 +58,7 @@ export class ReferenceModel {
   }
 
   /** Creates a model that predicts the responses of all versions up to `start`. Each of these versions begins with its initial state. */
-  static async create(lineage: CheckedVersions, samples: SampleCallSource, start = 1): Promise<ReferenceModel> {
+  static async create(lineage: VersionsUnderTest, samples: SampleCallSource, start = 1): Promise<ReferenceModel> {
     const reference = new ReferenceModel(lineage, samples)
     for (const [to, link] of reference.#specifications) {
       if (!lineage.classes.has(to)) continue
@@ -193,7 +193,7 @@ export class ReferenceModel {
   /** Returns the correct response to a query, or `undefined` if the responses of its version cannot be predicted. */
   async predictResponse(
     { version, method, args }: CheckedCall,
-    moment: CheckedRequestContext
+    moment: TestRequestContext
   ): Promise<CallResponse | undefined> {
     return this.#objects.get(this.revisionOf(version))?.call(method, args, moment)
   }
@@ -205,7 +205,7 @@ export class ReferenceModel {
    */
   async call(
     { version, method, args }: CheckedCall,
-    moment: CheckedRequestContext,
+    moment: TestRequestContext,
     observed: ObservedCallsLookup = () => undefined
   ): Promise<CallResponse | undefined> {
     const revision = this.revisionOf(version)
@@ -243,7 +243,7 @@ export class ReferenceModel {
     revision: number,
     direction: -1 | 1,
     calls: readonly ExecutedCommand[] | undefined,
-    moment: CheckedRequestContext,
+    moment: TestRequestContext,
     observed: ObservedCallsLookup
   ): Promise<void> {
     const next = this.#adjacentRevision(revision, direction)
@@ -272,7 +272,7 @@ export class ReferenceModel {
     }
     const reads = (state: MemoryState): Promise<unknown> => link.read(its, state)
     const target = { object: before, value, reads, moment, origin: calls }
-    const equivalent = seen === undefined ? undefined : await runCallsOnCopy(target.object, seen, moment)
+    const equivalent = seen === undefined ? undefined : await runCallsOnObjectCopy(target.object, seen, moment)
     if (seen !== undefined) await assertCallsHaveSpecifiedEffect(equivalent, seen, target, next)
     if (isLast) return
     await this.#runShadows(
@@ -292,7 +292,7 @@ export class ReferenceModel {
   async #forwardAcrossDerived(
     revision: number,
     calls: readonly ExecutedCommand[] | undefined,
-    moment: CheckedRequestContext
+    moment: TestRequestContext
   ): Promise<readonly ExecutedCommand[] | undefined> {
     const [call, ...others] = calls ?? []
     const object = this.#objects.get(revision)
@@ -300,7 +300,7 @@ export class ReferenceModel {
     const isNeeded = [...this.#specifications.keys()].some(each => each > revision && this.canPredict(each))
     if (!isNeeded || !call || others.length > 0 || !object || pair?.byHand.past !== false) return undefined
     const args = pair.args.up(call.givenArgs) as readonly unknown[]
-    const executed = await runCallsOnCopy(object, [{ method: pair.new, args, result: undefined }], moment)
+    const executed = await runCallsOnObjectCopy(object, [{ method: pair.new, args, result: undefined }], moment)
     if (executed?.[0] !== undefined) object.setState(executed[0].after.copy())
     return executed
   }

@@ -8,7 +8,7 @@ import {
   ConfigResolver,
   createContractStub,
   createOutOfContractError,
-  encodeMembers,
+  encodeNetworkMembers,
   type FacadeCode,
   MembershipSnapshot,
   normaliseHeaderName,
@@ -21,7 +21,7 @@ import {
   wrapPeerCallError
 } from '@instar/simulator-runtime/internal'
 import type { TestBrowser } from '@instar/simulator-runtime/testing'
-import type { CheckedClass } from '../versions.js'
+import type { ClassUnderTest } from '../versions.js'
 import { MemoryState } from './memory-state.js'
 
 const noPeersMessage = 'a history of one node reaches no peer'
@@ -37,20 +37,22 @@ export function isPeerCallUnsupportedResponse(response: CallResponse): boolean {
 }
 
 /** Returns the members that `ctx.members` lists in a generated test with a single node. */
-export function listSingleNodeMembers({ members }: CheckedClass): readonly ClassMembers[] {
+export function listMembersForSingleNodeTest({ members }: ClassUnderTest): readonly ClassMembers[] {
   return [{ names: 'any', members: members.map(id => ({ id, labels: {}, groups: [], isReachable: true })) }]
 }
 
-const memberLists = new WeakMap<CheckedClass, MembershipSnapshot>()
+const memberLists = new WeakMap<ClassUnderTest, MembershipSnapshot>()
 
-function memberListOf(definition: CheckedClass): MembershipSnapshot {
-  const list = memberLists.get(definition) ?? new MembershipSnapshot(encodeMembers(listSingleNodeMembers(definition)))
+function memberListOf(definition: ClassUnderTest): MembershipSnapshot {
+  const list =
+    memberLists.get(definition) ??
+    new MembershipSnapshot(encodeNetworkMembers(listMembersForSingleNodeTest(definition)))
   memberLists.set(definition, list)
   return list
 }
 
 /** The time, the random seed and the caller of a request. Every version that handles the request sees the same values. */
-export interface CheckedRequestContext {
+export interface TestRequestContext {
   readonly now: number
   readonly seed: number
   readonly caller: string
@@ -83,11 +85,11 @@ export async function captureCallResponse(call: Promise<unknown>): Promise<CallR
  * calls that use this class's version.
  */
 export class ReferenceObject {
-  readonly #definition: CheckedClass
+  readonly #definition: ClassUnderTest
   readonly #facade: FacadeCode
   #state: MemoryState
 
-  constructor(definition: CheckedClass, version: number, state: MemoryState) {
+  constructor(definition: ClassUnderTest, version: number, state: MemoryState) {
     this.#definition = definition
     this.#facade = {
       className: definition.contract.name,
@@ -99,7 +101,7 @@ export class ReferenceObject {
     this.#state = state
   }
 
-  static async create(definition: CheckedClass, version: number): Promise<ReferenceObject> {
+  static async create(definition: ClassUnderTest, version: number): Promise<ReferenceObject> {
     const state = new MemoryState()
     if (definition.initialize !== undefined) await state.change(definition.initialize)
     return new ReferenceObject(definition, version, state)
@@ -128,7 +130,7 @@ export class ReferenceObject {
   call(
     method: string,
     args: readonly unknown[],
-    moment: CheckedRequestContext,
+    moment: TestRequestContext,
     browser?: TestBrowser
   ): Promise<CallResponse> {
     return captureCallResponse(this.#call(method, args, moment, browser))
@@ -137,7 +139,7 @@ export class ReferenceObject {
   async #call(
     name: string,
     args: readonly unknown[],
-    moment: CheckedRequestContext,
+    moment: TestRequestContext,
     browser?: TestBrowser
   ): Promise<unknown> {
     const method = this.#definition.contract.methods[name]
@@ -168,7 +170,7 @@ export class ReferenceObject {
     name: string,
     args: readonly unknown[],
     state: StateView,
-    moment: CheckedRequestContext,
+    moment: TestRequestContext,
     staged: StagedResponseHeaders
   ): unknown {
     let created: RandomStream | undefined
@@ -218,7 +220,7 @@ export class ReferenceObject {
 
 function createHeaderMethods(
   facade: FacadeCode,
-  { headers = {} }: CheckedRequestContext,
+  { headers = {} }: TestRequestContext,
   staged: StagedResponseHeaders
 ): Pick<ObjectContext, 'header' | 'setHeader' | 'redirect'> {
   return {

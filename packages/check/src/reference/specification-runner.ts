@@ -2,7 +2,7 @@ import { messageOf } from '@instar/core'
 import { createViolationError } from '../violation.js'
 import { areEqualValues, formatValueDifference, formatValueShort } from '../plain-values.js'
 import type { Specification } from '../specification.js'
-import type { CheckedRequestContext, ReferenceObject } from './reference-object.js'
+import type { ReferenceObject, TestRequestContext } from './reference-object.js'
 import { MemoryState } from './memory-state.js'
 
 export type UpgradeSide = 'old' | 'new'
@@ -16,7 +16,7 @@ export interface ExecutedCommand {
   readonly result: unknown
   readonly before: MemoryState
   readonly after: MemoryState
-  readonly moment: CheckedRequestContext
+  readonly moment: TestRequestContext
 }
 
 type UntypedShadow = (other: unknown, call: object) => unknown

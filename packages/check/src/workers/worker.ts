@@ -1,11 +1,11 @@
 import { once } from 'node:events'
 import { messageOf } from '@instar/core'
-import { describeConfinedFailure, lockDown } from '@instar/simulator-runtime/confinement'
+import { describeFailureOfConfinedCode, lockDown } from '@instar/simulator-runtime/confinement'
 import { isUnawaitedCallError } from '@instar/simulator-runtime/internal'
 import { InProcessHistoryChecker, type HistoryChecker } from '../history-checker.js'
 import { OpeningCallsError } from '../history/opening-calls.js'
 import type { Specification } from '../specification.js'
-import { prepareCheckedVersions, type CheckedVersions, type VersionDefinitions } from '../versions.js'
+import { prepareVersionsUnderTest, type VersionDefinitions, type VersionsUnderTest } from '../versions.js'
 import type {
   CheckModuleUrls,
   CheckWorkerInit,
@@ -25,12 +25,15 @@ function send(reply: CheckWorkerReply, then = (): void => undefined): void {
 }
 
 /** Loads the author's modules. Each distinct `instance` string loads separate copies, which share no variables. */
-async function loadVersions({ versions, specifications }: CheckModuleUrls, instance: string): Promise<CheckedVersions> {
+async function loadVersions(
+  { versions, specifications }: CheckModuleUrls,
+  instance: string
+): Promise<VersionsUnderTest> {
   const defaults = (addresses: readonly string[]): Promise<unknown[]> =>
     Promise.all(
       addresses.map(async address => ((await import(`${address}?${instance}`)) as { default?: unknown }).default)
     )
-  return prepareCheckedVersions(
+  return prepareVersionsUnderTest(
     (await defaults(versions)) as unknown as VersionDefinitions,
     (await defaults(specifications)) as readonly Specification[]
   )
@@ -48,7 +51,7 @@ async function handleRequest(examiner: HistoryChecker, { what, unit }: CheckWork
 // The parent process has ended. Exit, because timers of the modules could keep this process alive.
 process.once('disconnect', () => process.exit())
 process.once('uncaughtException', thrown => {
-  send({ uncaught: describeConfinedFailure(thrown, attempts) }, () => process.exit(1))
+  send({ uncaught: describeFailureOfConfinedCode(thrown, attempts) }, () => process.exit(1))
 })
 // Ignore the failure of a call to another peer that the author's code has not awaited. A real host ignores it too.
 process.on('unhandledRejection', reason => {
@@ -59,7 +62,7 @@ try {
   const lineage = await loadVersions(modules, 'object')
   const reference = await loadVersions(modules, 'reference')
   let starts = 0
-  const reload = (): Promise<CheckedVersions> => loadVersions(modules, `start-${++starts}`)
+  const reload = (): Promise<VersionsUnderTest> => loadVersions(modules, `start-${++starts}`)
   const examiner = new InProcessHistoryChecker({ lineage, reference, reload, arguments: {}, seed, folder })
   process.on(
     'message',
@@ -67,5 +70,5 @@ try {
   )
   send({ answer: { unspecified: lineage.unspecified, hasNetwork: lineage.network !== undefined } })
 } catch (error) {
-  send({ unusable: describeConfinedFailure(error, attempts) })
+  send({ unusable: describeFailureOfConfinedCode(error, attempts) })
 }

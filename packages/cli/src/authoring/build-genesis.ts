@@ -15,9 +15,9 @@ import {
 } from '@instar/core'
 import { createFirstPeerIdentity, storeProgramFiles, writeGenesisSeed } from '@instar/node/control'
 import {
-  assertCalledContractsServed,
+  assertCalledContractsAreServed,
   assertMigrationStepOrder,
-  assertNoRemovedFeature,
+  assertUsesOnlySupportedFeatures,
   createUnknownContractError,
   hashContract,
   type BuiltClass
@@ -74,7 +74,7 @@ export function buildGenesis(init: GenesisInit): BuiltGenesis {
       if (!isKnown || (call.version ?? 1) !== 1) throw createUnknownContractError(entry, call)
       return { className: call.contract.name, version: 1 }
     })
-    assertNoRemovedFeature(entry, { ...facts, program: builtProgram?.program, back: 'none' })
+    assertUsesOnlySupportedFeatures(entry, { ...facts, program: builtProgram?.program, back: 'none' })
     assertNoSecrets(builtProgram, init.public)
     assertMigrationStepOrder(builtProgram?.steps ?? {})
     classes.push({ ...module, calls })
@@ -94,7 +94,7 @@ export function buildGenesis(init: GenesisInit): BuiltGenesis {
       classes: classes.map(each => buildGenesisClassUpgrade(each, init))
     })
   // The network has no id yet, so use a placeholder. This check does not depend on the id.
-  assertCalledContractsServed(appendVersion([], descriptor('0'.repeat(64))), [])
+  assertCalledContractsAreServed(appendVersion([], descriptor('0'.repeat(64))), [])
   return {
     classes: classes.map(each => each.facts.newClass),
     hasPrograms: classes.some(each => each.builtProgram !== undefined),

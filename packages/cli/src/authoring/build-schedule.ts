@@ -1,7 +1,7 @@
 import { resolve } from 'node:path'
 import type { BuiltBundle } from '@instar/bundler'
 import {
-  type DownLimitGroup,
+  type AvailabilityGroup,
   flattenStrategy,
   formatDuration,
   InstarError,
@@ -80,7 +80,7 @@ interface ScheduleValidationContext {
   /** The names of all classes at the new version. */
   readonly classes: readonly string[]
   /** The replica groups, each with the maximum number of members that may be down at once. */
-  readonly groups: ReadonlyArray<Pick<DownLimitGroup, 'group' | 'limit' | 'members'>>
+  readonly groups: ReadonlyArray<Pick<AvailabilityGroup, 'group' | 'limit' | 'members'>>
 }
 
 /** Returns a sentence that explains why peers could never follow this schedule, or undefined if the schedule is feasible. */

@@ -1,6 +1,6 @@
 import {
-  describeUngroupedReplicas,
-  type DownLimitGroup,
+  type AvailabilityGroup,
+  explainReplicasWithoutGroup,
   formatCount,
   formatShortPeerIds,
   type RemotePeerAttributes
@@ -14,7 +14,7 @@ import {
 } from './planned-peer.js'
 
 interface CountedGroup {
-  readonly group: DownLimitGroup
+  readonly group: AvailabilityGroup
   readonly index: number
   /**
    * The members that are down, because they are unreachable or on trial. They are in the same order as in the group. The next call of
@@ -65,7 +65,7 @@ export class SimulatedGroupLimits {
     const { beforeLast } = planned.upgrade.schedule
     for (const { counted } of this.#byPeer.get(planned.peer) ?? []) {
       const { limit } = counted.group
-      if (limit === 0) return wait(describeUngroupedReplicas(counted.group))
+      if (limit === 0) return wait(explainReplicasWithoutGroup(counted.group))
       counted.down = counted.down.filter(each => nowMs < each.untilMs)
       if (counted.down.length >= limit)
         return wait(

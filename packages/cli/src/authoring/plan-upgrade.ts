@@ -2,6 +2,7 @@ import {
   appendVersion,
   buildFutureSimulationChain,
   buildPastSimulationChain,
+  cannotReachVersionInChannel,
   channelOf,
   channelsOf,
   classesAtVersion,
@@ -12,6 +13,7 @@ import {
   computeRollOutPosition,
   describeClassUpgrade,
   type Descriptor,
+  effectiveRunningVersion,
   findClassLineage,
   findClassUpgrade,
   formatDuration,
@@ -23,13 +25,12 @@ import {
   isLaterRelease,
   isMoreThanOneMinorVersionAhead,
   lacksUpgradeToRepairVersion,
+  listAvailabilityGroups,
   listChannelUpgradePath,
   listDatabaseVolumes,
-  listDownLimitGroups,
   lowestServableVersion,
-  missesVersion,
   omitUndefined,
-  satisfiesRuntime,
+  satisfiesInstarRequirement,
   serviceTraitsOf,
   shortenPeerId,
   sourceVersionOf,
@@ -39,13 +40,12 @@ import {
   toVersionState,
   type UpgradeDescription,
   versionEntryOf,
-  versionInUse,
   type VersionLog
 } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
 import {
   describeNeededInstarUpdates,
-  isLocalPeerServing,
+  isLocalPeerMemberWithService,
   listCallerWarnings,
   planChannelUpgradePaths,
   type ChannelUpgradePath,
@@ -167,12 +167,12 @@ export async function planUpgrade(
     })),
     peers: [
       ...peers.map(each => planPeer(each, log, descriptor)),
-      ...serving.filter(each => missesVersion(log, each, descriptor.version)).map(planStay)
+      ...serving.filter(each => cannotReachVersionInChannel(log, each, descriptor.version)).map(planStay)
     ],
     rollOut: await planRollOut(first, serving, log, init),
     ...(further.length > 0 && { furtherRollOuts }),
     ...omitUndefined({ paths: planChannelUpgradePaths(log, serving) }),
-    ...(isLocalPeerServing(status) && omitUndefined({ stateBytes: status.host.stateBytes })),
+    ...(isLocalPeerMemberWithService(status) && omitUndefined({ stateBytes: status.host.stateBytes })),
     warnings: [
       ...listCallerWarnings(log, serving),
       ...listDatabaseWarnings(descriptor),
@@ -259,7 +259,7 @@ async function planRollOut(
   const replicas = peers.filter(each => serviceTraitsOf(each.upgrade).isReplicated).map(each => each.facts)
   const groups = [...Map.groupBy(replicas, each => each.class)]
     .map(([name, cluster]) => [...cluster, ...others.filter(each => each.class === name)].map(each => each.peer))
-    .reduce(listDownLimitGroups, [...effectiveAdmissionRules(init.trusted).groups.values()])
+    .reduce(listAvailabilityGroups, [...effectiveAdmissionRules(init.trusted).groups.values()])
   return simulateRollOut({
     version,
     nowMs: init.nowMs,
@@ -282,13 +282,13 @@ function planPeer(peer: KnownMember, log: VersionLog, { version, runtime, revert
   const first = listChannelUpgradePath(log, channelOf(peer), peer.running).filter(each => each < version)
   const blockers = [
     ...(peer.reachable ? [] : [`silent for ${formatDuration(peer.lastHeardMs)}`]),
-    ...(satisfiesRuntime(runtime, peer.instar)
+    ...(satisfiesInstarRequirement(runtime, peer.instar)
       ? []
       : [`it runs Instar ${peer.instar}, but the upgrade needs ${runtime}`]),
     ...first.map(each => describeEarlierVersion(each, peer))
   ]
   const { peer: id, class: className, running } = peer
-  const place = { peer: id, class: className, running: versionInUse(log, running, peer.instar) }
+  const place = { peer: id, class: className, running: effectiveRunningVersion(log, running, peer.instar) }
   if (lineage !== undefined && lacksUpgradeToRepairVersion(log, lineage, running, version)) {
     const servesAfter = [low, reverts === undefined ? running : version] as const
     const will = reverts === undefined ? 'stay' : 'revert'

@@ -2,9 +2,9 @@ import {
   fullTextOf,
   requiredHealthyDurationMs,
   waveOverheadMs,
+  type AvailabilityGroup,
   type ClassUpgrade,
   type CodeRef,
-  type DownLimitGroup,
   type LocalPeerAttributes,
   type RemotePeerAttributes,
   type ScheduleDecision,
@@ -26,7 +26,7 @@ export interface RollOutSimulationInit {
   readonly peers: ReadonlyArray<{ readonly facts: RemotePeerAttributes; readonly upgrade: Upgrade | undefined }>
   /** The live members that `peers` leaves out, such as those of other channels. They are up, and so count against no limit. */
   readonly others?: ReadonlyArray<{ readonly peer: string; readonly getsRelease: boolean }>
-  readonly groups: readonly DownLimitGroup[]
+  readonly groups: readonly AvailabilityGroup[]
   /** Runs an author's scheduling function. */
   readonly decide: (code: CodeRef, inputs: ScheduleInputs) => Promise<ScheduleDecision>
   /** In a large network, aborting this signal ends the simulation at the next run of a scheduling function. */

@@ -1,6 +1,6 @@
 import { realpathSync } from 'node:fs'
 import type { BuiltBundle } from '@instar/bundler'
-import { InstarError, mayBeUndeclaredWorker, omitUndefined, type Program, validateProgram } from '@instar/core'
+import { InstarError, omitUndefined, type Program, seemsToUseNoPort, validateProgram } from '@instar/core'
 import { isInsideFolder } from '@instar/node/control'
 import { generatedProgramClassName, type BuiltClass, type BuiltProgram } from '@instar/planner'
 import { isFolder } from '../files.js'
@@ -27,7 +27,7 @@ export async function buildClassFromFolder(folder: string, given: ProgramCliSett
 /** Builds the class for version 1 of a new network from a built program. */
 export async function buildClassFromProgram(builtProgram: BuiltProgram, source: string): Promise<BuiltClass> {
   const { built, facts } = await inspectClassBundle(await buildGeneratedModuleBundle(), source)
-  const hints = mayBeUndeclaredWorker(builtProgram.program) ? [workerHint] : []
+  const hints = seemsToUseNoPort(builtProgram.program) ? [workerHint] : []
   return { built, facts, builtProgram, source, hints: [...builtProgram.hints, ...hints] }
 }
 

@@ -2,12 +2,12 @@ import {
   classesAtVersion,
   describeGrant,
   endpointsOf,
-  formatConfigCommand,
+  formatCommandToSetConfig,
   formatSize,
   hasContainers,
   listRequiredConfigNames,
   listSupportedPlatforms,
-  satisfiesRuntime,
+  satisfiesInstarRequirement,
   sourceVersionOf,
   type ClassUpgrade,
   type Descriptor,
@@ -21,7 +21,9 @@ export function listNewPeerRequirements(log: VersionLog, { classes, version, run
     const known = before === undefined ? [] : describeRequirements(before)
     return describeRequirements(upgrade).filter(each => !known.includes(each))
   })
-  const isNew = log.slice(0, version - 1).every(each => !satisfiesRuntime(runtime, minimumInstarOf(each.descriptor)))
+  const isNew = log
+    .slice(0, version - 1)
+    .every(each => !satisfiesInstarRequirement(runtime, minimumInstarOf(each.descriptor)))
   return [...new Set(ofClasses), ...(isNew ? [`Instar ${runtime}`] : [])]
 }
 
@@ -38,8 +40,8 @@ function describeRequirements({ needs = {}, program }: ClassUpgrade): string[] {
   return [
     ...[...config, ...listRequiredConfigNames(program)].map(name =>
       describeGrant(name) === undefined
-        ? `the value ${name} (${formatConfigCommand(name)})`
-        : `a grant that ${describeGrant(name)} (${formatConfigCommand(name)})`
+        ? `the value ${name} (${formatCommandToSetConfig(name)})`
+        : `a grant that ${describeGrant(name)} (${formatCommandToSetConfig(name)})`
     ),
     ...endpointsOf(program ?? {}).map(({ port }) =>
       port === undefined || isPrivate ? undefined : `the free port ${port}`

@@ -12,14 +12,14 @@ import {
   migrationStepsMax,
   newestVersionInChannel,
   sha256Hex,
-  sortSteps,
+  sortMigrationStepNames,
   versionEntryOf,
   type ManifestFile,
   type MigrationSteps,
   type Program,
   type VersionLog
 } from '@instar/core'
-import { findLastServiceVersion, type BuiltProgram } from '@instar/planner'
+import { findLastServiceVersionUpTo, type BuiltProgram } from '@instar/planner'
 import { bundleFolderOf } from '@instar/node/control'
 import { findManifestWithExpectedId } from './file-changes.js'
 
@@ -49,7 +49,7 @@ export function collectMigrationStepFiles(program: Program, bundles: readonly Pr
       )
     return new Map(inside.filter(each => !each.isFolder).map(each => [each.path, each.hash]))
   })
-  const names = sortSteps(platforms.flatMap(each => [...each.keys()])).filter(name => !/^\.|\//.test(name))
+  const names = sortMigrationStepNames(platforms.flatMap(each => [...each.keys()])).filter(name => !/^\.|\//.test(name))
   if (names.length > migrationStepsMax)
     refuse(`there are more than ${migrationStepsMax}: run your own tool with --on-upgrade instead`)
   return Object.fromEntries(
@@ -78,7 +78,7 @@ export function assertMigrationsOptionNotOmitted(
   module?: string
 ): void {
   const newest = listReleasedChannels(log).map(
-    each => versionEntryOf(log, findLastServiceVersion(log, newestVersionInChannel(log, each) ?? 1)).descriptor
+    each => versionEntryOf(log, findLastServiceVersionUpTo(log, newestVersionInChannel(log, each) ?? 1)).descriptor
   )
   for (const version of program.migrations === undefined
     ? newest.flatMap(each => [each.version, ...each.supersedes])

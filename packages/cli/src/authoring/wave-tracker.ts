@@ -1,8 +1,8 @@
 import {
   countsTowardsRollingLimit,
-  findRollingLimits,
   formatShortPeerIds,
-  passedShareToStartNextWave,
+  listRollingStrategiesForPeer,
+  passRateToStartNextWave,
   sortIntoWaves,
   type WaveOrder,
   type WavePeer
@@ -10,7 +10,7 @@ import {
 
 /** A queue of the peers that are subject to the same limits of the `rolling` strategy. The peers are in roll-out order. */
 interface Queue {
-  readonly limits: ReturnType<typeof findRollingLimits>
+  readonly limits: ReturnType<typeof listRollingStrategiesForPeer>
   readonly peers: readonly WavePeer[]
   nextIndex: number
   /** The most recent reason why the first peer of the queue had to wait. */
@@ -19,7 +19,7 @@ interface Queue {
 
 /**
  * Decides when the waves allow each peer of a class to upgrade, in a simulated roll-out without failures. It applies the same rules as
- * `computeWaveWait`, which decides for a single peer. It updates its counts incrementally, so a whole roll-out costs about as much as a few
+ * `findReasonToWaitForWave`, which decides for a single peer. It updates its counts incrementally, so a whole roll-out costs about as much as a few
  * calls of that function.
  */
 export class WaveTracker {
@@ -41,9 +41,9 @@ export class WaveTracker {
     this.#waves = waves.map(({ length }) => ({ length, passedCount: 0 }))
     waves.forEach((wave, index) => wave.forEach(({ peer }) => this.#waveIndexes.set(peer, index)))
     const waiting = waves.flat().filter(each => each.status === 'waiting')
-    const byLimits = Map.groupBy(waiting, each => JSON.stringify(findRollingLimits(order, each)))
+    const byLimits = Map.groupBy(waiting, each => JSON.stringify(listRollingStrategiesForPeer(order, each)))
     this.#queues = [...byLimits.values()].map(queued => ({
-      limits: findRollingLimits(order, queued[0] as WavePeer),
+      limits: listRollingStrategiesForPeer(order, queued[0] as WavePeer),
       peers: queued,
       nextIndex: 0
     }))
@@ -66,7 +66,7 @@ export class WaveTracker {
   /** Calls `onTurn` for each peer that the waves have allowed to upgrade since the last call. `reason` says why that peer had to wait. */
   advance(onTurn: (peer: string, waveIndex: number, reason: string | undefined) => void): void {
     const begun = this.#begun
-    while (begun.passedCount >= passedShareToStartNextWave * begun.peersCount) {
+    while (begun.passedCount >= passRateToStartNextWave * begun.peersCount) {
       const wave = this.#waves[begun.wavesCount]
       if (wave === undefined) break
       begun.wavesCount++

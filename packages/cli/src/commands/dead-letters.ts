@@ -1,5 +1,5 @@
 import { formatCount, InstarError } from '@instar/core'
-import type { DeadLetterRetryResponse, DeadLetterSummary, DeadLetterTarget } from '@instar/node/control'
+import type { DeadLetterRetryResponse, DeadLetterSelector, DeadLetterSummary } from '@instar/node/control'
 import type { CliCommand } from '../command.js'
 import { withControlClient } from '../control/connect.js'
 import type { ControlClient } from '../control/control-client.js'
@@ -46,7 +46,11 @@ export function addDeadLettersCommand(service: CliCommand): void {
       assertSelection(ids, options)
       await withControlClient(options, io, async client => {
         const peer = options.to === undefined ? undefined : await resolveReceiver(options.to, client)
-        const target: DeadLetterTarget = options.all ? { all: true } : peer === undefined ? { ids: [...ids] } : { peer }
+        const target: DeadLetterSelector = options.all
+          ? { all: true }
+          : peer === undefined
+            ? { ids: [...ids] }
+            : { peer }
         if (options.retry) {
           reportRetry(await client.retryDeadLetters(target, options.evenIfRun ?? false), ids, io)
         } else if (options.drop) {

@@ -29,7 +29,8 @@ const statusTimeoutMs = 5000
  *   arguments
  */
 export async function launchPeer(io: Io, options: PeerOptions, keyWords: readonly string[]): Promise<void> {
-  const { isSelfUpdateEnabled, maybeClearStartMarker, needsLauncher, summarisePeerData } = await import('@instar/node')
+  const { isSelfUpdateEnabled, clearStartMarkerOnEnvironmentError, shouldLaunchNewerInstar, summarisePeerData } =
+    await import('@instar/node')
   const { dataDirectory, onlineKeys, ...remembered } = options
   const { INSTAR_RUNS_AS: role, INSTAR_OPTIONS: passed = '{}', [passphraseEnvVariable]: passphrase, ...others } = io.env
   if (role === 'rehearsal') {
@@ -39,7 +40,7 @@ export async function launchPeer(io: Io, options: PeerOptions, keyWords: readonl
   if (role === 'installed' || role === 'current' || role === 'candidate') {
     const all = { ...(JSON.parse(passed) as object), ...options, runsAs: role } as const
     return runPeer(io, all, () => io.exit(restartExitCode)).catch(async (thrown: unknown) => {
-      await maybeClearStartMarker(dataDirectory, thrown)
+      await clearStartMarkerOnEnvironmentError(dataDirectory, thrown)
       throw thrown
     })
   }
@@ -60,7 +61,7 @@ export async function launchPeer(io: Io, options: PeerOptions, keyWords: readonl
   // The launcher may run a release of Instar that an update has delivered. Pass it the passphrase only if it needs the passphrase to open
   // the online keys (the snapshot key and the timestamp key).
   const env = omitUndefined({ ...others, [passphraseEnvVariable]: onlineKeys && passphrase }) as Record<string, string>
-  if (!(await needsLauncher(options)))
+  if (!(await shouldLaunchNewerInstar(options)))
     return runPeer(io, { ...options, runsAs: 'installed' }, () => becomeScript(launcherArguments, env))
   // Refuse to run as root in another user's data directory, because the launcher would execute that user's files as root.
   assertNotRootInUserDirectory(dataDirectory, dataDirectory)

@@ -14,7 +14,7 @@ import {
 } from '@instar/core'
 import type { ImageBuildContext } from '@instar/images'
 import type { RestorePreview } from '@instar/node'
-import type { GarbageItem, GarbageReport } from '@instar/node/control'
+import type { GarbageCollectionReport, GarbageItem } from '@instar/node/control'
 import { Option } from 'commander'
 import { buildClass } from '../authoring/build-class.js'
 import { buildGeneratedModuleBundle } from '../authoring/program-folder.js'
@@ -110,7 +110,7 @@ function addGc(peer: CliCommand): void {
   addDryRunOption(command)
 }
 
-function formatGarbageReport({ dryRun, removed, later, kept, failed }: GarbageReport): OutputLines {
+function formatGarbageReport({ dryRun, removed, later, kept, failed }: GarbageCollectionReport): OutputLines {
   const total = formatSize(removed.reduce((sum, each) => sum + each.bytes, 0))
   const isNothing = removed.length === 0 && failed.length === 0
   return [

@@ -17,7 +17,7 @@ import {
   listChannelsToRevert,
   listLiveServiceMembers,
   resolveChannelNames,
-  revertDataDescriptions,
+  revertDataChoiceDescriptions,
   type RevertDataChoice
 } from '@instar/planner'
 import { Option } from 'commander'
@@ -55,8 +55,8 @@ export function addRevertCommand(program: CliCommand): void {
     .addOption(
       new Option(
         '--on <data>',
-        `for a program that peers have committed: "current" ${revertDataDescriptions.current}; "snapshot" ${revertDataDescriptions.snapshot}`
-      ).choices(Object.keys(revertDataDescriptions))
+        `for a program that peers have committed: "current" ${revertDataChoiceDescriptions.current}; "snapshot" ${revertDataChoiceDescriptions.snapshot}`
+      ).choices(Object.keys(revertDataChoiceDescriptions))
     )
   addReleaseOptions(command)
     .examples(

@@ -1,5 +1,5 @@
 import { formatCount, formatDuration, InstarError } from '@instar/core'
-import type { QueuedCallSummary, QueuedCallTarget, TimerTarget } from '@instar/node/control'
+import type { QueuedCallSelector, QueuedCallSummary, TimerSelector } from '@instar/node/control'
 import type { CliCommand } from '../command.js'
 import { withControlClient } from '../control/connect.js'
 import { CheckFailedError } from '../exit-code.js'
@@ -57,7 +57,7 @@ function addTimers(service: CliCommand): void {
     })
 }
 
-function toTimerTarget(name: string | undefined, version: number | undefined): TimerTarget {
+function toTimerTarget(name: string | undefined, version: number | undefined): TimerSelector {
   if (name !== undefined && version === undefined) return { name }
   if (name === undefined && version !== undefined) return { version }
   throw new InstarError('BadInput', 'Give either the name of a timer or --at-version.')
@@ -100,7 +100,7 @@ function addOutbox(service: CliCommand): void {
     })
 }
 
-function toQueuedCallTarget(ids: readonly string[], peer: string | undefined): QueuedCallTarget {
+function toQueuedCallTarget(ids: readonly string[], peer: string | undefined): QueuedCallSelector {
   if (ids.length > 0 && peer === undefined) return { ids: [...ids] }
   if (ids.length === 0 && peer !== undefined) return { peer }
   throw new InstarError('BadInput', 'Give either the ids of calls or --to. `instar service outbox` shows both.')

@@ -1,5 +1,5 @@
 import { setTimeout as pause } from 'node:timers/promises'
-import { describeDownload, shortenPeerId } from '@instar/core'
+import { describeDownloadProgress, shortenPeerId } from '@instar/core'
 import type { PeerBundleAvailability } from '@instar/node/control'
 import type { Io } from '../io.js'
 import type { ControlClient } from './control-client.js'
@@ -76,7 +76,7 @@ async function waitForCompleteCopy(
       const [first] = copies.filter(isDownloadProgressing).sort((a, b) => b.done - a.done)
       if (first !== undefined) {
         idleMs = 0
-        const text = `${shortenPeerId(first.peer)} is ${describeDownload(first)}`
+        const text = `${shortenPeerId(first.peer)} is ${describeDownloadProgress(first)}`
         const elapsedMs = performance.now() - beganMs
         if (page !== undefined) page.draw(text)
         else if (elapsedMs > nextLineMs) {

@@ -23,33 +23,33 @@ import {
   type ControlApiAccess,
   type ControlEvent,
   type DeadLetterRetryResponse,
+  type DeadLetterSelector,
   type DeadLetterSummary,
-  type DeadLetterTarget,
   type DocumentVerdict,
   type ExportedAnnouncement,
   fromBase64,
-  type GarbageReport,
+  type GarbageCollectionReport,
   type HoldTarget,
   instarReleaseHeader,
   type LogQuery,
   type NeighbourStatus,
-  type NeighbourTrustHeads,
+  type NeighbourTrustDocumentVersions,
   type NetworkOverview,
   type OperatorCallRequest,
   type OperatorCallResponse,
   type PeerBundleAvailability,
   type PeerContractResponse,
   type PeerCopy,
-  type PeerPage,
+  type PeerListPage,
   type PeerStatus,
   type PolicyChange,
   type PolicyRuleStatus,
+  type QueuedCallSelector,
   type QueuedCallSummary,
-  type QueuedCallTarget,
   type RehearsalReport,
   type RollOut,
+  type TimerSelector,
   type TimerSummary,
-  type TimerTarget,
   toBase64,
   type TrustDocuments,
   type TrustDocumentSubmission,
@@ -78,7 +78,7 @@ export function createControlClient(access: ControlApiAccess, signal?: AbortSign
     const all: NeighbourStatus[] = []
     let after: string | undefined
     do {
-      const page = await requestJson<PeerPage>('GET', `/v1/peers?${toQueryString({ after, limit: pageSize })}`)
+      const page = await requestJson<PeerListPage>('GET', `/v1/peers?${toQueryString({ after, limit: pageSize })}`)
       all.push(...page.peers)
       after = page.next
     } while (after !== undefined)
@@ -127,21 +127,21 @@ export function createControlClient(access: ControlApiAccess, signal?: AbortSign
     changeConfig: (change: ConfigChange): Promise<ConfigReport> => requestJson('POST', '/v1/config', change as Json),
     timers: async (countMax: number): Promise<readonly TimerSummary[]> =>
       (await requestJson<{ timers: TimerSummary[] }>('GET', `/v1/timers?limit=${countMax}`)).timers,
-    clearTimers: async (target: TimerTarget): Promise<number> =>
+    clearTimers: async (target: TimerSelector): Promise<number> =>
       (await requestJson<{ cleared: number }>('POST', '/v1/clear-timers', target)).cleared,
     queuedCalls: async (limit: number, peer?: string): Promise<readonly QueuedCallSummary[]> =>
       (await requestJson<{ calls: QueuedCallSummary[] }>('GET', `/v1/outbox?${toQueryString({ limit, peer })}`)).calls,
-    clearQueuedCalls: async (target: QueuedCallTarget): Promise<readonly QueuedCallSummary[]> =>
+    clearQueuedCalls: async (target: QueuedCallSelector): Promise<readonly QueuedCallSummary[]> =>
       (await requestJson<{ calls: QueuedCallSummary[] }>('POST', '/v1/clear-outbox', target)).calls,
     deadLetters: async (limit: number, peer?: string): Promise<readonly DeadLetterSummary[]> =>
       (await requestJson<{ letters: DeadLetterSummary[] }>('GET', `/v1/dead-letters?${toQueryString({ limit, peer })}`))
         .letters,
-    retryDeadLetters: (target: DeadLetterTarget, evenIfRun: boolean): Promise<DeadLetterRetryResponse> =>
+    retryDeadLetters: (target: DeadLetterSelector, evenIfRun: boolean): Promise<DeadLetterRetryResponse> =>
       requestJson('POST', '/v1/retry-dead-letters', { target, evenIfRun }),
-    dropDeadLetters: async (target: DeadLetterTarget): Promise<readonly DeadLetterSummary[]> =>
+    dropDeadLetters: async (target: DeadLetterSelector): Promise<readonly DeadLetterSummary[]> =>
       (await requestJson<{ letters: DeadLetterSummary[] }>('POST', '/v1/drop-dead-letters', target)).letters,
     copyForBackup: (): Promise<PeerCopy> => requestJson('POST', '/v1/backups'),
-    collectGarbage: (options: { readonly dryRun: boolean }): Promise<GarbageReport> =>
+    collectGarbage: (options: { readonly dryRun: boolean }): Promise<GarbageCollectionReport> =>
       requestJson('POST', '/v1/gc', options),
     /** Tries an upgrade on a copy of the state, which can take long. If the client disconnects, the peer cancels the rehearsal. */
     rehearse: (version?: number): Promise<RehearsalReport> =>
@@ -158,8 +158,8 @@ export function createControlClient(access: ControlApiAccess, signal?: AbortSign
       const response = send({ ...access, method: 'POST', path: '/v1/watch', signal: until }, { ...query } as Json)
       return throwOnErrorEvent(readEvents(await (signal === undefined ? response : unlessAborted(response, signal))))
     },
-    catchUp: async (): Promise<readonly NeighbourTrustHeads[]> =>
-      (await requestJson<{ peers: NeighbourTrustHeads[] }>('POST', '/v1/catch-up')).peers,
+    catchUp: async (): Promise<readonly NeighbourTrustDocumentVersions[]> =>
+      (await requestJson<{ peers: NeighbourTrustDocumentVersions[] }>('POST', '/v1/catch-up')).peers,
     async trustDocuments(): Promise<TrustDocuments> {
       const trusted = await requestJson<{ documents: string[]; descriptors: string[] }>('GET', '/v1/trust')
       return { documents: trusted.documents.map(fromBase64), descriptors: trusted.descriptors.map(fromBase64) }

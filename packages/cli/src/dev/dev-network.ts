@@ -11,7 +11,7 @@ import { basename, join, resolve } from 'node:path'
 import { compareContracts } from '@instar/bundler'
 import { InstarError, invariant, listChannelUpgradePath, stableChannel, toPeerName } from '@instar/core'
 import { dataPaths } from '@instar/node/control'
-import { assertReleaseNotBlocked, computeReleasePosition, draftUpgrade, type BuiltClass } from '@instar/planner'
+import { assertReleaseNotBlocked, computeReleaseAncestry, draftUpgrade, type BuiltClass } from '@instar/planner'
 import { buildPublishableDocuments, loadKeystore } from '@instar/signer'
 import { buildGenesis } from '../authoring/build-genesis.js'
 import { createProposalFromDraft, writeProposalFolder } from '../authoring/build-upgrade.js'
@@ -361,7 +361,7 @@ class DevPublisher {
       // The upgrade only needs to begin from the version `from`, because no peer runs one of the versions that this release supersedes.
       modules: modules.map(module => ({ ...module, from, isImplied: true })),
       published: { at: async name => findClass(classes, name) },
-      place: computeReleasePosition(log, { [stableChannel]: from }),
+      place: computeReleaseAncestry(log, { [stableChannel]: from }),
       // Disable the rollback for a release that has no trial. To support a rollback, the new host (the process that runs the author's code)
       // would also load the old code, and the old code's output would be printed again.
       ...(staysOnTrial ? { stable: dayMs } : { stable: 0, back: 'none' }),

@@ -144,8 +144,8 @@ async function planInstallation(
   await asOwner(async () => {
     // Skip the validation of the options if the peer runs a release of Instar that an update has delivered. That release may have written
     // settings that the release running this command does not know.
-    if (isFirstPeer !== true && !(await node.needsLauncher(peer))) await node.assertValidPeerOptions(peer)
-    if (change !== undefined) await node.configureBeforeStart(data, { ...change, dryRun: true })
+    if (isFirstPeer !== true && !(await node.shouldLaunchNewerInstar(peer))) await node.assertValidPeerOptions(peer)
+    if (change !== undefined) await node.configureStoppedOrNewPeer(data, { ...change, dryRun: true })
   })
   const { command, copyFrom } = findInstarInstallation()
   const uid = statSync(data, { throwIfNoEntry: false })?.uid ?? 0
@@ -194,7 +194,7 @@ async function planInstallation(
   add(given.length > 0, `give ${given.join(' and ')} to the user ${user}`, () => chownFolders(given, data, user))
   const names = Object.keys(change?.set ?? {})
   add(names.length > 0, `store the values ${names.join(', ')}`, () =>
-    asOwner(() => node.configureBeforeStart(data, change))
+    asOwner(() => node.configureStoppedOrNewPeer(data, change))
   )
   const [script = ''] = command
   const hasLink = lstatSync(commandSymlinkPath, { throwIfNoEntry: false }) !== undefined

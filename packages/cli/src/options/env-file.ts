@@ -2,7 +2,7 @@ import { createReadStream } from 'node:fs'
 import { resolve } from 'node:path'
 import { parseEnv } from 'node:util'
 import { InstarError, messageOf } from '@instar/core'
-import { configCharactersMax, configNamePattern } from '@instar/node/control'
+import { configNamePattern, configValueLengthMax } from '@instar/node/control'
 import type { Io } from '../io.js'
 
 /** Matches an empty line, a comment or NAME=value. A quoted value can span several lines. A `#` inside a word does not start a comment. */
@@ -47,7 +47,7 @@ export async function readTextFileOrStdin(io: Io, file: string): Promise<string>
   try {
     for await (const part of file === '-' ? io.input() : createReadStream(resolve(io.cwd, file))) {
       text += decoder.decode(part as Uint8Array, { stream: true })
-      if (text.length > configCharactersMax) throw new Error(`it has more than ${configCharactersMax} characters`)
+      if (text.length > configValueLengthMax) throw new Error(`it has more than ${configValueLengthMax} characters`)
     }
     return text + decoder.decode()
   } catch (cause) {

@@ -8,9 +8,9 @@ import {
   validateHealthPolicy
 } from '@instar/core'
 import {
-  allOtherStepsKey,
   type AuthorRollOutSettings,
-  type NamedSourceVersion,
+  type FromOptionValue,
+  migrationStepWildcard,
   type SourceVersionOptions
 } from '@instar/planner'
 import { Option, InvalidArgumentError } from 'commander'
@@ -168,11 +168,11 @@ export function addRepairOptions(command: CliCommand): CliCommand {
 function collectHadOption(text: string, before: SourceVersionOptions['had'] = {}): SourceVersionOptions['had'] {
   const [, file, earlier = ''] = /^([^=]+)=(.+)$/.exec(text) ?? []
   if (file !== undefined) return { ...before, [basename(file)]: basename(earlier) }
-  if (text === 'none') return { ...before, [allOtherStepsKey]: text }
+  if (text === 'none') return { ...before, [migrationStepWildcard]: text }
   throw new InvalidArgumentError('Write <new name>=<old name> for a renamed step, <file>=<version>, or the word none.')
 }
 
-function parseSourceVersion(text: string): NamedSourceVersion {
+function parseSourceVersion(text: string): FromOptionValue {
   const at = text.indexOf('=')
   if (/^v?\d+$/.test(text)) return { version: parseVersion(text) }
   if (at < 1 || at === text.length - 1)

@@ -5,7 +5,7 @@
 import {
   coverageStatements,
   formatShortPeerIds,
-  noReplayReasons,
+  reasonsForSkippingReplay,
   shortenPeerId,
   stripFullStop,
   type CoverageKind,
@@ -45,7 +45,7 @@ export async function summariseRehearsalCoverage(
     const line = (text: string) => [
       { kind, result, peers: ids.length, text: `${labels[result]}: ${formatShortPeerIds(ids)} ${text}.` }
     ]
-    if (kind in noReplayReasons) return line(words)
+    if (kind in reasonsForSkippingReplay) return line(words)
     if (!coverageByPeer.has(example) && coverageByPeer.size < queriedPeersMax)
       coverageByPeer.set(example, fetchCoverage(example))
     const coverage = await coverageByPeer.get(example)

@@ -17,8 +17,8 @@ import {
 import {
   type ControlEvent,
   describeReachability,
-  describeStateDetail,
   describeVersionProgress,
+  describeVersionStateDetail,
   formatTrialCounts,
   type NeighbourStatus,
   type NetworkOverview,
@@ -437,7 +437,7 @@ export function createEventFormatter(output: CommandOutput): (event: ControlEven
 function formatEvent(event: ControlEvent, output: CommandOutput): string | undefined {
   switch (event.type) {
     case 'phase': {
-      const detail = describeStateDetail(event)
+      const detail = describeVersionStateDetail(event)
       return `v${event.version} ${formatPhaseAsVersionState(event.phase, output)}${detail === undefined ? '' : `: ${detail}`}`
     }
     case 'stage':

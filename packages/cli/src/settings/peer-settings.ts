@@ -4,7 +4,7 @@
 
 import { resolve } from 'node:path'
 import { ignoreErrorCode, InstarError, isLaterRelease, noServiceClassName } from '@instar/core'
-import type { PeerVersionPosition, StoredProgramSettings } from '@instar/node'
+import type { PeerClassAndVersions, StoredProgramSettings } from '@instar/node'
 import type { ConfigChange } from '@instar/node/control'
 import type { CliCommand } from '../command.js'
 import { changePeerConfig } from '../control/change-config.js'
@@ -103,13 +103,13 @@ async function loadServiceInfo(io: Io, options: PeerCommandOptions): Promise<Pee
 }
 
 async function loadStoppedReleases(directory: string) {
-  const { loadTrustStateAndVersionPosition } = await import('@instar/node')
-  return runAsDirectoryOwner(directory, () => loadTrustStateAndVersionPosition(directory))
+  const { loadTrustStateAndPeerVersions } = await import('@instar/node')
+  return runAsDirectoryOwner(directory, () => loadTrustStateAndPeerVersions(directory))
 }
 
 async function requestReleases(client: ControlClient) {
   const { joined, class: className, channel, running, floor, instar } = await client.status()
-  const position: PeerVersionPosition =
+  const position: PeerClassAndVersions =
     joined || className === noServiceClassName ? { className, channel, running: running.version, floor } : { channel }
   return { trusted: await fetchTrustState(client), position, instar }
 }

@@ -10,7 +10,7 @@ import {
   type Program,
   type VersionLog
 } from '@instar/core'
-import type { PeerVersionPosition } from '@instar/node'
+import type { PeerClassAndVersions } from '@instar/node'
 
 /** A program that the peer runs, will run, or may roll back to. */
 export interface ProgramRelease {
@@ -25,7 +25,7 @@ export interface ProgramRelease {
 export type ReleasesToValidateAgainst = readonly ProgramRelease[] | 'unchecked'
 
 /** Lists the programs that a peer's settings apply to, oldest first. A version that leaves the program unchanged is omitted. */
-export function selectProgramReleases(log: VersionLog, position: PeerVersionPosition): ProgramRelease[] {
+export function selectProgramReleases(log: VersionLog, position: PeerClassAndVersions): ProgramRelease[] {
   const { className, channel = stableChannel, running = 0, floor = running } = position
   const lineage = className === undefined ? undefined : findClassLineage(log, className)
   const versions = [floor, running, ...listChannelUpgradePath(log, channel, running)].filter(each => each <= log.length)

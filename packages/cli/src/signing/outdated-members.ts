@@ -1,4 +1,4 @@
-import { formatCount, InstarError, satisfiesRuntime } from '@instar/core'
+import { formatCount, InstarError, satisfiesInstarRequirement } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
 import type { Proposal, TrustState } from '@instar/signer'
 import { withControlClient } from '../control/connect.js'
@@ -39,14 +39,16 @@ export async function checkForOutdatedMembers(
       'The admission document is full, and its further pages could be lost when this command ends: publish at a running member with --data.'
     )
   const status = await withControlClient(options, io, client => client.wholeStatus())
-  if (overflow.hasNewPages && !satisfiesRuntime(releasesSupportingAdmissionPages, status.instar))
+  if (overflow.hasNewPages && !satisfiesInstarRequirement(releasesSupportingAdmissionPages, status.instar))
     throw new InstarError(
       'OtherRelease',
       `The admission document is full, and this peer's Instar ${status.instar} cannot store its further pages: update this peer, or run the command at a peer with Instar 0.5.0 or later.`
     )
   const older = status.peers.filter(
     ({ peer, epoch, admitted, instar }) =>
-      admitted && !satisfiesRuntime(releasesSupportingAdmissionPages, instar) && !overflow.excludes(peer, epoch)
+      admitted &&
+      !satisfiesInstarRequirement(releasesSupportingAdmissionPages, instar) &&
+      !overflow.excludes(peer, epoch)
   )
   if (older.length === 0) return undefined
   const members = `${formatCount(older.length, 'member')} with an Instar before 0.5.0`

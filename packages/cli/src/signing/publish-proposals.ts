@@ -11,12 +11,17 @@ import {
   ignoreErrorCode,
   InstarError,
   listVersionBundles,
-  satisfiesRuntime,
+  satisfiesInstarRequirement,
   shortenPeerId,
   stripFullStop,
   type Descriptor
 } from '@instar/core'
-import type { DocumentVerdict, NeighbourTrustHeads, PeerStatus, TrustDocumentSubmission } from '@instar/node/control'
+import type {
+  DocumentVerdict,
+  NeighbourTrustDocumentVersions,
+  PeerStatus,
+  TrustDocumentSubmission
+} from '@instar/node/control'
 import { assertNotForked, assertPublishable } from '@instar/planner'
 import type { Proposal, PublishableDocuments, TrustState } from '@instar/signer'
 import { findDeltaBaseBundles, listBundlesToUpload, uploadBundles } from '../authoring/upload-bundles.js'
@@ -300,7 +305,7 @@ export function waitForBundleReplication(
 /** Whether other members are live, but none of them runs a release of Instar within the range `runtime`. */
 async function areLiveMembersTooOld(client: ControlClient, runtime: string): Promise<boolean> {
   const listLive = (peers: PeerStatus['peers']) => peers.filter(each => each.admitted && each.reachable)
-  const isTooOld = ({ instar }: { instar: string }): boolean => !satisfiesRuntime(runtime, instar)
+  const isTooOld = ({ instar }: { instar: string }): boolean => !satisfiesInstarRequirement(runtime, instar)
   // Check the short peer list in the status first. It usually gives the result, and the complete list can have megabytes.
   if (!listLive((await client.status()).peers).every(isTooOld)) return false
   const live = listLive(await client.peers())
@@ -500,8 +505,8 @@ async function pollNeighbours(
   state: TrustState,
   options: PeerCommandOptions,
   io: Io
-): Promise<readonly NeighbourTrustHeads[]> {
-  let neighbours: readonly NeighbourTrustHeads[] = []
+): Promise<readonly NeighbourTrustDocumentVersions[]> {
+  let neighbours: readonly NeighbourTrustDocumentVersions[] = []
   await withControlClient(options, io, async client => {
     // Initialise the list with the connected peers. If the first poll times out, these peers are then reported as not having confirmed the documents.
     const { peers } = await client.status()
@@ -516,7 +521,7 @@ async function pollNeighbours(
 }
 
 /** Whether a neighbour has the newest trust documents of the roles `root`, `targets`, `halt` and `admission`. */
-function isNeighbourUpToDate({ heads }: NeighbourTrustHeads, state: TrustState): boolean {
+function isNeighbourUpToDate({ heads }: NeighbourTrustDocumentVersions, state: TrustState): boolean {
   const newest = { root: state.roots.at(-1), targets: state.targets, halt: state.halt, admission: state.admission }
   return Object.entries(newest).every(
     ([role, document]) => document === undefined || (heads?.[role]?.version ?? 0) >= document.version

@@ -1,5 +1,11 @@
 import { resolve } from 'node:path'
-import { errorCodeOf, findPromotedSourceRelease, formatCount, formatStepList, omitUndefined } from '@instar/core'
+import {
+  errorCodeOf,
+  findReleasePromotedByVersion,
+  formatCount,
+  formatMigrationStepNames,
+  omitUndefined
+} from '@instar/core'
 import { findVersionsToHaltTogether } from '@instar/planner'
 import type { AdmissionChange, HaltOrderInit, Keystore, Proposal, ProposalInit, TrustState } from '@instar/signer'
 import type { CliCommand } from '../command.js'
@@ -190,13 +196,13 @@ async function addOrdersForPromotions(
     order === 'resume'
       ? status.trust.halts
           .map(each => each.version)
-          .filter(each => each <= log.length && findPromotedSourceRelease(log, each) === version)
+          .filter(each => each <= log.length && findReleasePromotedByVersion(log, each) === version)
       : []
   for (const note of [
     ...promotions.map(each => `Version ${each} promotes version ${version}, so this halts it too.`),
     ...others.map(
       each =>
-        `Version ${each.version} also has ${formatStepList(each.steps)}, and is NOT halted. To stop it too, run instar halt ${each.version}.`
+        `Version ${each.version} also has ${formatMigrationStepNames(each.steps)}, and is NOT halted. To stop it too, run instar halt ${each.version}.`
     ),
     ...halted.map(
       each => `Version ${each} promotes version ${version}, and stays halted until you run instar resume ${each}.`

@@ -1,12 +1,12 @@
 import { setTimeout } from 'node:timers/promises'
 import {
+  cannotReachVersionInChannel,
   channelOf,
   describeRemoteProblem,
   findInstarUpdate,
   formatCount,
   formatShortPeerIds,
   InstarError,
-  missesVersion,
   shortenPeerId,
   stripFullStop,
   takesPartInRollOut,
@@ -147,7 +147,7 @@ export function tallyServiceRollOut(
   const { version } = rollOut
   const live = listLiveRollOutParticipants(log, status, version)
   // These members count, but are in no wave. They must not block a fix for all others, so the command does not wait for them.
-  const left = listServiceMembers(status).filter(each => missesVersion(log, each, version))
+  const left = listServiceMembers(status).filter(each => cannotReachVersionInChannel(log, each, version))
   const leftIds = new Set(left.map(each => each.peer))
   const shown =
     left.length === 0 ? rollOut : { ...rollOut, peers: rollOut.peers.filter(each => !leftIds.has(each.peer)) }

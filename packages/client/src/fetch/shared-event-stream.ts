@@ -3,7 +3,7 @@
 // for it between requests.
 
 import { CallError, isRetryable } from '@instar/core'
-import { toTaggedJson, watchesPerStreamMax, type WatchedQuery } from '@instar/simulator-runtime/web'
+import { subscriptionsPerStreamMax, toTaggedJson, type WatchedQuery } from '@instar/simulator-runtime/web'
 import { createParser, type EventSourceMessage } from 'eventsource-parser'
 import type { FetchClientOptions } from './options.js'
 import { computeFetchBackoffMs, type FetchTransport, parseProblemJson, type PeerHttpRequest } from './transport.js'
@@ -51,8 +51,10 @@ export class SharedEventStream {
 
   /** Adds a watch, and reconnects to include it. @throws CallError Busy if the client has too many watches */
   add(watch: QueryWatchState): void {
-    if (this.#watches.size >= watchesPerStreamMax)
-      throw new CallError('Busy', { message: `A client can have ${watchesPerStreamMax} watches: close some first.` })
+    if (this.#watches.size >= subscriptionsPerStreamMax)
+      throw new CallError('Busy', {
+        message: `A client can have ${subscriptionsPerStreamMax} watches: close some first.`
+      })
     this.#watches.add(watch)
     this.reconnect()
   }

@@ -12,9 +12,9 @@ import {
 import { isFailurePhase, versionPhases } from '../phase.js'
 import { accept, ignore, reject, type Verdict } from '../verdict.js'
 import { labelsSchema, peerNamePattern } from '../descriptor/labels.js'
-import { isNewerInstar } from '../descriptor/runtime.js'
+import { isNewerThanThisInstar } from '../descriptor/runtime.js'
 import { omitUndefined } from '../primitives/defined.js'
-import { announcedPeerRunSchema } from './duplicate-run.js'
+import { announcedProcessInfoSchema } from './duplicate-run.js'
 import { reasonCodeOf, type ReasonOrText } from '../reason.js'
 
 /**
@@ -27,7 +27,7 @@ import { reasonCodeOf, type ReasonOrText } from '../reason.js'
  * - `approval`: the operator has not approved the version.
  * - `condition`: any other reason.
  */
-export const waitKinds = ['time', 'peers', 'failures', 'load', 'approval', 'condition'] as const
+export const waitReasonKinds = ['time', 'peers', 'failures', 'load', 'approval', 'condition'] as const
 
 /** The size limit of an announcement. */
 export const announcementBytesMax = 16 * 1024
@@ -44,14 +44,14 @@ export const announcedLoadMax = 1_000_000
 const versionRef = z.object({ version: versionNumberSchema, chainId: chainIdPrefixSchema })
 
 /** When an upgrade is waiting for other peers, the announcement lists at most this many of those peers. */
-export const announcedAwaitedPeersMax = 3
+export const awaitedPeersPerVersionMax = 3
 
 const waitSchema = z.object({
-  kind: z.enum(waitKinds),
+  kind: z.enum(waitReasonKinds),
   /** When the wait ends, in milliseconds since 1970. Present only if the wait depends on time alone. */
   untilMs: z.int().min(0).optional(),
   /** The ids of the peers that are holding up the upgrade. A long list is truncated. */
-  for: z.array(peerIdSchema).min(1).max(announcedAwaitedPeersMax).optional()
+  for: z.array(peerIdSchema).min(1).max(awaitedPeersPerVersionMax).optional()
 })
 
 const progressSchema = z.object({
@@ -113,16 +113,16 @@ const pendingSchema = progressSchema.extend({
 })
 
 /** An announcement lists at most this many updates of Instar. */
-export const announcedUpdatesMax = 4
+export const updatesPerAnnouncementMax = 4
 
 /** An announcement lists at most this many failures of superseded versions. */
-export const pastFailuresMax = 4
+export const pastFailuresPerAnnouncementMax = 4
 
 /**
  * A member can have granted at most this many requests of other members to go down (slot requests). Further requests wait until earlier
  * ones have ended.
  */
-export const slotGrantsMax = 16
+export const slotGrantsPerMemberMax = 16
 /** A peer can be a member of at most this many of the groups that signed documents define. */
 export const groupsPerPeerMax = 16
 
@@ -152,7 +152,7 @@ const slotSchema = z.object({
    */
   cedes: versionNumberSchema.optional(),
   /** The ids of other members' requests to go down (slot requests) that this member has granted. */
-  grants: z.array(shortHash).max(slotGrantsMax)
+  grants: z.array(shortHash).max(slotGrantsPerMemberMax)
 })
 
 /** The schema of an announcement. It drops unknown fields instead of rejecting them, so that a later release of Instar can add fields (§16). */
@@ -178,7 +178,7 @@ const announcementSchema = z.object({
   /** Set in the last announcement before a clean stop. */
   hasStopped: z.literal(true).optional(),
   /** Identifies the process that made the announcement, so that peers can detect two running copies of one peer, which use the same key. */
-  run: announcedPeerRunSchema.optional(),
+  run: announcedProcessInfoSchema.optional(),
   running: versionRef,
   /**
    * Which optional migration steps have run on this peer's data. The running version lists its optional steps in `accepted`. This string
@@ -222,7 +222,7 @@ const announcementSchema = z.object({
    * `versions` lists the peer's progress with each later release.
    */
   updates: z
-    .object({ committed: z.string().max(40), versions: z.array(pendingSchema).max(announcedUpdatesMax) })
+    .object({ committed: z.string().max(40), versions: z.array(pendingSchema).max(updatesPerAnnouncementMax) })
     .optional(),
   /**
    * The newest versions that failed at this peer and that a later version has since superseded. Peers that have not received the later
@@ -230,7 +230,7 @@ const announcementSchema = z.object({
    */
   pastFailures: z
     .array(progressSchema.refine(({ phase }) => isFailurePhase(phase), 'not a failure'))
-    .max(pastFailuresMax)
+    .max(pastFailuresPerAnnouncementMax)
     .optional(),
   /**
    * The times of the steps in the peer's latest roll-out, such as `3 d1798478567000 w340 u1200 t45 c60000`. It is only for display. The
@@ -263,9 +263,9 @@ export type AnnouncementContent = Omit<
   'format' | 'network' | 'peer' | 'epoch' | 'seq' | 'hasStopped' | 'run' | 'certificate'
 >
 /** The machine-readable reason why a peer has not upgraded to a version yet. */
-export type AnnouncedWait = Readonly<z.infer<typeof waitSchema>>
+export type AnnouncedWaitReason = Readonly<z.infer<typeof waitSchema>>
 /** What a member announces to its groups, so that they can limit how many members are down at once (§3). */
-export type AnnouncedSlot = Readonly<z.infer<typeof slotSchema>>
+export type AnnouncedSlotState = Readonly<z.infer<typeof slotSchema>>
 /** The phase of one version at another peer. */
 export type AnnouncedProgress = Readonly<z.infer<typeof progressSchema>>
 /** A version number with a prefix of its chain id, the hash that identifies the version's history (R1). */
@@ -320,7 +320,7 @@ export function buildAnnouncedReasonFields(
 }
 
 /** If the announcing peer is waiting because the version has failed at other peers, returns the first of those peers. */
-export function findFailedPeerPausingRollOut({ wait }: Announcement['versions'][number]): string | undefined {
+export function findPeerWhoseFailurePausesRollOut({ wait }: Announcement['versions'][number]): string | undefined {
   return wait?.kind === 'failures' ? wait.for?.[0] : undefined
 }
 
@@ -335,7 +335,7 @@ export function selectDecisionRelevantFields(progress: Announcement['versions'][
     afterResume,
     isExcused,
     isBlocked,
-    findFailedPeerPausingRollOut(progress),
+    findPeerWhoseFailurePausesRollOut(progress),
     progress.needs,
     progress.isCaught,
     progress.losesData,
@@ -367,7 +367,7 @@ export function parseAnnouncement(payload: Uint8Array, extraFields: object = {})
   if (instar === undefined) return reject('NotAnAnnouncement', problem)
   // Ignore the announcement instead of rejecting it, because a rejection gets the sender banned. A neighbour with another release of Instar
   // may consider the announcement valid, and must not be banned for relaying it.
-  return ignore(isNewerInstar(instar) ? 'NeedsNewerInstar' : 'NotAnAnnouncement', problem)
+  return ignore(isNewerThanThisInstar(instar) ? 'NeedsNewerInstar' : 'NotAnAnnouncement', problem)
 }
 
 const releaseSchema = z.object({ instar: z.string() })

@@ -10,7 +10,7 @@ import * as z from 'zod'
 
 const runId = z.string().regex(/^[0-9a-f]{16}$/)
 
-export const announcedPeerRunSchema = z.object({
+export const announcedProcessInfoSchema = z.object({
   /** A random id that is new at each start. */
   id: runId,
   /**
@@ -27,7 +27,7 @@ export const announcedPeerRunSchema = z.object({
 })
 
 /** The part of an announcement that describes the process that made it. */
-export type AnnouncedPeerRun = Readonly<z.infer<typeof announcedPeerRunSchema>>
+export type AnnouncedProcessInfo = Readonly<z.infer<typeof announcedProcessInfoSchema>>
 
 /**
  * Whether this process accepts commands. That depends on whether other copies of the same peer are running.
@@ -50,14 +50,14 @@ export interface DuplicateDetectionState {
 }
 
 /** Whether this process refuses commands because a duplicate of the same peer exists. */
-export function refusesCommandsAsDuplicate({ standing }: Pick<DuplicateDetectionState, 'standing'>): boolean {
+export function isReadOnlyDuplicatePeer({ standing }: Pick<DuplicateDetectionState, 'standing'>): boolean {
   return standing === 'second' || standing === 'dismissed'
 }
 
 /** Handles an announcement from another process with this peer's key, and decides whether this process still accepts commands. */
 export function handleDuplicatePeerAnnouncement(
   own: DuplicateDetectionState,
-  their: AnnouncedPeerRun,
+  their: AnnouncedProcessInfo,
   startedMs: number
 ): DuplicateDetectionState {
   const met = { ...own, other: their.id, chosenHeard: Math.max(own.chosenHeard, their.chosen) }
@@ -66,17 +66,17 @@ export function handleDuplicatePeerAnnouncement(
 
 function resolveDuplicateStatus(
   own: DuplicateDetectionState,
-  their: AnnouncedPeerRun,
+  their: AnnouncedProcessInfo,
   startedMs: number
 ): DuplicatePeerStatus {
   if (their.chosen !== own.chosen) return their.chosen > own.chosen ? 'dismissed' : own.standing
-  if (refusesCommandsAsDuplicate(own)) return own.standing
+  if (isReadOnlyDuplicatePeer(own)) return own.standing
   if (their.refusesCommands) return 'first'
   const isLater = startedMs === their.startedMs ? own.id > their.id : startedMs > their.startedMs
   return isLater ? 'second' : 'first'
 }
 
 /** Records that the operator has chosen this copy of the peer to accept commands. Overrides earlier choices. */
-export function markAsChosenDuplicate(own: DuplicateDetectionState): DuplicateDetectionState {
+export function markAsChosenByOperator(own: DuplicateDetectionState): DuplicateDetectionState {
   return { ...own, standing: 'alone', chosen: Math.max(own.chosen, own.chosenHeard) + 1 }
 }

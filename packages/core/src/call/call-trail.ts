@@ -13,7 +13,7 @@ const ellipsis = '…'
  * Appends a hop to the human-readable trail of a forwarded call, for example `A.sum at …kWq3xYzA → B.sum`. Drops the oldest hops to keep
  * the trail within 180 bytes.
  */
-export function extendCallTrail(trail: string, step: string): string {
+export function appendHopToCallTrail(trail: string, step: string): string {
   const steps = [...trail.split(hopSeparator).filter(each => each !== '' && each !== ellipsis), toAsciiHop(step)]
   let kept = steps.length
   const text = (): string =>

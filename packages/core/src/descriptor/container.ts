@@ -135,7 +135,7 @@ export function formatGrantCommands(grants: readonly ContainerGrant[]): string[]
  * Returns the `instar` command line that sets the configuration value `name`. A container's permissions (grants) are configuration values
  * too, but they are set with `instar service grant add`.
  */
-export function formatConfigCommand(name: string): string {
+export function formatCommandToSetConfig(name: string): string {
   const grant = splitGrantName(name)
   return grant === undefined ? `instar service config --set ${name}` : formatGrantCommands([grant]).join()
 }

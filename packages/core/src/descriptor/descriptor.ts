@@ -524,15 +524,15 @@ export function upgradeSharesState(upgrade: Pick<ClassUpgrade, 'compatible' | 'a
  * skipped, because it changes neither the contract nor the state. The exception is a patch that replaces simulation objects, because later
  * versions still use their code.
  */
-export function isSkippableInCatchUp(upgrade: ClassUpgrade): boolean {
-  return isSkippableWhenBad(upgrade) && !serviceTraitsOf(upgrade).convertsState
+export function canSkipUpgradeWhileCatchingUp(upgrade: ClassUpgrade): boolean {
+  return canSkipBadUpgrade(upgrade) && !serviceTraitsOf(upgrade).convertsState
 }
 
 /**
- * Whether a peer may skip this upgrade if the version does not work at that peer (R4). Unlike `isSkippableInCatchUp`, this check also
+ * Whether a peer may skip this upgrade if the version does not work at that peer (R4). Unlike `canSkipUpgradeWhileCatchingUp`, this check also
  * accepts a patch of an external program, unless the program is replicated.
  */
-export function isSkippableWhenBad(upgrade: ClassUpgrade): boolean {
+export function canSkipBadUpgrade(upgrade: ClassUpgrade): boolean {
   const { oldClass, newClass, simulations, compatible } = upgrade
   const isPatch = compatible && upgradeSharesState(upgrade) && oldClass === newClass
   return isPatch && simulations === undefined && !serviceTraitsOf(upgrade).isReplicated
@@ -542,7 +542,7 @@ export function isSkippableWhenBad(upgrade: ClassUpgrade): boolean {
  * Whether a peer that has skipped some versions can apply this upgrade directly to its older state. That is not possible if the upgrade
  * converts a program's files, because the conversion expects the files of the immediately preceding release.
  */
-export function canFollowSkippedVersions(upgrade: ClassUpgrade): boolean {
+export function canApplyAfterSkippedVersions(upgrade: ClassUpgrade): boolean {
   const { convertsState, takesSnapshot } = serviceTraitsOf(upgrade)
   return !convertsState || (takesSnapshot && upgrade.transform === 'none' && upgrade.back !== 'transform')
 }

@@ -12,19 +12,19 @@ import type { Program } from './program.js'
  * The name of the environment variable that lists the `env_file` paths of a compose service, separated by colons. The variable is always
  * set for the main service, even if the list is empty.
  */
-export const envFileListVariableName = 'INSTAR_ENV_FILES'
+export const envVarListingEnvFiles = 'INSTAR_ENV_FILES'
 
 /**
  * The name of an environment variable that Instar sets for each compose service with an `env_file`. Its value is a colon-separated list of
  * the variable names in the service's `environment` section. The list distinguishes these variables from those that the image defines.
  */
-export const inlineEnvListVariableName = 'INSTAR_ENV_LITERALS'
+export const envVarListingInlineVariables = 'INSTAR_ENV_LITERALS'
 
 /**
  * When the operator imports a variable `NAME` from a .env file, the file's path is stored in the configuration value `<prefix>NAME`. This
  * key cannot collide with a key of the form `env.<process>.NAME`, because `_file` is not a valid process name.
  */
-export const envSourceFileKeyPrefix = 'env._file.'
+export const configKeyPrefixForEnvFilePath = 'env._file.'
 
 type WithEnv = Pick<Program, 'env'>
 
@@ -40,7 +40,7 @@ export function isComposeProgram({ name, image }: ProgramEnvFields): boolean {
 
 /** Whether a program lists the `env_file` entries of its services. It does if Instar 0.5.0 or later has built it from a compose file. */
 export function declaresEnvFiles(program: ProgramEnvFields): boolean {
-  return isComposeProgram(program) && program.env?.[envFileListVariableName] !== undefined
+  return isComposeProgram(program) && program.env?.[envVarListingEnvFiles] !== undefined
 }
 
 /**
@@ -56,7 +56,7 @@ export function receivesImportedEnvValue(
 ): boolean {
   const { env = {} } = process
   if (!declaresEnvFiles(program)) return !Object.hasOwn(env, name)
-  if (env[inlineEnvListVariableName]?.split(':').includes(name) === true) return false
+  if (env[envVarListingInlineVariables]?.split(':').includes(name) === true) return false
   const [file] = [program, ...Object.values(program.processes ?? {})]
     .flatMap(envFilesOf)
     .filter(each => path.endsWith(`/${each}`))
@@ -65,5 +65,5 @@ export function receivesImportedEnvValue(
 }
 
 function envFilesOf({ env }: WithEnv): string[] {
-  return env?.[envFileListVariableName]?.split(':') ?? []
+  return env?.[envVarListingEnvFiles]?.split(':') ?? []
 }

@@ -1,5 +1,5 @@
 import type { Descriptor } from './descriptor.js'
-import { satisfiesRuntime } from './runtime.js'
+import { satisfiesInstarRequirement } from './runtime.js'
 
 /**
  * A field of a descriptor or of `config.json` that older releases of Instar cannot read. A feature can also cover just the new values of an
@@ -48,7 +48,7 @@ export function withMinimumInstarVersion(
 ): Descriptor {
   let { runtime } = descriptor
   for (const { since } of listUsedFeatures(descriptor, known))
-    if (satisfiesRuntime(runtime, since)) runtime = `>=${since}`
+    if (satisfiesInstarRequirement(runtime, since)) runtime = `>=${since}`
   return { ...descriptor, runtime }
 }
 

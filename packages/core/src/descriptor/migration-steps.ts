@@ -36,11 +36,11 @@ export type MigrationSteps = Readonly<Omit<z.infer<typeof migrationStepsSchema>,
  * Instar 0.3.0 had migrations, but no named migration steps. This function returns the step name that stands for such a migration, such as
  * `version 3`. The step `version 1` always counts as already applied.
  */
-export function legacyStepName(version: number): string {
+export function stepNameForLegacyMigration(version: number): string {
   return `version ${version}`
 }
 
-/** Whether a migration step's name is a file name, as opposed to a name from {@link legacyStepName}. */
+/** Whether a migration step's name is a file name, as opposed to a name from {@link stepNameForLegacyMigration}. */
 export function isMigrationStepFileName(name: string): boolean {
   return stepFilePattern.test(name)
 }
@@ -52,7 +52,7 @@ export function recordedStepName({ had }: Pick<MigrationSteps, 'had'>, name: str
 
 /** Returns the steps that a release needs, in their order. */
 export function listRequiredMigrationSteps({ files, gone }: MigrationSteps): string[] {
-  return sortSteps([...Object.keys(files), ...gone])
+  return sortMigrationStepNames([...Object.keys(files), ...gone])
 }
 
 /**
@@ -60,8 +60,8 @@ export function listRequiredMigrationSteps({ files, gone }: MigrationSteps): str
  * recorded at least these steps.
  */
 export function listBaselineMigrationSteps(steps: MigrationSteps): string[] {
-  return sortSteps(listRequiredMigrationSteps(steps).map(each => recordedStepName(steps, each))).filter(
-    each => each !== legacyStepName(1)
+  return sortMigrationStepNames(listRequiredMigrationSteps(steps).map(each => recordedStepName(steps, each))).filter(
+    each => each !== stepNameForLegacyMigration(1)
   )
 }
 
@@ -75,12 +75,12 @@ export function listCompatibleMigrationSteps(steps: MigrationSteps): string[] {
 
 /** Returns the required steps that have not been applied yet, in their order. `record` lists the applied steps. */
 export function listUnappliedMigrationSteps(steps: MigrationSteps, record: readonly string[]): string[] {
-  const had = new Set([legacyStepName(1), ...record])
+  const had = new Set([stepNameForLegacyMigration(1), ...record])
   return listRequiredMigrationSteps(steps).filter(each => !had.has(each) && !had.has(recordedStepName(steps, each)))
 }
 
 /** Sorts names and drops duplicates. Numbers are compared by value, so `9-a` comes before `10-b` in every locale. */
-export function sortSteps(names: readonly string[]): string[] {
+export function sortMigrationStepNames(names: readonly string[]): string[] {
   return [...new Set(names)]
     .map(name => ({ name, key: `${name.replace(/\d+/g, digits => digits.padStart(30, '0'))} ${name}` }))
     .sort((a, b) => (a.key < b.key ? -1 : 1))
@@ -88,7 +88,7 @@ export function sortSteps(names: readonly string[]): string[] {
 }
 
 /** Formats step names for use in a sentence, as in `the steps 1-a, 2-b`. It leaves out the middle of a long list. */
-export function formatStepList(names: readonly string[]): string {
+export function formatMigrationStepNames(names: readonly string[]): string {
   const all = names.map(each => (isMigrationStepFileName(each) ? each : `"${each}"`))
   const shown = all.length > 8 ? [...all.slice(0, 4), `${all.length - 6} more`, ...all.slice(-2)] : all
   return `the ${all.length === 1 ? 'step' : 'steps'} ${shown.join(', ')}`

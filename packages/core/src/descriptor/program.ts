@@ -275,7 +275,7 @@ export function listProcessesInStartOrder<P extends Process>(wanted: readonly P[
 }
 
 /** Whether a process has its own readiness check, beyond the default check for an open port. */
-export function hasCustomReadyCheck({ ready = 'port' }: Pick<Process, 'ready'>): boolean {
+export function hasCustomReadinessCheck({ ready = 'port' }: Pick<Process, 'ready'>): boolean {
   return ready !== 'port'
 }
 
@@ -393,11 +393,7 @@ export function endpointsOf({
  * Whether a program appears to listen on no port, although its author has not passed `--endpoint none`. That is suspected if the program
  * has the default endpoint, but neither its command nor its readiness check uses the port.
  */
-export function mayBeUndeclaredWorker({
-  endpoints,
-  run,
-  ready
-}: Pick<Program, 'endpoints' | 'run' | 'ready'>): boolean {
+export function seemsToUseNoPort({ endpoints, run, ready }: Pick<Program, 'endpoints' | 'run' | 'ready'>): boolean {
   if (endpoints !== undefined || (typeof ready === 'string' && ready !== 'port')) return false
   return ![run, ready ?? []].flat().some(word => /\{port\}|\$\{?PORT\b/.test(word))
 }

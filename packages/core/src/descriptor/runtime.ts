@@ -5,7 +5,7 @@ export const instarVersion: string = '0.5.0'
  * Returns the first release with the same minor version, such as `0.4.0` for `0.4.2`. Releases with the same minor version have the same
  * formats and features, and differ only in bug fixes.
  */
-export function toReleaseSeries(release: string): string {
+export function firstReleaseOfMinorVersion(release: string): string {
   return `${release.split('.', 2).join('.')}.0`
 }
 
@@ -41,7 +41,7 @@ export type HostCapability = (typeof hostCapabilities)[number]
 
 /** Whether the version string `release`, such as `0.5.1`, is newer than `other`. Returns false if either string cannot be parsed. */
 export function isLaterRelease(release: string, other: string): boolean {
-  return satisfiesRuntime(`>=${other}`, release) && !satisfiesRuntime(`>=${release}`, other)
+  return satisfiesInstarRequirement(`>=${other}`, release) && !satisfiesInstarRequirement(`>=${release}`, other)
 }
 
 /**
@@ -51,21 +51,21 @@ export function isLaterRelease(release: string, other: string): boolean {
 export function isMoreThanOneMinorVersionAhead(release: string, other: string): boolean {
   const [major = 0, minor = 0] = other.split('.').map(Number)
   return (
-    isLaterRelease(toReleaseSeries(release), `${major}.${minor + 1}.0`) &&
-    toReleaseSeries(release) !== `${major + 1}.0.0`
+    isLaterRelease(firstReleaseOfMinorVersion(release), `${major}.${minor + 1}.0`) &&
+    firstReleaseOfMinorVersion(release) !== `${major + 1}.0.0`
   )
 }
 
 /** Whether `release` is a valid version string, such as `0.6.0`, that is newer than the running release of Instar. */
-export function isNewerInstar(release: string): boolean {
-  return runtimeRequirementPattern.test(`>=${release}`) && !satisfiesRuntime(`>=${release}`, instarVersion)
+export function isNewerThanThisInstar(release: string): boolean {
+  return runtimeRequirementPattern.test(`>=${release}`) && !satisfiesInstarRequirement(`>=${release}`, instarVersion)
 }
 
 /** Matches the minimum Instar release that a version requires, for example `>=0.3.0` (§16). */
 export const runtimeRequirementPattern = /^>=(\d{1,5})\.(\d{1,5})\.(\d{1,5})$/
 
 /** Whether a release of Instar meets a requirement such as `>=0.3.0`. Pre-release tags are ignored. */
-export function satisfiesRuntime(runtime: string, instar: string): boolean {
+export function satisfiesInstarRequirement(runtime: string, instar: string): boolean {
   return isReleaseAtLeast(instar, runtimeRequirementPattern.exec(runtime)?.slice(1).map(Number))
 }
 

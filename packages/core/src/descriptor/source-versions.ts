@@ -29,7 +29,7 @@ export function channelsOf({ channels }: Pick<WithSourceVersions, 'channels'>): 
  * Returns the predecessor of this version in `channel`. If this version is not released to `channel`, falls back to the stable channel. If
  * it is not released to the stable channel either, returns the lowest predecessor in any channel.
  */
-export function baseVersionInChannel(
+export function previousVersionInChannel(
   { version, channels, supersedes }: Omit<WithSourceVersions, 'classes'>,
   channel = stableChannel
 ): number {
@@ -43,7 +43,7 @@ export function baseVersionInChannel(
  * in `includes`.
  */
 export function listParentVersions(descriptor: Omit<WithSourceVersions, 'classes'>): readonly number[] {
-  const bases = channelsOf(descriptor).map(channel => baseVersionInChannel(descriptor, channel))
+  const bases = channelsOf(descriptor).map(channel => previousVersionInChannel(descriptor, channel))
   return [...new Set([...bases, ...(descriptor.includes ?? [])])]
 }
 

@@ -2,7 +2,7 @@ import type { Now } from '../now.js'
 import type { PeerState, VersionProgress } from '../state/state.js'
 import { type ClosedGate, type GateName, type GateState } from '../state/gate.js'
 import { evaluateHealthGate } from './health-gate.js'
-import { evaluateLimitGate, evaluateUpdateLimitGate } from './limit-gate.js'
+import { evaluateGroupLimitGate, evaluateGroupLimitGateForInstarUpdate } from './limit-gate.js'
 import { evaluateScheduleGate } from './schedule-gate.js'
 import { evaluateTrustGate } from './trust-gate.js'
 
@@ -13,7 +13,7 @@ export interface NamedGate {
 }
 
 /** Returns the gates that must be open before this peer loads the code of a version into its host (P1). */
-export function evaluateLoadingGates(state: PeerState, version: number, now: Now): readonly NamedGate[] {
+export function evaluateGatesForLoadingCode(state: PeerState, version: number, now: Now): readonly NamedGate[] {
   return [
     { name: 'trust', state: evaluateTrustGate(state, version, now) },
     { name: 'health', state: evaluateHealthGate(state, version, now) }
@@ -27,7 +27,9 @@ export function evaluateUpgradeGates(state: PeerState, progress: VersionProgress
     { name: 'health', state: evaluateHealthGate(state, progress.version, now, progress) },
     {
       name: 'limit',
-      state: progress.isUpdate ? evaluateUpdateLimitGate(state, now) : evaluateLimitGate(state, progress.version, now)
+      state: progress.isUpdate
+        ? evaluateGroupLimitGateForInstarUpdate(state, now)
+        : evaluateGroupLimitGate(state, progress.version, now)
     },
     { name: 'schedule', state: evaluateScheduleGate(state, progress, now) }
   ]

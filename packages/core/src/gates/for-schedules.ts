@@ -8,7 +8,7 @@ export { toLocalTime } from '../descriptor/local-time.js'
 export { formatCount } from '../format.js'
 export {
   buildUpgradeWaveOrder,
-  computeWaveWait,
+  findReasonToWaitForWave,
   hasLabels,
   isInStage,
   toWavePeer,

@@ -7,7 +7,7 @@ import { findAnnouncedPhase } from '../roster/entry.js'
 import {
   failedPeersQuery,
   findClassesBlockingUpgrade,
-  findInconclusivePeers,
+  findPeersWithInconclusiveTrial,
   listInconclusivePeersInOwnClass,
   queryRollOutPeers
 } from './peer-queries.js'
@@ -21,7 +21,7 @@ import {
 import { createClosedGate, formatShortPeerIds, type GateState, openGateState } from '../state/gate.js'
 import { embedReasonInSentence } from '../reason.js'
 import { channelOf } from '../version-log/channels.js'
-import { findFailedPeerPausingRollOut } from '../announcement/announcement.js'
+import { findPeerWhoseFailurePausesRollOut } from '../announcement/announcement.js'
 import { concatSequences, type Sequence, type SortedList } from '../roster/sorted-list.js'
 
 const untriedPhases: ReadonlySet<Phase> = new Set<Phase>([
@@ -171,7 +171,7 @@ export function mayBePausedBySchedule(state: PeerState, progress: VersionProgres
 
 /**
  * Returns the other peers at which a version has failed, but only if the failures are serious enough to alert every operator. Failures are
- * serious if they have paused the roll-out at some peer, or if they affect at least `blockingPeerShare` of the peers in a class.
+ * serious if they have paused the roll-out at some peer, or if they affect at least `peerShareToBlockUpgrade` of the peers in a class.
  */
 export function listPeersWithAlarmingFailures(state: Readonly<PeerState>, version: number, now: Now): Sequence<string> {
   const query = failedPeersQuery(state, version)
@@ -191,7 +191,7 @@ export function listInconclusivePeersCausingPause(
   version: number,
   now: Now
 ): Sequence<string> {
-  const inconclusive = [...findInconclusivePeers(state, version, now).values()]
+  const inconclusive = [...findPeersWithInconclusiveTrial(state, version, now).values()]
   return inconclusive.length > 0 && isPausedByPeers(state, version, now, inconclusive)
     ? concatSequences(inconclusive)
     : []
@@ -208,7 +208,7 @@ function isPausedByPeers(
     name: 'paused by',
     version,
     keyOf({ announcement: { peer, versions } }) {
-      const [by] = versions.filter(each => each.version === version).map(findFailedPeerPausingRollOut)
+      const [by] = versions.filter(each => each.version === version).map(findPeerWhoseFailurePausesRollOut)
       return by === peer ? undefined : by
     },
     listing: peerIdListFormat

@@ -1,14 +1,14 @@
-import { buildSlotView, isChangingVersion, isOutOfService, isUpdatingInstar } from '../hosting/availability.js'
+import { buildSlotView, isOutOfService, isUpdatingInstar, isUpgradeUnfinished } from '../hosting/availability.js'
 import type { Now } from '../now.js'
 import {
+  type AvailabilityGroup,
+  type AvailabilityGroupsView,
+  type BlockingAvailabilityGroup,
   computeGroupHash,
-  type DownLimitGroup,
-  findGroupAtDownLimit,
-  findGroupWithoutSlot,
+  findBlockingAvailabilityGroup,
+  findGroupWhereNoMemberMayGoDown,
   findSlotBlocker,
-  type GroupWithoutSlot,
-  type SlotBlocker,
-  type SlotView
+  type SlotBlocker
 } from '../roster/slots.js'
 import { createClosedGate, formatShortPeerIds, type GateState, openGateState } from '../state/gate.js'
 import { effectivePolicy } from '../state/policy.js'
@@ -22,7 +22,7 @@ import { embedReasonInSentence } from '../reason.js'
  * How long a request for permission to go down stays valid. The peer ignores approvals of an older request, because the members that
  * approved it may have failed since. This is only a precaution: enforcing the group's limit does not depend on clocks.
  */
-export const slotRequestAgeMsMax = 15_000
+export const slotRequestTtlMs = 15_000
 
 type SlotPurpose = NonNullable<PeerState['slots']['purpose']>
 
@@ -30,7 +30,7 @@ type SlotPurpose = NonNullable<PeerState['slots']['purpose']>
  * Checks the limit on how many members of a group may be down at once (R17). The gate is closed if this peer already knows that it would
  * not get permission to go down. An open gate is not that permission, which only `requestSlot` obtains.
  */
-export function evaluateLimitGate(state: Readonly<PeerState>, purpose: SlotPurpose, now: Now): GateState {
+export function evaluateGroupLimitGate(state: Readonly<PeerState>, purpose: SlotPurpose, now: Now): GateState {
   if (waitsForUpdate(state, purpose)) return updateTrialGate
   const view = slotViewIfLimited(state, purpose, now)
   if (view === undefined) return openGateState
@@ -49,11 +49,11 @@ export function evaluateLimitGate(state: Readonly<PeerState>, purpose: SlotPurpo
 }
 
 /**
- * Like `evaluateLimitGate`, but for the restart that installs an update of Instar. The gate is also closed while the service is being
+ * Like `evaluateGroupLimitGate`, but for the restart that installs an update of Instar. The gate is also closed while the service is being
  * upgraded. `waitsForUpdate` handles the opposite case.
  */
-export function evaluateUpdateLimitGate(state: Readonly<PeerState>, now: Now): GateState {
-  if (!isChangingVersion(state)) return evaluateLimitGate(state, 'restart', now)
+export function evaluateGroupLimitGateForInstarUpdate(state: Readonly<PeerState>, now: Now): GateState {
+  if (!isUpgradeUnfinished(state)) return evaluateGroupLimitGate(state, 'restart', now)
   return createClosedGate('limit', 'R17', 'it waits until the upgrade of the service has ended here')
 }
 
@@ -69,22 +69,22 @@ export function requestSlot({ state, now }: StepContext, purpose: SlotPurpose): 
   if (!last.open || needsNoSlot(state, purpose, now)) return last
   state.slots.isWanted = true
   state.slots.purpose = purpose
-  const gate = evaluateLimitGate(state, purpose, now)
+  const gate = evaluateGroupLimitGate(state, purpose, now)
   if (!gate.open) return gate
   const isGranted =
-    findGroupWithoutSlot(view) === undefined && now.monoMs - state.slots.askedMonoMs <= slotRequestAgeMsMax
+    findBlockingAvailabilityGroup(view) === undefined && now.monoMs - state.slots.askedMonoMs <= slotRequestTtlMs
   if (isGranted && hasGrantFromRemainingMember(state, view, purpose)) return openGateState
   return createClosedGate('limit', 'R17', 'it asks the other members of its group whether it may go down')
 }
 
 /** Returns a group of this peer that cannot let another member go down at the moment, or undefined if there is no such group. */
-export function findGroupWithoutFreeSlot(state: Readonly<PeerState>, now: Now): GroupWithoutSlot | undefined {
+export function findGroupWithoutFreeSlot(state: Readonly<PeerState>, now: Now): BlockingAvailabilityGroup | undefined {
   const view = buildSlotView(state, now)
   return view && findFullGroup(view)
 }
 
 /** Formats a group's name for use in a sentence. */
-export function formatGroupName({ group }: DownLimitGroup): string {
+export function formatGroupName({ group }: AvailabilityGroup): string {
   return group === undefined ? 'the cluster' : `group ${group}`
 }
 
@@ -106,7 +106,11 @@ function waitsForUpdate(state: Readonly<PeerState>, purpose: SlotPurpose): boole
  * Returns this peer's view of which members of its groups are down or may go down. Returns undefined if the peer needs no permission to go
  * down: either no group limits its downtime, or the version does not change its class.
  */
-function slotViewIfLimited(state: Readonly<PeerState>, purpose: SlotPurpose, now: Now): SlotView | undefined {
+function slotViewIfLimited(
+  state: Readonly<PeerState>,
+  purpose: SlotPurpose,
+  now: Now
+): AvailabilityGroupsView | undefined {
   if (purpose !== 'restart' && scheduleOf(state, purpose) === undefined) return undefined
   const view = buildSlotView(state, now)
   return view?.groups.some(({ limit, members }) => limit < members.length) === true ? view : undefined
@@ -117,11 +121,13 @@ function slotViewIfLimited(state: Readonly<PeerState>, purpose: SlotPurpose, now
  * during a trial. If a fix for the version on trial arrives, the upgrade to the fix reuses the existing permission.
  */
 function needsNoSlot(state: Readonly<PeerState>, purpose: SlotPurpose, now: Now): boolean {
-  return isOutOfService(state, now) || (purpose !== 'restart' && isChangingVersion(state))
+  return isOutOfService(state, now) || (purpose !== 'restart' && isUpgradeUnfinished(state))
 }
 
-function findFullGroup(view: SlotView): GroupWithoutSlot | undefined {
-  return view.self.slot.request === undefined ? findGroupAtDownLimit(view) : findGroupWithoutSlot(view)
+function findFullGroup(view: AvailabilityGroupsView): BlockingAvailabilityGroup | undefined {
+  return view.self.slot.request === undefined
+    ? findGroupWhereNoMemberMayGoDown(view)
+    : findBlockingAvailabilityGroup(view)
 }
 
 const slotBlockerTexts: Readonly<Record<SlotBlocker, string>> = {
@@ -137,12 +143,12 @@ const slotBlockerTexts: Readonly<Record<SlotBlocker, string>> = {
  * Returns the error message for replicas that may not go down because no signed group includes them. The message also says how to add them
  * to a group.
  */
-export function describeUngroupedReplicas({ members }: DownLimitGroup): string {
+export function explainReplicasWithoutGroup({ members }: AvailabilityGroup): string {
   return `no signed group contains ${formatShortPeerIds(members)}, unlike the other replicas: add each replica to the group of its cluster with \`instar member group\``
 }
 
-function closeGateForFullGroup({ group, obstacles }: GroupWithoutSlot): GateState {
-  if (group.limit === 0) return createClosedGate('limit', 'R17', describeUngroupedReplicas(group))
+function closeGateForFullGroup({ group, obstacles }: BlockingAvailabilityGroup): GateState {
+  if (group.limit === 0) return createClosedGate('limit', 'R17', explainReplicasWithoutGroup(group))
   const parts = Object.entries(slotBlockerTexts).flatMap(([kind, text]) => {
     const peers = obstacles.filter(each => each.obstacle === kind).map(each => each.peer)
     return peers.length === 0 ? [] : `${text}: ${formatShortPeerIds(peers)}`
@@ -154,8 +160,8 @@ function closeGateForFullGroup({ group, obstacles }: GroupWithoutSlot): GateStat
 
 /** Returns the other members of a group that are not known to run this version. */
 export function listMembersNotUpgraded(
-  { self, others }: SlotView,
-  { members }: DownLimitGroup,
+  { self, others }: AvailabilityGroupsView,
+  { members }: AvailabilityGroup,
   version: number
 ): readonly string[] {
   return members.filter(peer => peer !== self.peer && (others.get(peer)?.running ?? 0) < version)
@@ -165,7 +171,7 @@ export function listMembersNotUpgraded(
  * Returns what the last member of a group must wait for before it upgrades: either `'approval'`, or the number of milliseconds for which
  * the other members must have been up. Returns undefined if no wait is required, or if the operator has approved the upgrade.
  */
-export function findLastMemberWaitCondition(
+export function findWaitRequiredOfLastMember(
   state: Readonly<PeerState>,
   version: number
 ): number | 'approval' | undefined {
@@ -175,9 +181,14 @@ export function findLastMemberWaitCondition(
   return requirement === 'approval' && effectivePolicy(state).approve ? undefined : requirement
 }
 
-function evaluateLastMemberGate(state: Readonly<PeerState>, view: SlotView, version: SlotPurpose, now: Now): GateState {
+function evaluateLastMemberGate(
+  state: Readonly<PeerState>,
+  view: AvailabilityGroupsView,
+  version: SlotPurpose,
+  now: Now
+): GateState {
   if (version === 'restart') return openGateState
-  const requirement = findLastMemberWaitCondition(state, version)
+  const requirement = findWaitRequiredOfLastMember(state, version)
   const stays = (peer: string): boolean => !isOutOfService(state, now) || upgradesAfterSelf(view, peer)
   const group = view.groups.find(each => !listMembersNotUpgraded(view, each, version).some(stays))
   if (requirement === undefined || group === undefined) return openGateState
@@ -199,7 +210,7 @@ function evaluateLastMemberGate(state: Readonly<PeerState>, view: SlotView, vers
  * need no permission to go down, so they could all upgrade at once, and none would count as the last. Ties between such members are
  * therefore broken by peer id: the highest id is last.
  */
-function upgradesAfterSelf({ self, others }: SlotView, peer: string): boolean {
+function upgradesAfterSelf({ self, others }: AvailabilityGroupsView, peer: string): boolean {
   const standing = others.get(peer)?.slot.standing
   return standing === 'up' || standing === 'behind' || peer > self.peer
 }
@@ -209,8 +220,12 @@ function upgradesAfterSelf({ self, others }: SlotView, peer: string): boolean {
  * schedule's `beforeLast` rule, under which the last member of a group must wait before it upgrades. If a group lets several members go
  * down at once, the last two could otherwise upgrade together, and neither would wait.
  */
-function hasGrantFromRemainingMember(state: Readonly<PeerState>, view: SlotView, version: SlotPurpose): boolean {
-  if (version === 'restart' || findLastMemberWaitCondition(state, version) === undefined) return true
+function hasGrantFromRemainingMember(
+  state: Readonly<PeerState>,
+  view: AvailabilityGroupsView,
+  version: SlotPurpose
+): boolean {
+  if (version === 'restart' || findWaitRequiredOfLastMember(state, version) === undefined) return true
   return view.groups.every(group => {
     const staying = listMembersNotUpgraded(view, group, version)
     return (

@@ -12,16 +12,16 @@ import {
 } from '../roster/roster-queries.js'
 import { announcesVersionSkip, findAnnouncedProgress, isAdmitted } from '../roster/entry.js'
 import { SortedList, type Sequence } from '../roster/sorted-list.js'
-import { extractUpdateProgress } from '../hosting/instar-releases.js'
+import { getAnnouncedUpdateProgress } from '../hosting/instar-releases.js'
 import { isStoppedPhase, type PastFailure } from '../phase.js'
 import { findInstarUpdate, hasChannels } from '../version-log/version-log.js'
-import { findClassRollOutSettings, instarUpdateClassName } from '../state/roll-out-settings.js'
+import { classNameForInstarUpdates, findRollOutSettingsForClass } from '../state/roll-out-settings.js'
 import { channelOf, takesPartInRollOut } from '../version-log/channels.js'
 import { omitUndefined } from '../primitives/defined.js'
 import type { InconclusiveTrial } from '../health/inconclusive.js'
 
 /** The fraction of the admitted peers that must report a problem to stop an upgrade. Each class is counted separately. */
-export const blockingPeerShare = 0.05
+export const peerShareToBlockUpgrade = 0.05
 
 /**
  * Runs a query over the other members of the network, and returns the matching items grouped by key. The result is cached, so only the
@@ -56,18 +56,22 @@ export function queryRollOutPeers<Item>(
   if (update === undefined)
     return queryPeers(state, now, {
       ...query,
-      keyOf: peer => (isInRollOut(state, peer, version) ? keyOf(peer) : undefined)
+      keyOf: peer => (isPeerInSameRollOut(state, peer, version) ? keyOf(peer) : undefined)
     })
   const asUpdating = (peer: AdmittedPeerSnapshot): AdmittedPeerSnapshot | undefined => {
     const { announcement } = peer
-    const there = extractUpdateProgress(announcement, { ...update, version })
+    const there = getAnnouncedUpdateProgress(announcement, { ...update, version })
     if (announcement.updates === undefined || isStoppedPhase(there.phase)) return undefined
     // The other peer may announce `committed` without ever having run this release of Instar. That happens if it has skipped straight to a
     // later fix, which this peer does not know yet. Treat such a peer as still waiting.
     const isUnproven =
       there.phase === 'committed' && announcement.newest > log.length && announcement.instar !== update.release
     const versions = [isUnproven ? { ...there, phase: 'waiting' as const } : there]
-    return { ...peer, objectsIn: instarUpdateClassName, announcement: { ...announcement, versions, pastFailures: [] } }
+    return {
+      ...peer,
+      objectsIn: classNameForInstarUpdates,
+      announcement: { ...announcement, versions, pastFailures: [] }
+    }
   }
   const read =
     <T>(of: (peer: AdmittedPeerSnapshot) => T) =>
@@ -87,7 +91,7 @@ export function queryRollOutPeers<Item>(
  * Whether another peer takes part in the same roll-out of a service version as this peer. The other peer must follow the same release
  * channel, and the version must be released to that peer; see `takesPartInRollOut`.
  */
-export function isInRollOut(
+export function isPeerInSameRollOut(
   { log, lineage, isWithoutService }: Readonly<PeerState>,
   { announcement }: AdmittedPeerSnapshot,
   version: number
@@ -102,7 +106,7 @@ export function isInRollOut(
  * `AdmittedPeerSnapshot.objectsIn`. For an update of Instar, all peers share one key.
  */
 function ownClassKey({ log, lineage }: Readonly<PeerState>, version: number): string | undefined {
-  return findInstarUpdate(log, version) === undefined ? lineage && classKey(lineage) : instarUpdateClassName
+  return findInstarUpdate(log, version) === undefined ? lineage && classKey(lineage) : classNameForInstarUpdates
 }
 
 /** Returns the sorted ids of all peers that match a condition. This is a shortcut for `queryPeers`. */
@@ -130,7 +134,7 @@ export function refreshPeerQueryCache(state: Readonly<PeerState>, now: Now): Ros
  * Returns the classes in which enough peers object to an upgrade to block it, each with its objecting peers. The result is sorted by class.
  * A typical objection is a reported failure.
  *
- * A class blocks the upgrade if at least `blockingPeerShare` of its members object. The total includes this peer if it runs that class. The
+ * A class blocks the upgrade if at least `peerShareToBlockUpgrade` of its members object. The total includes this peer if it runs that class. The
  * total excludes unreachable members, because machines that were replaced long ago could otherwise outnumber the live ones. Each class is
  * counted separately, so that a large class cannot outvote a small one.
  *
@@ -148,7 +152,8 @@ export function findClassesBlockingUpgrade(
   const own = ownClassKey(state, version)
   return [...objecting]
     .filter(
-      ([key, peers]) => peers.length >= blockingPeerShare * ((admitted.get(key)?.length ?? 0) + (key === own ? 1 : 0))
+      ([key, peers]) =>
+        peers.length >= peerShareToBlockUpgrade * ((admitted.get(key)?.length ?? 0) + (key === own ? 1 : 0))
     )
     .sort(([a], [b]) => (a < b ? -1 : 1))
 }
@@ -158,7 +163,7 @@ export function findClassesBlockingUpgrade(
  * same version history up to `version`.
  */
 export function countAdmittedPeersInOwnClass(state: Readonly<PeerState>, version: number, now: Now): number {
-  const isCounted = (peer: AdmittedPeerSnapshot) => peer.isOwnClass && isInRollOut(state, peer, version)
+  const isCounted = (peer: AdmittedPeerSnapshot) => peer.isOwnClass && isPeerInSameRollOut(state, peer, version)
   return listMatchingPeers(state, now, 'admitted of own class', version, isCounted).length
 }
 
@@ -207,7 +212,7 @@ export function createFailureClassifier({ log, resumedHere }: Readonly<PeerState
     const progress = findAnnouncedProgress(announcement, version)
     if (progress === undefined || !isFailedOrInconclusive(progress)) return 'none'
     // Ignore reports from a class that the version does not change, because that class runs no new code that could fail.
-    if (findClassRollOutSettings(log, objectsAs, version) === undefined) return 'none'
+    if (findRollOutSettingsForClass(log, objectsAs, version) === undefined) return 'none'
     // `isCaught` means that the other peer's rehearsal has found the version faulty. Ignore that report once the authors have signed a
     // resume, because the resume will also reach the other peer and let it proceed. The other peer keeps its position in its wave until it
     // upgrades or announces that it is blocked.
@@ -247,7 +252,7 @@ function byClass(matches: (peer: AdmittedPeerSnapshot) => boolean): Pick<RosterQ
  * Returns the live peers whose trial of a version is inconclusive (neither passed nor failed), grouped by class. Once any peer of a class
  * has passed its trial while serving real calls, that whole class is left out.
  */
-export function findInconclusivePeers(
+export function findPeersWithInconclusiveTrial(
   state: Readonly<PeerState>,
   version: number,
   now: Now
@@ -277,7 +282,7 @@ export function listInconclusivePeersInOwnClass(
   version: number,
   now: Now
 ): Sequence<string> {
-  return findInconclusivePeers(state, version, now).get(ownClassKey(state, version) ?? '') ?? []
+  return findPeersWithInconclusiveTrial(state, version, now).get(ownClassKey(state, version) ?? '') ?? []
 }
 
 /**
@@ -285,7 +290,7 @@ export function listInconclusivePeersInOwnClass(
  * fields, other peers determine whether that resume has cleared this peer's failure or inconclusive trial.
  * @param doubt this peer's inconclusive result, if there is one
  */
-export function buildResumeAnnouncementFields(
+export function buildAnnouncementFieldsAboutResume(
   { resumedHere }: PeerState,
   version: number,
   doubt?: InconclusiveTrial

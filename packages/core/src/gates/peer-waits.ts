@@ -8,7 +8,7 @@ import { findFirstClosedGate } from './all-gates.js'
 import { effectiveDeadlineMs, scheduleOf } from './schedule-gate.js'
 
 /** Another peer that this peer must wait for before it can load a version (§2b) or upgrade to it (§1). */
-export interface PeerWait {
+export interface WaitForPeer {
   readonly version: number
   readonly peer: string
   /** The wall clock time at which this peer stops waiting if the other peer stays silent. */
@@ -16,7 +16,7 @@ export interface PeerWait {
 }
 
 /** Returns the other peers for which this peer waits before its next step. */
-export function listPeerWaits(state: Readonly<PeerState>, now: Now): readonly PeerWait[] {
+export function listWaitsForPeers(state: Readonly<PeerState>, now: Now): readonly WaitForPeer[] {
   const version = nextUpgradeVersion(state)
   const progress = version === undefined ? undefined : state.versions.get(version)
   if (progress === undefined) return []
@@ -31,11 +31,11 @@ export function listPeerWaits(state: Readonly<PeerState>, now: Now): readonly Pe
  * Selects the waits for peers that are stuck, and so need an operator's attention. A peer is stuck if it is live but blocked, or if it is
  * still not ready long after this peer became ready. A peer that is ready and only waits for its wave is not stuck.
  */
-export function selectStuckPeerWaits(
+export function selectWaitsForStuckPeers(
   state: Readonly<PeerState>,
   now: Now,
-  waits: readonly PeerWait[]
-): readonly PeerWait[] {
+  waits: readonly WaitForPeer[]
+): readonly WaitForPeer[] {
   const { introduceGraceMs } = state.config.timing
   return waits.filter(({ version, peer }) => {
     const entry = state.roster.get(peer)

@@ -5,7 +5,7 @@ import { omitUndefined } from '../primitives/defined.js'
 import { peerIdSchema } from '../descriptor/fields.js'
 import { accept, reject, type Verdict } from '../verdict.js'
 import type { ScheduleDecision } from '../state/schedule-inputs.js'
-import { waitKinds } from '../announcement/announcement.js'
+import { waitReasonKinds } from '../announcement/announcement.js'
 
 const reason = z.string().transform(text => toOneLine(text.slice(0, 300)))
 /** The upper bound is about 3,000 years, so adding the current time still gives a valid `Date`. */
@@ -17,7 +17,7 @@ const decisionSchema = z.discriminatedUnion('decision', [
   z.strictObject({ decision: z.literal('upgrade'), reason }),
   z.strictObject({
     decision: z.literal('wait'),
-    kind: z.enum(waitKinds),
+    kind: z.enum(waitReasonKinds),
     reason,
     waitsFor: peers.optional(),
     blockedBy: peers.optional(),

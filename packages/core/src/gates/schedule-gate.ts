@@ -2,10 +2,10 @@ import { omitUndefined } from '../primitives/defined.js'
 import { formatDuration, stripFullStop } from '../format.js'
 import { type Schedule, strategyNeedsApproval } from '../descriptor/schedule.js'
 import { isServableBeforeUpgrade } from '../hosting/goal.js'
-import { hasMemberYieldedUpgradeTurn, isUngroupedReplica } from '../hosting/availability.js'
+import { hasMemberYieldedToThisPeer, needsSignedReplicaGroup } from '../hosting/availability.js'
 import type { Now } from '../now.js'
 import { isFailurePhase, isStoppedPhase } from '../phase.js'
-import { findOperatorStop, findOperatorStopForServiceVersion } from '../state/stop.js'
+import { findOperatorRestriction, findOperatorRestrictionOnService } from '../state/stop.js'
 import { effectivePolicy } from '../state/policy.js'
 import { isCheckWaivedByOperator, type PeerState, type VersionProgress } from '../state/state.js'
 import {
@@ -45,7 +45,7 @@ export function evaluateScheduleGate(state: PeerState, progress: VersionProgress
   const schedule = findRollOutSettings(state, progress)?.schedule
   const own = evaluateOperatorPolicyGate(state, progress, schedule, now)
   const downtime = own.open ? evaluateDowntimeGate(state, progress) : own
-  const settled = downtime.open ? evaluateSettledGate(state, progress, now) : downtime
+  const settled = downtime.open ? evaluateProgramSettledGate(state, progress, now) : downtime
   const policy = settled.open ? evaluateExecGate(state, progress, now) : settled
   if (schedule === undefined) return policy
   const contact = evaluateConnectivityGate(state, progress, now)
@@ -63,7 +63,7 @@ export function evaluateScheduleGate(state: PeerState, progress: VersionProgress
   const strategy = evaluateStrategyGate(state, progress, now)
   if (strategy.open) return contact
   const isInQueue = strategy.cause.kind === 'peers' && !lacksScheduleApproval(state, progress, schedule)
-  return isInQueue && hasMemberYieldedUpgradeTurn(state, progress.version, now) ? contact : strategy
+  return isInQueue && hasMemberYieldedToThisPeer(state, progress.version, now) ? contact : strategy
 }
 
 /** Whether the upgrade may bypass the schedule's strategy, because the operator has forced it or the deadline has passed (R16). */
@@ -78,9 +78,9 @@ export function mayBypassStrategy(state: PeerState, progress: VersionProgress, s
  * operator may have put the version on hold, or may not have approved it yet.
  */
 export function isSwitchBlockedLocally(state: PeerState, progress: VersionProgress, now: Now): boolean {
-  if (!evaluateDowntimeGate(state, progress).open || isUngroupedReplica(state, now)) return true
+  if (!evaluateDowntimeGate(state, progress).open || needsSignedReplicaGroup(state, now)) return true
   if (!evaluateExecGate(state, progress, now).open) return true
-  if (progress.schedule?.cause.kind === 'load' || !evaluateSettledGate(state, progress, now).open) return true
+  if (progress.schedule?.cause.kind === 'load' || !evaluateProgramSettledGate(state, progress, now).open) return true
   const schedule = findRollOutSettings(state, progress)?.schedule
   return (
     schedule !== undefined &&
@@ -110,7 +110,7 @@ export function evaluateOperatorPolicyGate(
   now: Now
 ): GateState {
   const { version, isUpdate } = progress
-  const stop = isUpdate ? findOperatorStop(state, version) : findOperatorStopForServiceVersion(state, version)
+  const stop = isUpdate ? findOperatorRestriction(state, version) : findOperatorRestrictionOnService(state, version)
   if (stop !== undefined) {
     const why: ReasonOrText = stop.scope === 'unapproved' ? { code: 'approval', words: stop.reason } : stop.reason
     return createClosedGate('schedule', '§1', why, [], { kind: 'approval' })
@@ -158,7 +158,7 @@ export function evaluateDowntimeGate(state: PeerState, progress: VersionProgress
  * Blocks a rehearsal or a restart while the running program is busy, which it signals by failing its `settled` check. This gate only looks
  * at the last result, which may be outdated. So even if the gate is open, call `ensureProgramSettled` before the rehearsal or restart.
  */
-export function evaluateSettledGate(state: Readonly<PeerState>, progress: VersionProgress, now: Now): GateState {
+export function evaluateProgramSettledGate(state: Readonly<PeerState>, progress: VersionProgress, now: Now): GateState {
   const cause = state.settled.last?.cause
   if (cause === undefined || !needsSettledCheck(state, progress, now)) return openGateState
   const busy = 'the running program does not pass its `settled` check'
@@ -189,7 +189,7 @@ export function needsSettledCheck(state: Readonly<PeerState>, progress: VersionP
 }
 
 function mayWaitForRunningWork(state: Readonly<PeerState>, progress: VersionProgress, now: Now): boolean {
-  if (isCheckWaivedByOperator(progress, 'wait') || isRepairOfLocalVersion(state, progress)) return false
+  if (isCheckWaivedByOperator(progress, 'wait') || repairsInstalledOrFailedVersion(state, progress)) return false
   const schedule = findRollOutSettings(state, progress)?.schedule
   return schedule !== undefined && !isPastDeadline(state, schedule, progress.version, now)
 }
@@ -198,7 +198,7 @@ function mayWaitForRunningWork(state: Readonly<PeerState>, progress: VersionProg
  * Whether a version replaces a bad version that this peer has installed, or that has failed at this peer. Only such a repair or revert is
  * urgent enough to interrupt the service's work.
  */
-export function isRepairOfLocalVersion(state: Readonly<PeerState>, { version }: VersionProgress): boolean {
+export function repairsInstalledOrFailedVersion(state: Readonly<PeerState>, { version }: VersionProgress): boolean {
   const { running, versions } = state
   return listVersionsSupersededBy(state, version).some(
     each => (each <= running && !isVersionOfOtherChannel(state, each)) || versions.get(each)?.pastFailure !== undefined
@@ -253,7 +253,7 @@ export function effectiveDeadlineMs(state: PeerState, schedule: Schedule, versio
   // The extra delay of each peer normally begins at the deadline. If the authors resume a paused roll-out after the deadline, the delay
   // begins at the resume instead. Otherwise all waiting peers would upgrade at once.
   const resumed = state.resumedHere.get(version)
-  const deadlineMs = toLocalTimeLimitMs(state, version, schedule.deadline)
+  const deadlineMs = adjustDeadlineForThisPeerMs(state, version, schedule.deadline)
   const fromMs = Math.max(deadlineMs, resumed?.isByOperator === false ? resumed.wallMs : 0)
   return fromMs + Math.floor(place * schedule.deadlineSpreadMs)
 }
@@ -263,7 +263,7 @@ export function effectiveDeadlineMs(state: PeerState, schedule: Schedule, versio
  * from the build of the release until this peer was ready to upgrade. Otherwise slow signers or a late publication would leave less time
  * for the roll-out.
  */
-export function toLocalTimeLimitMs(state: PeerState, version: number, time: string): number {
+export function adjustDeadlineForThisPeerMs(state: PeerState, version: number, time: string): number {
   const progress = findInstallationProgress(state, version)
   const fromMs = progress?.readyMs ?? (progress?.phase === 'committed' ? 0 : (progress?.sinceWallMs ?? 0))
   return Date.parse(time) + Math.max(0, fromMs - Date.parse(versionEntryOf(state.log, version).descriptor.createdAt))
@@ -277,7 +277,7 @@ export function toLocalTimeLimitMs(state: PeerState, version: number, time: stri
  * - peers whose host process keeps crashing;
  * - peers at which the version has failed or is stopped;
  * - peers that announce that they are blocked (see `isUpgradeBlockedLocally`);
- * - peers that do not serve the version yet, if they make up less than `blockingPeerShare` of their class;
+ * - peers that do not serve the version yet, if they make up less than `peerShareToBlockUpgrade` of their class;
  * - peers that started more than `introduceGraceMs` after this peer became ready. In a large network, some peer has always just started, so
  *   the wait would never end.
  */

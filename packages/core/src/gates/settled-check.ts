@@ -1,7 +1,7 @@
 // A program can declare a `settled` check, which fails while the program has work in progress. The check must pass before the peer
 // interrupts the program for a rehearsal, an upgrade, or an update of Instar.
 //
-// The peer runs the check only just before such an interruption. If the check fails, `evaluateSettledGate` returns a closed gate, and the
+// The peer runs the check only just before such an interruption. If the check fails, `evaluateProgramSettledGate` returns a closed gate, and the
 // peer retries the check until it passes. The program could begin new work while the peer prepares the switch. So the peer checks once more
 // before it stops the program; see `planSwitchPreconditions`.
 
@@ -13,7 +13,7 @@ import type { ProgramCheckOutcome } from '../state/input.js'
 import { nextProgramCheckMonoMs, updateLastProgramCheck } from '../state/program-check.js'
 import type { PeerState, VersionProgress } from '../state/state.js'
 import { allocateEffectId, wakeAtMonotonicTime, type StepContext } from '../state/step-context.js'
-import { isRepairOfLocalVersion, needsSettledCheck } from './schedule-gate.js'
+import { needsSettledCheck, repairsInstalledOrFailedVersion } from './schedule-gate.js'
 
 /** The reason that is shown while the peer waits for the result of the `settled` check. */
 export const settledCheckPendingText = 'it asks the running program whether it is settled'
@@ -28,18 +28,18 @@ const transferDrainFactor = 30
  * passed its `settled` check, or needs no such check. If there is no result yet, or the last success is too old, starts the check and
  * returns false.
  */
-export function ensureProgramSettled(turn: StepContext, progress: VersionProgress): boolean {
-  const { state, now } = turn
+export function ensureProgramSettled(context: StepContext, progress: VersionProgress): boolean {
+  const { state, now } = context
   if (!needsSettledCheck(state, progress, now)) return true
   const { last } = state.settled
   if (last?.result === 'passed' && now.monoMs - last.monoMs <= passValidMs) return true
-  if (last === undefined || last.result === 'passed') startCheck(turn)
+  if (last === undefined || last.result === 'passed') startCheck(context)
   return false
 }
 
 /** Repeats a failed `settled` check while a version waits for its upgrade. Clears the results when the program restarts, or when no version waits. */
-export function repeatSettledCheck(turn: StepContext): void {
-  const { state, now } = turn
+export function retryFailedSettledCheck(context: StepContext): void {
+  const { state, now } = context
   const { last, effect } = state.settled
   if (last === undefined && effect === undefined) return
   const isWaiting = [...state.versions.values(), ...state.update.versions.values()].some(
@@ -48,8 +48,8 @@ export function repeatSettledCheck(turn: StepContext): void {
   if (!isWaiting || isServiceRestarting(state)) state.settled = {}
   else if (last !== undefined && last.result !== 'passed') {
     const dueMonoMs = nextProgramCheckMonoMs(last, passValidMs)
-    if (now.monoMs < dueMonoMs) wakeAtMonotonicTime(turn, dueMonoMs)
-    else startCheck(turn)
+    if (now.monoMs < dueMonoMs) wakeAtMonotonicTime(context, dueMonoMs)
+    else startCheck(context)
   }
 }
 
@@ -68,7 +68,7 @@ export function planSwitchPreconditions(state: PeerState, progress: VersionProgr
   if (
     host.status !== 'up' ||
     !serviceTraitsOf(host.plan?.object).restartsService ||
-    isRepairOfLocalVersion(state, progress)
+    repairsInstalledOrFailedVersion(state, progress)
   )
     return undefined
   return {
@@ -77,9 +77,9 @@ export function planSwitchPreconditions(state: PeerState, progress: VersionProgr
   }
 }
 
-function startCheck(turn: StepContext): void {
-  const { settled } = turn.state
+function startCheck(context: StepContext): void {
+  const { settled } = context.state
   if (settled.effect !== undefined) return
-  settled.effect = allocateEffectId(turn)
-  turn.effects.push({ effect: 'checkProgram', id: settled.effect, check: 'settled' })
+  settled.effect = allocateEffectId(context)
+  context.effects.push({ effect: 'checkProgram', id: settled.effect, check: 'settled' })
 }

@@ -4,7 +4,7 @@ import type { RollOutStage, SimpleStrategy, Strategy } from '../descriptor/sched
 import { formatShortPeerIds } from '../state/gate.js'
 import type { WaveWaitReason } from '../state/schedule-inputs.js'
 
-// Defines the order in which peers adopt a version (§2b). `sortIntoWaves` puts the peers of a class into waves, and `computeWaveWait`
+// Defines the order in which peers adopt a version (§2b). `sortIntoWaves` puts the peers of a class into waves, and `findReasonToWaitForWave`
 // decides when a peer may start. A roll-out goes through this order twice. In the first pass, each peer tests the version's simulation
 // object (its probation). In the second pass, each peer upgrades and runs its trial.
 //
@@ -64,7 +64,7 @@ export const unreadyPeerGraceMs = 30_000
 export const waveOverheadMs = 3000
 
 /** A wave starts when this share of the peers in the earlier waves has passed its probation or trial. */
-export const passedShareToStartNextWave = 0.8
+export const passRateToStartNextWave = 0.8
 /**
  * A peer is stuck if it has been trying a version for too long. Other peers normally ignore stuck peers and go ahead. Once this fraction of
  * all peers is stuck, the other peers wait for them instead.
@@ -180,7 +180,7 @@ function toRank({ status, place }: WavePeer): number {
  * @param self this peer. `isPunctual` means that it is too early for later peers to have overtaken this peer. The progress that they
  *   announce is then ignored
  */
-export function computeWaveWait(
+export function findReasonToWaitForWave(
   order: WaveOrder,
   self: Omit<WavePeer, 'status'> & { readonly isPunctual?: true },
   others: readonly WavePeer[]
@@ -204,7 +204,7 @@ export function computeWaveWait(
       : computeWaitBehind(orderByProgress(line, ahead, failed, busy), waves),
     computeWaitBehind(ahead, waves),
     createPauseWait(inEarlierWaves.filter(isInconclusive)),
-    ...findRollingLimits(order, own).map(limit => computeRollingWait(limit, line, ahead))
+    ...listRollingStrategiesForPeer(order, own).map(limit => computeRollingWait(limit, line, ahead))
   ].filter(each => each !== undefined)
   if (waits.length === 0) return undefined
   return (
@@ -226,7 +226,7 @@ export function toWavePeer(
 type OrderedPeers = readonly WavePeer[]
 
 /**
- * Returns the peers ahead of this one in an alternative order, in which all peers that have already started come first. `computeWaveWait`
+ * Returns the peers ahead of this one in an alternative order, in which all peers that have already started come first. `findReasonToWaitForWave`
  * applies both this order and the normal one, and waits if either says so. So a peer that lies about having started can delay this peer,
  * but cannot make it start early.
  */
@@ -308,12 +308,12 @@ function computeWaitBehind(ahead: readonly WavePeer[], waves: readonly WavePeer[
   for (const [index, { length }] of waves.entries()) {
     if (end + length > ahead.length) break
     for (const last = end + length; end < last; end++) if (ahead[end]?.status === 'passed') passed++
-    current = passed >= passedShareToStartNextWave * end ? undefined : (current ?? { index, end })
+    current = passed >= passRateToStartNextWave * end ? undefined : (current ?? { index, end })
   }
   if (current === undefined) return undefined
   const begun = ahead.slice(0, current.end)
   const failed = begun.filter(hasFailedOrIsInconclusive)
-  if (begun.length - failed.length < passedShareToStartNextWave * begun.length) return createPauseWait(failed)
+  if (begun.length - failed.length < passRateToStartNextWave * begun.length) return createPauseWait(failed)
   const left = begun.filter(each => !hasPassed(each) && !hasFailedOrIsInconclusive(each))
   return createWaveWait('peers', `wave ${current.index + 1} waits for`, left)
 }
@@ -334,10 +334,10 @@ function createPauseWait(peers: readonly WavePeer[]): WaveWaitReason | undefined
 type RollingStrategy = Extract<SimpleStrategy, { type: 'rolling' }>
 
 /** Returns the `rolling` strategies whose limits on unavailable peers apply to a peer. */
-export function findRollingLimits(order: WaveOrder, self: WavePeer): readonly RollingStrategy[] {
+export function listRollingStrategiesForPeer(order: WaveOrder, self: WavePeer): readonly RollingStrategy[] {
   return order.flatMap(step => {
     if (step.type === 'firstThen')
-      return findRollingLimits(isInStage(step.peers, self) ? step.first : step.others, self)
+      return listRollingStrategiesForPeer(isInStage(step.peers, self) ? step.first : step.others, self)
     return step.type === 'rolling' && countsTowardsRollingLimit(step, self) ? step : []
   })
 }

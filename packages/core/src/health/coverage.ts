@@ -8,7 +8,7 @@ import { describeCountedData, describeDataLoss, type DataCount } from './data-co
 import { describeOmittedRoutes, type ReplayResult } from './replay.js'
 
 /** The reasons for skipping a replay. Only reasons that are safe to announce to all peers are listed. */
-export const noReplayReasons = {
+export const reasonsForSkippingReplay = {
   noSample: 'no recent read was sampled since the last start',
   noQuery: 'none was sampled for this upgrade',
   setting: 'this peer has the setting replay=false',
@@ -28,12 +28,17 @@ export const coverageStatements = [
   { kind: 'entries', letter: 'e', result: 'tested', words: 'read stored entries with the new code' },
   { kind: 'counted', letter: 'c', result: 'tested', words: 'counted the data' },
   { kind: 'unrehearsed', letter: 'u', result: 'untested', words: 'skipped the rehearsal' },
-  { kind: 'noSample', letter: 'n', result: 'untested', words: `${noReplay} ${noReplayReasons.noSample}` },
-  { kind: 'noQuery', letter: 'q', result: 'untested', words: `replayed no query, because ${noReplayReasons.noQuery}` },
+  { kind: 'noSample', letter: 'n', result: 'untested', words: `${noReplay} ${reasonsForSkippingReplay.noSample}` },
+  {
+    kind: 'noQuery',
+    letter: 'q',
+    result: 'untested',
+    words: `replayed no query, because ${reasonsForSkippingReplay.noQuery}`
+  },
   { kind: 'setting', letter: 's', result: 'untested', words: `${noReplay} of the setting replay=false` },
-  { kind: 'waived', letter: 'w', result: 'untested', words: `${noReplay} ${noReplayReasons.waived}` },
-  { kind: 'revert', letter: 'v', result: 'untested', words: `${noReplay} ${noReplayReasons.revert}` },
-  { kind: 'replicated', letter: 'p', result: 'untested', words: `${noReplay} ${noReplayReasons.replicated}` },
+  { kind: 'waived', letter: 'w', result: 'untested', words: `${noReplay} ${reasonsForSkippingReplay.waived}` },
+  { kind: 'revert', letter: 'v', result: 'untested', words: `${noReplay} ${reasonsForSkippingReplay.revert}` },
+  { kind: 'replicated', letter: 'p', result: 'untested', words: `${noReplay} ${reasonsForSkippingReplay.replicated}` },
   { kind: 'unreplayed', letter: 'x', result: 'untested', words: 'replayed no recent read' },
   { kind: 'leftOut', letter: 'l', result: 'untested', words: 'left out some routes' },
   { kind: 'uncounted', letter: 'o', result: 'untested', words: 'counted no data' },
@@ -85,7 +90,7 @@ export function buildRehearsalCoverage(
 }
 
 /** Encodes the list of what a peer has tested as a compact string for announcements. Each statement in `coverageStatements` has one letter. */
-export function toCoverageLetters({ details }: RehearsalCoverage): string {
+export function encodeCoverageAsLetters({ details }: RehearsalCoverage): string {
   return coverageStatements.map(each => (each.kind in details ? each.letter : '')).join('')
 }
 
@@ -94,9 +99,9 @@ function describeReplay(replay: ReplayResult): Details {
   const details: Details = {}
   if (entries > 0) details.entries = `read ${entries} stored ${entries === 1 ? 'entry' : 'entries'} with the new code`
   if (leftOut !== undefined) details.leftOut = `left out ${leftOut.map(describeOmittedRoutes).join('; ')}`
-  const reason = skipped ?? (isOfEntries && noReplayReasons.noQuery)
+  const reason = skipped ?? (isOfEntries && reasonsForSkippingReplay.noQuery)
   if (reason === undefined) return { ...details, reads: `compared ${reads} of ${formatCount(sampled, 'recent read')}` }
-  const [kind] = Object.entries(noReplayReasons).find(([, words]) => words === reason) ?? []
+  const [kind] = Object.entries(reasonsForSkippingReplay).find(([, words]) => words === reason) ?? []
   return kind === undefined
     ? { ...details, unreplayed: `replayed no recent read, because ${reason}` }
     : { ...details, [kind]: '' }

@@ -7,7 +7,7 @@ export const crashLoopThreshold = { times: 3, withinMs: 10 * 60_000 } as const
  * The host is considered unable to stay up after this many consecutive failures. A failure is a failed start, or an exit while no call was
  * running.
  */
-export const restartLoopCrashesMin = 5
+export const restartLoopThreshold = 5
 
 /** Describes a running version that keeps crashing. */
 export interface CrashLoop {
@@ -55,8 +55,7 @@ export function recentCrashes({ host }: CrashTrackingState, monoMs: number): Cra
 /** Returns a `CrashLoop` if the host process keeps failing to start, or keeps exiting while no call is running. Otherwise returns undefined. */
 export function detectRestartLoop({ host, config }: CrashTrackingState, monoMs: number): CrashLoop | undefined {
   const { loopCrashes: crashes, lastError } = host
-  if (crashes < restartLoopCrashesMin || isStableSinceLastCrash(host, config.timing.retryMaxMs, monoMs))
-    return undefined
+  if (crashes < restartLoopThreshold || isStableSinceLastCrash(host, config.timing.retryMaxMs, monoMs)) return undefined
   return { crashes, cause: host.loopCause ?? lastError ?? createFailureReason('failed', 'unknown') }
 }
 

@@ -129,7 +129,7 @@ function groupDigits(amount: number): string {
  * Whether the name of a table, a path or a collection suggests temporary data, such as sessions or caches. Correct releases often purge
  * such data.
  */
-export function isTransientDataName(name: string): boolean {
+export function nameSuggestsTemporaryData(name: string): boolean {
   const words = name.replace(/([a-z\d])([A-Z])/g, '$1 $2').toLowerCase()
   return /session|cache|queue|token|migration|(?<![a-z])((job|lock|log|tmp|temp)s?|index(es)?|indices)(?![a-z])/.test(
     words

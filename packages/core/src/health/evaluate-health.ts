@@ -1,4 +1,4 @@
-import { toVisibleCallerName } from '../caller-name.js'
+import { toCallerNameSeenByService } from '../caller-name.js'
 import { formatDuration, shortenPeerId } from '../format.js'
 import type { HealthPolicy } from './policy.js'
 import { crashLoopThreshold } from './crashes.js'
@@ -14,7 +14,7 @@ import type { CallErrorCode } from '../call/call-error.js'
 // The evaluation ignores who has made a call, so it cannot tell a bad version from bad input.
 
 /** The health measurements of either the incoming or the outgoing calls of a version. */
-export interface CallSignals<Call = unknown> {
+export interface CallHealthSignals<Call = unknown> {
   figures: CallStats | undefined
   lastError: Call | undefined
   /** The call statistics of the previous version. The error rate is evaluated only once this baseline is available. */
@@ -30,9 +30,9 @@ const noCallSignals = { figures: undefined, lastError: undefined, before: undefi
 
 /**
  * The health measurements that a peer has taken of a new version, with the previous version's as a baseline. The fields inherited from
- * `CallSignals` describe incoming calls.
+ * `CallHealthSignals` describe incoming calls.
  */
-export interface HealthSignals extends CallSignals<FailedCall> {
+export interface HealthSignals extends CallHealthSignals<FailedCall> {
   /** The number of crashes. A blocked event loop, running out of memory and a failed simulation object count as crashes too. */
   crashes: number
   lastCrash: { readonly cause: Reason; readonly call: FailedCall | undefined; readonly isFirstStart?: true } | undefined
@@ -41,7 +41,7 @@ export interface HealthSignals extends CallSignals<FailedCall> {
   readonly probes: ProbeCounts
   /** Whether the previous version also failed to respond to the health probe. */
   missedBefore: boolean
-  readonly outgoing: CallSignals<FailedOutgoingCall>
+  readonly outgoing: CallHealthSignals<FailedOutgoingCall>
 }
 
 /** The health signals and the timing of the current trial. */
@@ -133,7 +133,7 @@ export function createTrialMonitor({ wallMs, monoMs }: Now): TrialMonitor {
 }
 
 /** A version fails once it has crashed this many times. A single crash might be unrelated to the version. */
-export const trialCrashesMax = 2
+export const crashesToFailTrial = 2
 
 /** Returns why the version has failed, or undefined if it has not. */
 export function evaluateHealth(signals: HealthSignals, policy: HealthPolicy): Reason | undefined {
@@ -159,7 +159,7 @@ function findCrashFailure(signals: HealthSignals): Reason | undefined {
   // During its first start after an upgrade, the service may be migrating its data. A single crash in that period fails the version, even
   // if the previous version has crashed too. Restarting the service would be unsafe, because it might skip the rest of the interrupted
   // migration.
-  const excused = lastCrash?.isFirstStart ? 0 : Math.max(trialCrashesMax - 1, crashesBefore)
+  const excused = lastCrash?.isFirstStart ? 0 : Math.max(crashesToFailTrial - 1, crashesBefore)
   if (crashes <= excused || wasPreviousVersionInCrashLoop(signals)) return undefined
   const words = lastCrash?.isFirstStart ? 'it ended during its first start' : `it crashed ${crashes} times`
   const cause = fullTextOf(lastCrash?.cause ?? 'no cause is known')
@@ -181,7 +181,7 @@ function findProbeFailure({ probes, missedBefore }: HealthSignals, { probe }: He
 }
 
 function findErrorRateFailure<Call>(
-  { figures, before, lastError }: CallSignals<Call>,
+  { figures, before, lastError }: CallHealthSignals<Call>,
   policy: HealthPolicy,
   noun: string,
   describe: (call: Call | undefined) => string
@@ -199,7 +199,7 @@ function findErrorRateFailure<Call>(
 }
 
 function describeFailedCall(call: FailedCall | undefined): string {
-  return call === undefined ? '' : `, last in ${call.method} called by ${toVisibleCallerName(call.caller)}`
+  return call === undefined ? '' : `, last in ${call.method} called by ${toCallerNameSeenByService(call.caller)}`
 }
 
 function describeFailedOutgoingCall(call: FailedOutgoingCall | undefined): string {
@@ -210,7 +210,7 @@ function describeFailedOutgoingCall(call: FailedOutgoingCall | undefined): strin
  * Whether the error rate has risen too much so far. This check ignores `minCalls`, so it can be true before there are enough calls to fail
  * the version.
  */
-export function hasElevatedErrorRate({ figures, before }: CallSignals, policy: HealthPolicy): boolean {
+export function hasElevatedErrorRate({ figures, before }: CallHealthSignals, policy: HealthPolicy): boolean {
   return figures !== undefined && before !== undefined && hasErrorRateRisen(figures, before, policy)
 }
 
@@ -261,7 +261,7 @@ function findProbeBlocker({ probes, missedBefore }: TrialMonitor, { probe }: Hea
  */
 const suspectMsMax = 10 * 60_000
 
-function awaitsVerdict(signals: CallSignals, policy: HealthPolicy, elapsedMs: number): boolean {
+function awaitsVerdict(signals: CallHealthSignals, policy: HealthPolicy, elapsedMs: number): boolean {
   const { calls = 0, errors = 0 } = signals.figures ?? {}
   const looksBad = hasElevatedErrorRate(signals, policy) || (signals.wasSuspect && calls < policy.minCalls)
   return looksBad && (errors >= errorsMin || elapsedMs < suspectMsMax)
@@ -271,7 +271,7 @@ function awaitsVerdict(signals: CallSignals, policy: HealthPolicy, elapsedMs: nu
  * Whether a trial has many errors, but too few calls to evaluate the error rate reliably. Such a trial waits, without a time limit, for
  * more calls or for the operator's approval.
  */
-export function hasErrorsWithoutVerdict(watch: TrialMonitor, policy: HealthPolicy): boolean {
+export function hasManyErrorsButTooFewCalls(watch: TrialMonitor, policy: HealthPolicy): boolean {
   if (policy.off || watch.failure !== undefined) return false
   return [watch, watch.outgoing].some(signals => awaitsVerdict(signals, policy, Infinity))
 }

@@ -53,10 +53,10 @@ export const acceptableMedianLatencyMs = 1000
  * Once a trial has been inconclusive for this long, the operator must decide on any rollback that would undo the trial's writes. By then,
  * an automatic rollback would remove too many writes from the live state.
  */
-export const inconclusiveAutoRollbackLimitMs = 3_600_000
+export const autoRollbackCutoffWhileInconclusiveMs = 3_600_000
 
 /** A route that worked before the switch counts as failing once it has returned this many errors without a success. */
-export const failingRouteErrorsMin = 5
+export const errorsToMarkRouteFailing = 5
 
 /** Returns why a trial is inconclusive. The name of a failing route appears only in the text for the operator. */
 export function describeInconclusiveTrial({ kind, evidence, route }: InconclusiveTrial): Reason {
@@ -78,7 +78,7 @@ export function evaluateFailingRoutes(
 }
 
 function describeFailingRoute(route: string): string {
-  return `${route} worked before, and now has ${failingRouteErrorsMin} errors without one success`
+  return `${route} worked before, and now has ${errorsToMarkRouteFailing} errors without one success`
 }
 
 /**

@@ -42,7 +42,7 @@ export interface HostPlan {
    * The reverse transforms to run, newest version first. Set only with `rollBack: 'transform'`. The host skips each one that has already
    * been applied to the stored state.
    */
-  readonly reverse?: readonly ReverseStep[]
+  readonly reverse?: readonly ReverseTransformStep[]
   /** How the object can still roll back from the last upgrade (§8). Absent if it cannot roll back. */
   readonly rollback?: Rollback
   /** How many times the operator has changed the service's configuration since the peer started. Default: 0. */
@@ -208,7 +208,7 @@ interface IncludedMigration extends CodeRef {
 }
 
 /** A rollback step, which undoes one upgrade by running its reverse transform (§8). */
-export interface ReverseStep extends Omit<UpgradeStep, 'transform'> {
+export interface ReverseTransformStep extends Omit<UpgradeStep, 'transform'> {
   /** The external program of version `from`, if there is one. The step runs the program's `reverse` command. */
   readonly program?: ProgramPlan
   /** The version that the object rolls back from. `to` is the version that it rolls back to. */
@@ -238,7 +238,7 @@ export function listPlanModules({ object, past, future, steps, reverse = [], rol
 }
 
 /** Whether no step of a plan has a transform, so that the new class gets the stored entries unchanged. */
-export function planKeepsState({ steps }: Pick<HostPlan, 'steps'>): boolean {
+export function planLeavesStateUnchanged({ steps }: Pick<HostPlan, 'steps'>): boolean {
   return steps.every(step => step.transform === 'none')
 }
 

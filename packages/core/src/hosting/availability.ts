@@ -1,12 +1,12 @@
 // Determines which groups this peer belongs to, and whether it counts as available in them (§3).
 
 import { serviceTraitsOf } from '../service-traits.js'
-import type { AnnouncedSlot } from '../announcement/announcement.js'
+import type { AnnouncedSlotState } from '../announcement/announcement.js'
 import { requiredHealthyDurationMs } from '../descriptor/program.js'
 import type { Now } from '../now.js'
 import { isSwitchingOrOnTrial } from '../phase.js'
-import { matchesCertifiedClass, type RosterEntry } from '../roster/entry.js'
-import { listDownLimitGroups, type SlotMember, type SlotView } from '../roster/slots.js'
+import { matchesClassInCertificate, type RosterEntry } from '../roster/entry.js'
+import { type AvailabilityGroupsView, type GroupMemberState, listAvailabilityGroups } from '../roster/slots.js'
 import { isCheckResultStableFor } from '../state/program-check.js'
 import type { PeerState } from '../state/state.js'
 import { classAtVersion, findClassUpgrade } from '../version-log/version-log.js'
@@ -17,13 +17,13 @@ import { detectCrashLoop } from '../health/crashes.js'
  * Returns this peer's groups, and each member's announced requests and grants of permission to go down. Returns undefined if the peer is in
  * no group.
  */
-export function buildSlotView(state: Readonly<PeerState>, now: Now): SlotView | undefined {
+export function buildSlotView(state: Readonly<PeerState>, now: Now): AvailabilityGroupsView | undefined {
   const { config, slots, roster, running } = state
-  const groups = listDownLimitGroups(slots.signed, listReplicas(state)).filter(each =>
+  const groups = listAvailabilityGroups(slots.signed, listReplicas(state)).filter(each =>
     each.members.includes(config.peer)
   )
   if (groups.length === 0) return undefined
-  const others = new Map<string, SlotMember>()
+  const others = new Map<string, GroupMemberState>()
   for (const peer of groups.flatMap(each => each.members)) {
     const { announcement, admission } = roster.get(peer) ?? {}
     if (announcement?.slot !== undefined && admission?.by === 'certificate')
@@ -35,9 +35,9 @@ export function buildSlotView(state: Readonly<PeerState>, now: Now): SlotView | 
 
 /**
  * Whether this peer runs a replicated program, and may not go down until it is added to a signed group. That is the case if other replicas
- * are in signed groups, but this peer is not (see `listDownLimitGroups`).
+ * are in signed groups, but this peer is not (see `listAvailabilityGroups`).
  */
-export function isUngroupedReplica(state: Readonly<PeerState>, now: Now): boolean {
+export function needsSignedReplicaGroup(state: Readonly<PeerState>, now: Now): boolean {
   return buildSlotView(state, now)?.groups.some(({ limit }) => limit === 0) === true
 }
 
@@ -48,7 +48,7 @@ function listReplicas(state: Readonly<PeerState>): readonly string[] {
   if (![...currentAndPendingUpgrades(state)].some(({ upgrade }) => serviceTraitsOf(upgrade).isReplicated)) return []
   const { className } = classAtVersion(log, lineage, running)
   const others = [...roster.values()]
-    .filter(entry => staysInCluster(state, entry) && matchesCertifiedClass(log, entry.announcement, className))
+    .filter(entry => staysInCluster(state, entry) && matchesClassInCertificate(log, entry.announcement, className))
     .filter(({ announcement }) => announcement.slot !== undefined || announcement.served !== undefined)
   return [config.peer, ...others.map(each => each.announcement.peer)]
 }
@@ -68,9 +68,9 @@ function staysInCluster({ slots }: Readonly<PeerState>, { admission, announcemen
  */
 const flappingRelapsesMin = 6
 
-function computeAvailability(state: Readonly<PeerState>, now: Now): AnnouncedSlot['standing'] {
+function computeAvailability(state: Readonly<PeerState>, now: Now): AnnouncedSlotState['standing'] {
   const { host, slots } = state
-  if (isChangingVersion(state) || isUpdatingInstar(state) || isOutOfService(state, now)) return 'down'
+  if (isUpgradeUnfinished(state) || isUpdatingInstar(state) || isOutOfService(state, now)) return 'down'
   if (isServiceRestarting(state) || host.isSpent) return 'recovering'
   const object = host.plan?.object
   if (
@@ -90,7 +90,7 @@ function computeAvailability(state: Readonly<PeerState>, now: Now): AnnouncedSlo
  * Whether another member of the group lets this peer upgrade first. While this peer is down or lags behind its cluster, the other member
  * gets no permission to go down. So the other member must yield, or the two would wait for each other forever.
  */
-export function hasMemberYieldedUpgradeTurn(state: Readonly<PeerState>, version: number, now: Now): boolean {
+export function hasMemberYieldedToThisPeer(state: Readonly<PeerState>, version: number, now: Now): boolean {
   const view = buildSlotView(state, now)
   if (view?.self.slot.standing !== 'down' && view?.self.slot.standing !== 'behind') return false
   return [...view.others.values()].some(({ slot }) => slot.cedes === version)
@@ -108,7 +108,7 @@ export function isUpdatingInstar({ update }: Readonly<PeerState>): boolean {
  * Whether this peer has begun an upgrade of its class, and has neither committed it nor rolled it back. During that time, the peer's groups
  * count the peer as down.
  */
-export function isChangingVersion({ versions, log, lineage }: Readonly<PeerState>): boolean {
+export function isUpgradeUnfinished({ versions, log, lineage }: Readonly<PeerState>): boolean {
   return [...versions.values()].some(
     ({ version, phase }) =>
       isSwitchingOrOnTrial(phase) && lineage && findClassUpgrade(log, lineage, version) !== undefined

@@ -37,7 +37,7 @@ export function findExtensionBaseCode(
 }
 
 /** Returns the fields of a host plan for a lossless (`exact`) rollback from version `from` to the earlier version `to`. */
-export function planExactRollback(
+export function planLosslessRollback(
   { log, lineage }: Readonly<PeerState>,
   from: number,
   to: number

@@ -2,10 +2,10 @@ import { serviceTraitsOf } from '../service-traits.js'
 import { isSameJson } from '../codec/json.js'
 import { invariant } from '../errors.js'
 import {
+  canSkipUpgradeWhileCatchingUp,
   type ClassUpgrade,
   hasOwnMigration,
   isExtension,
-  isSkippableInCatchUp,
   upgradeSharesState
 } from '../descriptor/descriptor.js'
 import {
@@ -13,7 +13,7 @@ import {
   listPlanModules,
   listPlanPrograms,
   type ObjectPlan,
-  type ReverseStep,
+  type ReverseTransformStep,
   type Rollback,
   type SimulationPlan,
   type UpgradeStep
@@ -37,10 +37,10 @@ import {
 } from '../version-log/version-log.js'
 import { rollbackTargetOf } from '../state/history.js'
 import { findSnapshotRevert } from '../state/stop.js'
-import { findExtensionBaseCode, planExactRollback } from './extensions.js'
+import { findExtensionBaseCode, planLosslessRollback } from './extensions.js'
 import { isSimulationUnloaded } from './probation.js'
 import { isSwitchingOrOnTrial, isSwitchingPhase, type Phase } from '../phase.js'
-import type { HostGoal } from '../state/host-state.js'
+import type { DesiredHostVersions } from '../state/host-state.js'
 import { planPendingMigrationSteps, resolveUpgradeCode, resolveUpgradeStepCode } from './programs.js'
 import { listBaselineMigrationSteps } from '../descriptor/migration-steps.js'
 import { migrationStepsAtVersion } from '../version-log/migration-steps.js'
@@ -55,7 +55,7 @@ import { isVersionSkippedByThisPeer, listVersionsSupersededBy } from '../state/u
  * Decides which versions the host process must serve, based on the phases of all versions. This is the only place that makes this decision.
  * New versions are added one at a time, so that a host failure shows which version is at fault.
  */
-export function computeHostGoal(state: PeerState): HostGoal | undefined {
+export function computeHostGoal(state: PeerState): DesiredHostVersions | undefined {
   const lineage = state.lineage
   if (lineage === undefined) return undefined
   const object = desiredObjectVersion(state)
@@ -75,7 +75,12 @@ export function computeHostGoal(state: PeerState): HostGoal | undefined {
   }
   const { low } = hostGoalForVersion(state, object)
   const rollBack = object < state.running
-  return { object, high, low: rollBack ? Math.max(low, lowestVersionAfterRollback(state, lineage)) : low, rollBack }
+  return {
+    object,
+    high,
+    low: rollBack ? Math.max(low, lowestServableVersionAfterRollback(state, lineage)) : low,
+    rollBack
+  }
 }
 
 /**
@@ -83,7 +88,7 @@ export function computeHostGoal(state: PeerState): HostGoal | undefined {
  * during the trial has missed the trial's commands, so its state is stale. It is usable again in only two cases: the rollback restores a
  * copy of the old state, or its model is `direct`, which handles only calls to its own version.
  */
-export function lowestVersionAfterRollback(state: PeerState, lineage: ClassLineage): number {
+export function lowestServableVersionAfterRollback(state: PeerState, lineage: ClassLineage): number {
   const { log, running } = state
   const upgrade = findClassUpgrade(log, lineage, running)
   if (upgrade === undefined || effectiveRollbackMode(state, running, upgrade) === 'copy') return lineage.since
@@ -93,7 +98,7 @@ export function lowestVersionAfterRollback(state: PeerState, lineage: ClassLinea
 }
 
 /** Returns the range of versions that a host serves while its object runs version `object`. The range includes as many older versions as possible. */
-export function hostGoalForVersion(state: PeerState, object: number): HostGoal {
+export function hostGoalForVersion(state: PeerState, object: number): DesiredHostVersions {
   const low =
     state.lineage === undefined
       ? object
@@ -162,7 +167,7 @@ export function isServableBeforeUpgrade(
 }
 
 /** Returns the host plan that serves the given versions. The `plan` parameter is only a sequence number. */
-export function buildHostPlan(state: PeerState, goal: HostGoal, plan: number): HostPlan {
+export function buildHostPlan(state: PeerState, goal: DesiredHostVersions, plan: number): HostPlan {
   const lineage = state.lineage
   invariant(lineage !== undefined, 'a peer that has not joined has no plan')
   const object = classAtVersion(state.log, lineage, goal.object)
@@ -257,7 +262,7 @@ function planRollbackFields(
   const from = classAtVersion(state.log, lineage, state.running)
   const back = effectiveRollbackMode(state, from.codeVersion, from.upgrade)
   if (back === 'none') return { rollBack: undefined }
-  if (back === 'exact') return planExactRollback(state, from.codeVersion, to.codeVersion)
+  if (back === 'exact') return planLosslessRollback(state, from.codeVersion, to.codeVersion)
   return back === 'transform' ? { rollBack: back, reverse: [buildReverseStep(state, from, to)] } : { rollBack: back }
 }
 
@@ -276,7 +281,7 @@ function buildReverseStep(
   { log, config, lineage }: Readonly<PeerState>,
   from: ResolvedClass,
   to: ResolvedClass
-): ReverseStep {
+): ReverseTransformStep {
   return {
     from: from.codeVersion,
     to: to.codeVersion,
@@ -304,8 +309,8 @@ function buildRollback(
   if (upgrade.back === 'transform') return { by: 'transform' }
   const before = classAtVersion(state.log, lineage, rollbackTargetOf(state, codeVersion))
   if (effectiveRollbackMode(state, codeVersion, upgrade) === 'copy') return { by: 'copy', to: before.codeVersion }
-  const isRepaired = isRepairingPatch(state, codeVersion) || undefined
-  const isExtended = planExactRollback(state, codeVersion, before.codeVersion).undoneExtensions && true
+  const isRepaired = isRepairThatKeepsState(state, codeVersion) || undefined
+  const isExtended = planLosslessRollback(state, codeVersion, before.codeVersion).undoneExtensions && true
   return { by: 'exact', object: buildObjectPlan(state, lineage, before), ...omitUndefined({ isRepaired, isExtended }) }
 }
 
@@ -313,7 +318,7 @@ function buildRollback(
  * Whether the version supersedes the code that it replaces at this peer, and keeps the same state. So the version must be a patch or an
  * extension.
  */
-export function isRepairingPatch(state: PeerState, version: number): boolean {
+export function isRepairThatKeepsState(state: PeerState, version: number): boolean {
   const { log, lineage } = state
   const upgrade = lineage && findClassUpgrade(log, lineage, version)
   if (lineage === undefined || upgrade === undefined || !upgradeSharesState(upgrade)) return false
@@ -321,7 +326,7 @@ export function isRepairingPatch(state: PeerState, version: number): boolean {
   return listVersionsSupersededBy(state, version).includes(codeVersion)
 }
 
-function buildPastPlans(state: PeerState, lineage: ClassLineage, goal: HostGoal): SimulationPlan[] {
+function buildPastPlans(state: PeerState, lineage: ClassLineage, goal: DesiredHostVersions): SimulationPlan[] {
   return buildPastSimulationChain(state.log, lineage, goal.object, goal.low).found.map(({ version, upgrade }) => {
     const { revision } = classAtVersion(state.log, lineage, previousVersionOnUpgradePath(state.log, lineage, version))
     const code = resolvePastSimulationCode(state.log, lineage, goal.object, { version, upgrade })
@@ -342,7 +347,7 @@ function buildPastPlans(state: PeerState, lineage: ClassLineage, goal: HostGoal)
   })
 }
 
-function buildFuturePlans(state: PeerState, lineage: ClassLineage, goal: HostGoal): SimulationPlan[] {
+function buildFuturePlans(state: PeerState, lineage: ClassLineage, goal: DesiredHostVersions): SimulationPlan[] {
   return futureChainUpTo(state, lineage, goal.object, goal.high).found.map(({ version, upgrade }) => ({
     revision: version,
     model: upgrade.future,
@@ -381,7 +386,7 @@ function buildUpgradeSteps(state: PeerState, lineage: ClassLineage, object: numb
       fromRevision: before.revision,
       toRevision: after.revision,
       transform: upgrade.transform,
-      ...(v < last && isSkippableInCatchUp(upgrade) && { isSkipped: true }),
+      ...(v < last && canSkipUpgradeWhileCatchingUp(upgrade) && { isSkipped: true }),
       ...(included.length > 0 && { included, ...(!hasOwnMigration(upgrade, v) && { isOnlyIncluded: true }) }),
       // Do not mark the step as a revert if this peer has skipped the reverted version. The revert's code is then newer than this peer's
       // data, so the step is a normal upgrade.

@@ -2,9 +2,9 @@
 
 import type { Announcement, AnnouncementContent } from '../announcement/announcement.js'
 import type { InstarUpdate } from '../descriptor/descriptor.js'
-import { isLaterRelease, satisfiesRuntime, toReleaseSeries } from '../descriptor/runtime.js'
+import { firstReleaseOfMinorVersion, isLaterRelease, satisfiesInstarRequirement } from '../descriptor/runtime.js'
 import type { PeerState } from '../state/state.js'
-import { findInstarUpdateStop } from '../state/stop.js'
+import { findReasonToStopInstarUpdate } from '../state/stop.js'
 import { findInstarUpdate, type VersionLog } from '../version-log/version-log.js'
 
 /** An update of Instar, together with the version number under which it was published. */
@@ -54,9 +54,11 @@ export function listPendingUpdates(state: Readonly<PeerState>): readonly Publish
  */
 export function listNeededInstarBundles(state: Readonly<PeerState>): readonly string[] {
   const usable = listPublishedUpdates(state.log).filter(
-    ({ version }) => findInstarUpdateStop(state, version) === undefined
+    ({ version }) => findReasonToStopInstarUpdate(state, version) === undefined
   )
-  const recent = [...new Set(usable.map(({ release }) => toReleaseSeries(release)))].slice(-retainedSeriesMin)
+  const recent = [...new Set(usable.map(({ release }) => firstReleaseOfMinorVersion(release)))].slice(
+    -retainedSeriesMin
+  )
   const isAwaited = (release: string): boolean =>
     isLaterRelease(release, committedInstarRelease(state)) ||
     [...state.roster.values()].some(
@@ -64,9 +66,9 @@ export function listNeededInstarBundles(state: Readonly<PeerState>): readonly st
     )
   const newest = new Map<string, string>()
   for (const { release, files } of usable)
-    if (recent.includes(toReleaseSeries(release)) || isAwaited(release))
+    if (recent.includes(firstReleaseOfMinorVersion(release)) || isAwaited(release))
       for (const [platform, bundle] of Object.entries(files))
-        newest.set(`${toReleaseSeries(release)} ${platform}`, bundle)
+        newest.set(`${firstReleaseOfMinorVersion(release)} ${platform}`, bundle)
   // Keep the bundles of the newest update if it is halted, because it can be resumed.
   const halted = listPublishedUpdates(state.log)
     .slice(-1)
@@ -79,10 +81,10 @@ export function listNeededInstarBundles(state: Readonly<PeerState>): readonly st
  * Returns the version whose code serves a peer's calls. That is normally `running`. But if `running` is an update of Instar that the peer
  * has not installed, the result is the version before that update.
  */
-export function versionInUse(log: VersionLog, running: number, instar: string): number {
+export function effectiveRunningVersion(log: VersionLog, running: number, instar: string): number {
   const update = findInstarUpdate(log, running)
   return update !== undefined && isLaterRelease(update.release, instar)
-    ? versionInUse(log, running - 1, instar)
+    ? effectiveRunningVersion(log, running - 1, instar)
     : running
 }
 
@@ -90,12 +92,12 @@ export function versionInUse(log: VersionLog, running: number, instar: string): 
  * Returns a peer's progress with an update of Instar, from its announcement. The update counts as committed only if the peer has committed
  * that release of Instar. It is not enough that the peer's service has moved past the update's version number.
  */
-export function extractUpdateProgress(
+export function getAnnouncedUpdateProgress(
   { updates, instar }: Pick<AnnouncementContent, 'updates' | 'instar'>,
   { version, release }: Pick<PublishedUpdate, 'version' | 'release'>
 ): AnnouncedVersion {
   const of = { version, chainId: '' }
-  if (satisfiesRuntime(`>=${release}`, updates?.committed ?? instar)) return { ...of, phase: 'committed' }
+  if (satisfiesInstarRequirement(`>=${release}`, updates?.committed ?? instar)) return { ...of, phase: 'committed' }
   if (updates !== undefined) return updates.versions.find(each => each.version === version) ?? { ...of, phase: 'known' }
   const reason = `Instar ${release} is available, but the peer has not opted in: install it by hand, or restart the peer with --set selfUpdate=true`
   return { ...of, phase: 'halted', reason }

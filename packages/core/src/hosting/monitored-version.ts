@@ -9,7 +9,7 @@ import {
 } from '../state/state.js'
 import { classAtVersion } from '../version-log/version-log.js'
 import { describeInconclusiveTrial } from '../health/inconclusive.js'
-import { explainReplayOrCountFailure } from '../state/rehearsal-summary.js'
+import { explainDataLossOrReplayFailure } from '../state/rehearsal-summary.js'
 
 /**
  * Returns the committed version whose calls this peer still monitors. The monitoring lasts as long as this peer runs that version's code,
@@ -44,7 +44,7 @@ export function findMonitoredVersion(
  * Returns the committed version that has not yet handled enough calls at this peer to count as healthy or unhealthy. Returns undefined if
  * there is none.
  */
-export function findCommittedUntestedVersion(state: Readonly<PeerState>): number | undefined {
+export function findVersionAwaitingHealthVerdict(state: Readonly<PeerState>): number | undefined {
   const monitored = findPostCommitMonitoring(state)
   return monitored?.watch.failure === undefined ? monitored?.version : undefined
 }
@@ -66,19 +66,19 @@ export function findFailureAfterCommit(state: Readonly<PeerState>): { version: n
 export function findInconclusiveReason(progress: VersionProgress): ReasonOrText | undefined {
   const { phase, trial, rehearsal } = progress
   if (phase === 'introduced' || phase === 'waiting')
-    return explainReplayOrCountFailure(rehearsal.passed) ?? rehearsal.doubt
+    return explainDataLossOrReplayFailure(rehearsal.passed) ?? rehearsal.doubt
   return phase === 'trial' && trial?.failure === undefined && !isCheckWaivedByOperator(progress, 'health')
     ? trial?.doubt && describeInconclusiveTrial(trial.doubt)
     : undefined
 }
 
 /** Whether the rehearsal has found that a version responds much worse to replayed requests, or loses data. */
-export function isCaughtByRehearsal(progress: VersionProgress): boolean {
-  return reasonCodeOf(findInconclusiveReason(progress)) === 'replay' || hasRehearsalDataLoss(progress)
+export function hasRehearsalFoundRegression(progress: VersionProgress): boolean {
+  return reasonCodeOf(findInconclusiveReason(progress)) === 'replay' || hasRehearsalFoundDataLoss(progress)
 }
 
 /** Whether the rehearsal has counted the data before and after the migration, and found that the version loses some of it (R28). */
-export function hasRehearsalDataLoss(progress: VersionProgress): boolean {
+export function hasRehearsalFoundDataLoss(progress: VersionProgress): boolean {
   return reasonCodeOf(findInconclusiveReason(progress)) === 'loss'
 }
 
@@ -86,6 +86,9 @@ export function hasRehearsalDataLoss(progress: VersionProgress): boolean {
  * Whether to announce that the rehearsal has found much worse responses or a loss of data. Other peers react to this announcement as they
  * do to an inconclusive trial. Returns false after a signed resume, so that a loss of data then stops only this peer.
  */
-export function shouldAnnounceCaughtByRehearsal({ resumed }: Readonly<PeerState>, progress: VersionProgress): boolean {
-  return isCaughtByRehearsal(progress) && !resumed.has(progress.version)
+export function shouldAnnounceRehearsalRegression(
+  { resumed }: Readonly<PeerState>,
+  progress: VersionProgress
+): boolean {
+  return hasRehearsalFoundRegression(progress) && !resumed.has(progress.version)
 }

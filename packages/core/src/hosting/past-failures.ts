@@ -34,7 +34,7 @@ export function findSimulationFault(
 }
 
 /** Returns the failure that caused a version to be retired. Returns undefined once the operator has acknowledged that failure. */
-export function findRetirementFault({ versions }: Readonly<PeerState>, version: number) {
+export function findFaultThatRetiredVersion({ versions }: Readonly<PeerState>, version: number) {
   const { phase, cause } = versions.get(version) ?? {}
   return phase === 'retired' && cause?.code === 'retiredAfterFailure' ? cause : undefined
 }

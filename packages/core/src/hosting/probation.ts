@@ -1,4 +1,4 @@
-import { evaluateHealth, trialCrashesMax, type FailedCall } from '../health/evaluate-health.js'
+import { crashesToFailTrial, evaluateHealth, type FailedCall } from '../health/evaluate-health.js'
 import { isIntroducingOrAwaitingUpgrade, isSwitchingPhase } from '../phase.js'
 import type { PeerState, VersionProgress } from '../state/state.js'
 import { resolveTrialHealthPolicy } from '../state/policy.js'
@@ -9,18 +9,18 @@ import type { Reason } from '../reason.js'
 // the version fails, the host unloads it.
 
 /** Evaluates the health of each version whose simulation object is loaded, and marks the unhealthy ones as failed. */
-export function evaluateLoadedSimulations(turn: StepContext): void {
-  for (const progress of turn.state.versions.values())
-    if (isIntroducingOrAwaitingUpgrade(progress.phase)) evaluateSimulation(turn, progress)
+export function evaluateLoadedSimulations(context: StepContext): void {
+  for (const progress of context.state.versions.values())
+    if (isIntroducingOrAwaitingUpgrade(progress.phase)) evaluateSimulation(context, progress)
 }
 
-function evaluateSimulation(turn: StepContext, { version, probation }: VersionProgress): void {
-  const cause = evaluateHealth(probation, resolveTrialHealthPolicy(turn.state, version))
-  if (cause !== undefined) failIntroduction(turn, version, cause)
+function evaluateSimulation(context: StepContext, { version, probation }: VersionProgress): void {
+  const cause = evaluateHealth(probation, resolveTrialHealthPolicy(context.state, version))
+  if (cause !== undefined) failIntroduction(context, version, cause)
 }
 
-export function failIntroduction(turn: StepContext, version: number, cause: Reason): void {
-  setPhase(turn, version, 'introduceFailed', { cause, reason: cause })
+export function failIntroduction(context: StepContext, version: number, cause: Reason): void {
+  setPhase(context, version, 'introduceFailed', { cause, reason: cause })
 }
 
 /**
@@ -30,24 +30,24 @@ export function failIntroduction(turn: StepContext, version: number, cause: Reas
  *   fail (P2)
  */
 export function handleSimulationCrash(
-  turn: StepContext,
+  context: StepContext,
   version: number,
   { cause, by }: { readonly cause: Reason; readonly by?: FailedCall },
   isDropped: boolean
 ): void {
-  const progress = turn.state.versions.get(version)
+  const progress = context.state.versions.get(version)
   // A host can report the same failure more than once.
   if (progress === undefined || !isIntroducingOrAwaitingUpgrade(progress.phase) || isSimulationUnloaded(progress))
     return
   const { probation } = progress
   probation.crashes++
   probation.lastCrash = { cause, call: by }
-  progress.watchedMonoMs = turn.now.monoMs
-  evaluateSimulation(turn, progress)
+  progress.watchedMonoMs = context.now.monoMs
+  evaluateSimulation(context, progress)
   if (!isIntroducingOrAwaitingUpgrade(progress.phase)) return
   // The version has not failed despite these crashes, for example because of `--health off`. Unload the simulation object anyway, so that
   // it stops disturbing the running version.
-  if (probation.crashes >= trialCrashesMax) progress.leftOut = 'untilUpgrade'
+  if (probation.crashes >= crashesToFailTrial) progress.leftOut = 'untilUpgrade'
   else if (isDropped) progress.leftOut = 'briefly'
 }
 
@@ -55,15 +55,15 @@ export function handleSimulationCrash(
  * Reloads a simulation object that was unloaded after its first failure. The host rebuilds the simulation object's state, because that
  * state has missed the calls in between.
  */
-export function maybeReloadSimulation(turn: StepContext, progress: VersionProgress): void {
+export function maybeReloadSimulation(context: StepContext, progress: VersionProgress): void {
   const { version, phase } = progress
   if (isSwitchingPhase(phase)) return
   if (!isIntroducingOrAwaitingUpgrade(phase)) progress.leftOut = undefined
   // Wait until the host has run without the simulation object. Only then does the host drop the simulation object's stale state.
-  const { goal, switching } = turn.state.host
+  const { goal, switching } = context.state.host
   if (progress.leftOut !== 'briefly' || switching !== undefined || (goal?.high ?? 0) >= version) return
   progress.leftOut = undefined
-  setPhase(turn, version, 'introducing')
+  setPhase(context, version, 'introducing')
 }
 
 /** Whether the host must run without the simulation object of this version. */

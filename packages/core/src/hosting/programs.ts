@@ -26,7 +26,7 @@ import type { PeerState } from '../state/state.js'
 import { findMigrationIntroducedByVersion, listIncludedMigrations } from '../version-log/channels.js'
 import { findExtensionBaseCode } from './extensions.js'
 import { lacksUpgradeToRepairVersion } from '../version-log/layout.js'
-import { planPeerMigrationSteps } from '../state/applied-migration-steps.js'
+import { planMigrationStepsForPeer } from '../state/applied-migration-steps.js'
 
 /** Returns the code of a class upgrade for a host plan. Omits the external program if this peer may not or cannot run it. */
 export function resolveUpgradeCode(
@@ -97,7 +97,7 @@ export function planPendingMigrationSteps(
   older: ClassUpgrade
 ): Pick<UpgradeStep, 'missing' | 'record'> {
   const { config, log, lineage } = state
-  const plan = planPeerMigrationSteps(state, version)
+  const plan = planMigrationStepsForPeer(state, version)
   if (plan === undefined || lineage === undefined) return {}
   const missing = plan.run.map(each =>
     each.version === version
@@ -125,7 +125,7 @@ function listEarlierMigrationUpgrades(state: Readonly<PeerState>, upgrade: Class
   if (lineage === undefined || version === undefined) return []
   const earlier = [
     ...listIncludedMigrations(log, lineage, upgrade),
-    ...(planPeerMigrationSteps(state, version)?.run ?? [])
+    ...(planMigrationStepsForPeer(state, version)?.run ?? [])
   ]
   return [...new Set(earlier.map(each => each.version))]
     .filter(each => each < version)
@@ -163,7 +163,7 @@ export function findUnavailableBundle(state: Readonly<PeerState>, upgrade: Class
  */
 function findStepBlocker(state: Readonly<PeerState>, lineage: ClassLineage, version: number): string | undefined {
   const { log, running } = state
-  const blocker = planPeerMigrationSteps(state, version)?.obstacle
+  const blocker = planMigrationStepsForPeer(state, version)?.obstacle
   return blocker &&
     listUpgradePathToVersion(log, lineage, version).some(each =>
       lacksUpgradeToRepairVersion(log, lineage, running, each)

@@ -1,18 +1,18 @@
 import { computeHostGoal } from './goal.js'
-import type { HostGoal } from '../state/host-state.js'
+import type { DesiredHostVersions } from '../state/host-state.js'
 import { isStoppedPhase, isSwitchingPhase, type Phase } from '../phase.js'
 import type { PeerState } from '../state/state.js'
-import { detectRestartLoop, isStableSinceLastCrash, restartLoopCrashesMin } from '../health/crashes.js'
+import { detectRestartLoop, isStableSinceLastCrash, restartLoopThreshold } from '../health/crashes.js'
 import { setPhase, wakeAtMonotonicTime, type StepContext } from '../state/step-context.js'
 import type { Reason } from '../reason.js'
 
 /** Resets the crash count after the host has run long enough without a crash. */
-export function maybeResetCrashLoop(turn: StepContext): void {
-  const { state, now } = turn
+export function maybeResetCrashLoop(context: StepContext): void {
+  const { state, now } = context
   const { host, config } = state
   if (host.status !== 'up' || host.loopCrashes === 0) return
   if (isStableSinceLastCrash(host, config.timing.retryMaxMs, now.monoMs)) host.loopCrashes = 0
-  else wakeAtMonotonicTime(turn, host.upMonoMs + config.timing.retryMaxMs + 1)
+  else wakeAtMonotonicTime(context, host.upMonoMs + config.timing.retryMaxMs + 1)
 }
 
 /**
@@ -29,24 +29,24 @@ export function isInRestartLoop({ state, now }: StepContext): boolean {
  * case it is the machine, the peer keeps trying both versions. In case it is the new version, the peer also announces a failure. That
  * announcement pauses the roll-out, and lets a repair supersede the new version.
  */
-export function areBothVersionsDown({ host, versions }: Readonly<PeerState>, version: number): boolean {
+export function areOldAndNewVersionsDown({ host, versions }: Readonly<PeerState>, version: number): boolean {
   return host.downSince === version && !isStoppedPhase(versions.get(version)?.phase ?? 'superseded')
 }
 
 /** Returns the versions that the host must serve now. During a crash loop, versions above the running one are left out. */
-export function currentHostGoal(turn: StepContext): HostGoal | undefined {
-  const goal = computeHostGoal(turn.state)
-  return goal === undefined || !isInRestartLoop(turn)
+export function currentHostGoal(context: StepContext): DesiredHostVersions | undefined {
+  const goal = computeHostGoal(context.state)
+  return goal === undefined || !isInRestartLoop(context)
     ? goal
-    : { ...goal, high: Math.max(goal.object, turn.state.running) }
+    : { ...goal, high: Math.max(goal.object, context.state.running) }
 }
 
 /**
  * Counts a crash or a failed start of the host towards a crash loop. Crashes during a trial are not counted, because a rollback can still
  * end them.
  */
-export function recordHostCrash(turn: StepContext, cause: Reason): void {
-  const { state } = turn
+export function recordHostCrash(context: StepContext, cause: Reason): void {
+  const { state } = context
   const { host } = state
   if (!isObjectCommitted(state) && !isHeldOnTrial(state)) {
     host.loopCrashes = 0
@@ -54,13 +54,13 @@ export function recordHostCrash(turn: StepContext, cause: Reason): void {
   }
   host.loopCrashes++
   host.loopCause = cause
-  if (host.loopCrashes >= restartLoopCrashesMin) retrySuspectedVersions(turn)
+  if (host.loopCrashes >= restartLoopThreshold) retrySuspectedVersions(context)
 }
 
 /** Retries the versions that were unloaded because they seemed to crash the host. The host still crashes, so they were not the cause. */
-function retrySuspectedVersions(turn: StepContext): void {
-  for (const { version, phase, isSuspected } of turn.state.versions.values())
-    if (phase === 'introduceFailed' && isSuspected) setPhase(turn, version, 'known')
+function retrySuspectedVersions(context: StepContext): void {
+  for (const { version, phase, isSuspected } of context.state.versions.values())
+    if (phase === 'introduceFailed' && isSuspected) setPhase(context, version, 'known')
 }
 
 function isObjectCommitted({ versions, running }: PeerState): boolean {
@@ -75,8 +75,8 @@ function isHeldOnTrial({ versions, running }: PeerState): boolean {
 }
 
 /** Resets the crash counts, so that the host restarts immediately. Called when the configuration or the running version changes. */
-export function resetCrashCounts(turn: StepContext): void {
-  const { host } = turn.state
+export function resetCrashCounts(context: StepContext): void {
+  const { host } = context.state
   host.objectCrashes = []
   host.loopCrashes = 0
   host.failures = 0
@@ -84,18 +84,18 @@ export function resetCrashCounts(turn: StepContext): void {
 }
 
 /** Requests a new host with the operator's new configuration, and cancels any retry delays that the old configuration may have caused. */
-export function handleConfigChange(turn: StepContext): void {
-  const { host, versions } = turn.state
+export function handleConfigChange(context: StepContext): void {
+  const { host, versions } = context.state
   // Allow a multi-version upgrade again. The last one may have failed only because a configuration value was missing.
-  turn.state.oneByOne = undefined
+  context.state.oneByOne = undefined
   host.configChanges = (host.configChanges ?? 0) + 1
-  resetCrashCounts(turn)
+  resetCrashCounts(context)
   for (const progress of versions.values()) {
     progress.neededConfig = undefined
     progress.retryMonoMs = progress.rehearsal.retryMonoMs = 0
     if (progress.phase !== 'rehearsing') continue
     // A rehearsal that uses the old configuration proves nothing about the new configuration.
-    if (progress.effect !== undefined) turn.effects.push({ effect: 'cancelRehearsal', id: progress.effect })
+    if (progress.effect !== undefined) context.effects.push({ effect: 'cancelRehearsal', id: progress.effect })
     progress.effect = undefined
     progress.isRehearsed = false
   }
@@ -116,9 +116,9 @@ const loadedPhases: ReadonlySet<Phase> = new Set<Phase>(['introducing', 'probati
  * Handles a host process that failed to start because its configuration is invalid. A new version may be at fault, and must not keep the
  * running version from starting (P2). So the peer unloads all new versions that it does not serve yet, and rehearses those versions again.
  */
-export function restartPendingIntroductions(turn: StepContext): void {
-  const { host, versions, running } = turn.state
+export function restartPendingIntroductions(context: StepContext): void {
+  const { host, versions, running } = context.state
   const served = host.status === 'up' ? (host.goal?.high ?? running) : running
   for (const { version, phase } of versions.values())
-    if (version > served && loadedPhases.has(phase)) setPhase(turn, version, 'known')
+    if (version > served && loadedPhases.has(phase)) setPhase(context, version, 'known')
 }

@@ -2,7 +2,7 @@ import {
   announcedLoadMax,
   buildAnnouncedReasonFields,
   isFailedOrInconclusive,
-  pastFailuresMax,
+  pastFailuresPerAnnouncementMax,
   reasonCharactersMax,
   reportsFailure,
   type Announcement,
@@ -13,26 +13,26 @@ import { isSameJson } from '../codec/json.js'
 import { chainIdPrefixOf, classAtVersion, findSupersedingVersion } from '../version-log/version-log.js'
 import { findDivergedVersion, lowestRunnableVersion } from '../state/history.js'
 import { omitUndefined } from '../primitives/defined.js'
-import { findWaitRequiringIntervention, isUpgradeBlockedLocally } from '../problems/problems.js'
+import { findProblemNeedingIntervention, isUpgradeBlockedLocally } from '../problems/problems.js'
 import type { Now } from '../now.js'
 import { effectivePolicy, resolveTrialHealthPolicy } from '../state/policy.js'
-import { buildResumeAnnouncementFields } from '../gates/peer-queries.js'
+import { buildAnnouncementFieldsAboutResume } from '../gates/peer-queries.js'
 import type { Phase } from '../phase.js'
 import { servedVersionRange } from '../hosting/routes.js'
 import { hasJoined, type PeerState } from '../state/state.js'
 import { describeCrashLoop, detectCrashLoop } from '../health/crashes.js'
 import type { StepContext } from '../state/step-context.js'
 import {
-  findCommittedUntestedVersion,
   findFailureAfterCommit,
   findInconclusiveReason,
-  hasRehearsalDataLoss,
-  shouldAnnounceCaughtByRehearsal
+  findVersionAwaitingHealthVerdict,
+  hasRehearsalFoundDataLoss,
+  shouldAnnounceRehearsalRegression
 } from '../hosting/monitored-version.js'
 import { describeLastReplayDifferences } from '../state/replays.js'
-import { findRunningVersionTestCoverage } from '../state/running-coverage.js'
-import { toCoverageLetters } from '../health/coverage.js'
-import { areBothVersionsDown } from '../hosting/supervise.js'
+import { findTestCoverageOfRunningVersion } from '../state/running-coverage.js'
+import { encodeCoverageAsLetters } from '../health/coverage.js'
+import { areOldAndNewVersionsDown } from '../hosting/supervise.js'
 import { buildAnnouncedUpdates } from './progress/update-progress.js'
 import { embedReasonInSentence, fullTextOf, publicTextOf } from '../reason.js'
 import { encodeAppliedOptionalSteps } from '../state/applied-migration-steps.js'
@@ -43,22 +43,22 @@ import {
   isVersionOfOtherChannel
 } from '../state/upgrade-path.js'
 import { createSkipReason } from '../state/skips.js'
-import { explainReplayOrCountFailure } from '../state/rehearsal-summary.js'
+import { explainDataLossOrReplayFailure } from '../state/rehearsal-summary.js'
 
 type Versions = Announcement['versions']
 
 const versionsMax = 16
 
 /** Announces the state of this peer if it has changed. The calling code adds the sequence number and limits the rate (§13). */
-export function maybeAnnounce(turn: StepContext): void {
-  const { state } = turn
+export function maybeAnnounce(context: StepContext): void {
+  const { state } = context
   if (!hasJoined(state) || state.log.length === 0) return
-  const withOutput = buildAnnouncementContent(state, turn.now, words => fullTextOf(words))
+  const withOutput = buildAnnouncementContent(state, context.now, words => fullTextOf(words))
   if (isSameJson(withOutput, state.announcedWithOutput)) return
-  const content = buildAnnouncementContent(state, turn.now, words => publicTextOf(words))
+  const content = buildAnnouncementContent(state, context.now, words => publicTextOf(words))
   state.announcedWithOutput = withOutput
   state.announced = content
-  turn.effects.push({ effect: 'announce', content })
+  context.effects.push({ effect: 'announce', content })
 }
 
 function buildAnnouncementContent(state: PeerState, now: Now, format: ReasonFormatter): AnnouncementContent {
@@ -66,7 +66,7 @@ function buildAnnouncementContent(state: PeerState, now: Now, format: ReasonForm
   // Every announcement must name a running version. A member without a service names the newest one, because it needs no older code.
   const running = lineage === undefined ? log.length : state.running
   const served = servedVersionRange(state)
-  const coverage = findRunningVersionTestCoverage(state)
+  const coverage = findTestCoverageOfRunningVersion(state)
   const found = describeLastReplayDifferences(state)
   return {
     class: lineage === undefined ? noServiceClassName : classAtVersion(log, lineage, running).className,
@@ -96,12 +96,12 @@ function buildAnnouncementContent(state: PeerState, now: Now, format: ReasonForm
     ].slice(0, versionsMax),
     ...buildPastFailuresField(state),
     ...omitUndefined({
-      untested: findCommittedUntestedVersion(state),
+      untested: findVersionAwaitingHealthVerdict(state),
       tested: state.tested,
       accepted: encodeAppliedOptionalSteps(state)
     }),
     ...(found && { differences: { version: found.version, text: format(found.reason).slice(0, reasonCharactersMax) } }),
-    ...(coverage && { coverage: toCoverageLetters(coverage) }),
+    ...(coverage && { coverage: encodeCoverageAsLetters(coverage) }),
     newest: Math.max(state.trusted.length, 1),
     instar: state.config.instar
   }
@@ -145,7 +145,7 @@ function withFailureAfterCommit(state: PeerState, listed: Versions, format: Reas
   const failure = {
     hasFailed: true,
     failsCalls: true,
-    ...buildResumeAnnouncementFields(state, version),
+    ...buildAnnouncementFieldsAboutResume(state, version),
     ...buildAnnouncedReasonFields(format, cause)
   } as const
   return [{ version, chainId: chainIdPrefixOf(state.log, version) ?? '', phase: 'committed', ...failure }, ...listed]
@@ -169,7 +169,7 @@ function withCrashLoop(state: PeerState, monoMs: number, listed: Versions, forma
     )
   const failure = resolveTrialHealthPolicy(state, version).off
     ? {}
-    : { hasFailed: true as const, ...buildResumeAnnouncementFields(state, version) }
+    : { hasFailed: true as const, ...buildAnnouncementFieldsAboutResume(state, version) }
   return [
     { version, chainId: chainIdPrefixOf(state.log, version) ?? '', phase: 'committed', ...why, ...failure },
     ...listed
@@ -221,11 +221,11 @@ function buildPastFailuresField(state: PeerState): Pick<AnnouncementContent, 'pa
       return pastFailure === undefined || isVersionOfOtherChannel(state, version) ? [] : [{ version, ...pastFailure }]
     // This peer has skipped the version, but other peers may still install it. So if the version or its rehearsal had failed here, keep
     // announcing that failure. The other peers then pause until the version is resumed.
-    const phase = pastFailure?.phase ?? (explainReplayOrCountFailure(rehearsal.passed) && 'failed')
-    return phase === undefined ? [] : [{ version, phase, ...buildResumeAnnouncementFields(state, version) }]
+    const phase = pastFailure?.phase ?? (explainDataLossOrReplayFailure(rehearsal.passed) && 'failed')
+    return phase === undefined ? [] : [{ version, phase, ...buildAnnouncementFieldsAboutResume(state, version) }]
   })
   if (failures.length === 0) return {}
-  return { pastFailures: failures.sort((a, b) => a.version - b.version).slice(-pastFailuresMax) }
+  return { pastFailures: failures.sort((a, b) => a.version - b.version).slice(-pastFailuresPerAnnouncementMax) }
 }
 
 function listPendingVersions(state: PeerState, now: Now, format: ReasonFormatter): Versions {
@@ -244,9 +244,9 @@ function listPendingVersions(state: PeerState, now: Now, format: ReasonFormatter
       .map(progress => {
         const { version, phase, reason, cause, wait, trial } = progress
         const doubt = findInconclusiveReason(progress)
-        const hasFailed = trial?.failure !== undefined || areBothVersionsDown(state, version) || undefined
+        const hasFailed = trial?.failure !== undefined || areOldAndNewVersionsDown(state, version) || undefined
         const text =
-          (areBothVersionsDown(state, version) ? cause : undefined) ??
+          (areOldAndNewVersionsDown(state, version) ? cause : undefined) ??
           reason ??
           (reportsFailure({ phase, hasFailed })
             ? cause
@@ -261,12 +261,12 @@ function listPendingVersions(state: PeerState, now: Now, format: ReasonFormatter
           chainId: chainIdPrefixOf(state.log, version) ?? '',
           phase,
           ...buildAnnouncedReasonFields(format, text, doubt),
-          ...omitUndefined({ wait, isBlocked, hasFailed, needs: findWaitRequiringIntervention(state, progress, now) }),
+          ...omitUndefined({ wait, isBlocked, hasFailed, needs: findProblemNeedingIntervention(state, progress, now) }),
           ...(progress.rehearsal.passed?.skipped !== undefined && { isUnrehearsed: true as const }),
-          ...(shouldAnnounceCaughtByRehearsal(state, progress) && { isCaught: true as const }),
-          ...(hasRehearsalDataLoss(progress) && { losesData: true as const }),
+          ...(shouldAnnounceRehearsalRegression(state, progress) && { isCaught: true as const }),
+          ...(hasRehearsalFoundDataLoss(progress) && { losesData: true as const }),
           ...(isFailedOrInconclusive({ phase, hasFailed, doubt }) &&
-            buildResumeAnnouncementFields(state, version, hasFailed ? undefined : trial?.doubt))
+            buildAnnouncementFieldsAboutResume(state, version, hasFailed ? undefined : trial?.doubt))
         }
       })
   )

@@ -1,9 +1,9 @@
-import { evaluateLoadingGates, evaluateUpgradeGates, type NamedGate } from '../gates/all-gates.js'
+import { evaluateGatesForLoadingCode, evaluateUpgradeGates, type NamedGate } from '../gates/all-gates.js'
 import type { Now } from '../now.js'
 import { isFailurePhase, type Phase } from '../phase.js'
 import { createClosedGate } from '../state/gate.js'
 import type { PeerState, VersionProgress } from '../state/state.js'
-import { evaluateMultiVersionGate } from './upgrade/catch-up.js'
+import { evaluateScheduleInMultiVersionUpgrade } from './upgrade/catch-up.js'
 import { isNotYetInstalled } from '../state/roll-out-settings.js'
 
 const gatedPhases: ReadonlySet<Phase> = new Set<Phase>(['introducing', 'introduced', 'waiting', 'halted', 'forked'])
@@ -16,7 +16,7 @@ export function listApplicableGates(
 ): readonly NamedGate[] {
   const { version, phase } = progress
   if (!isNotYetInstalled(state, progress)) return []
-  const multiVersionGate = progress.isUpdate ? undefined : evaluateMultiVersionGate(state, progress, now)
+  const multiVersionGate = progress.isUpdate ? undefined : evaluateScheduleInMultiVersionUpgrade(state, progress, now)
   if (multiVersionGate !== undefined)
     return evaluateUpgradeGates(state, progress, now).map(gate =>
       gate.name === 'schedule' ? { ...gate, state: multiVersionGate } : gate
@@ -24,6 +24,6 @@ export function listApplicableGates(
   const wait = progress.loading?.wait
   const wave = wait && createClosedGate('schedule', '§2b', wait.reason, wait.waitsFor, { kind: wait.kind })
   if (phase === 'rehearsing')
-    return evaluateLoadingGates(state, version, now).concat(wave ? { name: 'schedule', state: wave } : [])
+    return evaluateGatesForLoadingCode(state, version, now).concat(wave ? { name: 'schedule', state: wave } : [])
   return gatedPhases.has(phase) || isFailurePhase(phase) ? evaluateUpgradeGates(state, progress, now) : []
 }

@@ -23,12 +23,12 @@ import { isIntroducedPhase, isSwitchingPhase } from '../phase.js'
 import type { PeerState } from '../state/state.js'
 
 /** Handles an unexpected exit of the running host: plans the restart, and counts a crash against the code that has caused it. */
-export function handleHostExit(turn: StepContext, fact: HostExitedEvent): void {
-  const { state, now } = turn
+export function handleHostExit(context: StepContext, fact: HostExitedEvent): void {
+  const { state, now } = context
   const { host } = state
   const { plan, cause, suspect, crash, by } = fact
   if (host.plan?.plan !== plan || host.switching !== undefined) return
-  if (fact.isFirstStart === true) endFirstStart(turn, 'interrupted')
+  if (fact.isFirstStart === true) endFirstStart(context, 'interrupted')
   if (host.status === 'down' && cause.process !== undefined) {
     // The host is already down, and one fault can terminate several processes of a program. So do not count another crash. But shorten the
     // restart delay, because it may be the long backoff of a different process.
@@ -52,25 +52,25 @@ export function handleHostExit(turn: StepContext, fact: HostExitedEvent): void {
   host.retryMonoMs = now.monoMs + (pauses === 0 ? 0 : computeBackoffMs(state.config.timing, pauses))
 
   if (crash !== true && suspect === undefined) {
-    recordHostCrash(turn, cause)
-    return restartStablePeriod(turn)
+    recordHostCrash(context, cause)
+    return restartStablePeriod(context)
   }
   // If the host cannot name the code that crashed, blame the newest code.
   const object = host.plan.object.revision
   const blamed = suspect ?? host.plan.future.at(-1)?.revision ?? object
-  if (blamed < object) return handlePastCrash(turn, blamed, fact)
+  if (blamed < object) return handlePastCrash(context, blamed, fact)
   if (blamed > object) {
-    handleSimulationCrash(turn, blamed, fact, by !== undefined && by.revision < blamed)
+    handleSimulationCrash(context, blamed, fact, by !== undefined && by.revision < blamed)
     const progress = state.versions.get(blamed)
     if (progress?.phase === 'introduceFailed') progress.isSuspected = suspect === undefined
     // If the running code has crashed before, it may have caused this crash too. So also count the crash towards the running version's
     // crash loop. Otherwise each newly loaded repair would be blamed instead, and the peer would never detect the crash loop.
-    if ((suspect ?? by) === undefined && host.loopCrashes > 0) recordHostCrash(turn, cause)
+    if ((suspect ?? by) === undefined && host.loopCrashes > 0) recordHostCrash(context, cause)
     return
   }
-  recordObjectCrash(turn.state.host, turn.now.monoMs, cause)
-  if (by === undefined) recordHostCrash(turn, cause)
-  recordTrialCrash(turn, cause, by, fact.isFirstStart)
+  recordObjectCrash(context.state.host, context.now.monoMs, cause)
+  if (by === undefined) recordHostCrash(context, cause)
+  recordTrialCrash(context, cause, by, fact.isFirstStart)
 }
 
 /** Whether the exited process is a background process, which listens at no endpoint and therefore has no callers. */
@@ -88,29 +88,29 @@ function isBackgroundProcessExit({ object: { program } }: HostPlan, cause: Reaso
  * reports it, and keeps serving the old version if the host can (R8).
  */
 export function handleSimulationFailure(
-  turn: StepContext,
+  context: StepContext,
   fact: Extract<CoreEvent, { fact: 'simulationFailed' }>
 ): void {
-  const { state } = turn
+  const { state } = context
   const { lineage, host } = state
   const { revision, cause, by } = fact
   // Ignore reports from a replaced host, but accept reports from a host that is still starting.
   const plan = [host.plan, host.switching?.plan].find(each => each?.plan === fact.plan)
   if (lineage === undefined || plan === undefined) return
-  if (revision > plan.object.revision) handleFutureFailure(turn, fact)
+  if (revision > plan.object.revision) handleFutureFailure(context, fact)
   else if (revision === plan.object.revision) return
   // If `by` is set, the simulation object has failed only in that one call. If not, the host has already stopped serving the old version.
-  else if (by !== undefined) handlePastFailureInCall(turn, lineage, plan, fact)
-  else handlePastFailure(turn, lineage, revision, cause)
+  else if (by !== undefined) handlePastFailureInCall(context, lineage, plan, fact)
+  else handlePastFailure(context, lineage, revision, cause)
 }
 
 function handlePastFailureInCall(
-  turn: StepContext,
+  context: StepContext,
   lineage: ClassLineage,
   plan: HostPlan,
   { revision, cause, by }: Extract<CoreEvent, { fact: 'simulationFailed' }>
 ): void {
-  const { state, now } = turn
+  const { state, now } = context
   const { log, running } = state
   // One simulation object serves all versions that share a contract, such as a version and its patches. Attribute the failure to the newest
   // of these versions, because the simulation object stays loaded until that version is retired.
@@ -127,46 +127,47 @@ function handlePastFailureInCall(
   const isExcused =
     version < lowestRunnableVersion(state) &&
     (findSimulationFault(state, version, now) !== undefined || listVersionsSupersededBy(state, running).length > 0)
-  if (isOnTrialWithRollback(state, lineage) && !isExcused) return recordTrialCrash(turn, cause, by)
+  if (isOnTrialWithRollback(state, lineage) && !isExcused) return recordTrialCrash(context, cause, by)
   // Record the failed call as a use of the version, because its caller still needs the version. The router does not record refused calls itself.
-  if (by?.revision === revision) recordVersionUse(turn, version)
-  recordSimulationFault(turn, version, { bundle, cause, atMs: now.wallMs })
+  if (by?.revision === revision) recordVersionUse(context, version)
+  recordSimulationFault(context, version, { bundle, cause, atMs: now.wallMs })
 }
 
-function handleFutureFailure(turn: StepContext, fact: Extract<CoreEvent, { fact: 'simulationFailed' }>): void {
+function handleFutureFailure(context: StepContext, fact: Extract<CoreEvent, { fact: 'simulationFailed' }>): void {
   const { revision, cause, transient, by } = fact
-  const { host, versions } = turn.state
+  const { host, versions } = context.state
   const cannotConvert =
     by === undefined && host.building.has(revision) && versions.get(revision)?.phase === 'introducing'
-  if (transient === true) postponeTwinBuild(turn, revision, cause)
-  else if (cannotConvert) failIntroduction(turn, revision, cause)
-  else handleSimulationCrash(turn, revision, fact, true)
+  if (transient === true) postponeTwinBuild(context, revision, cause)
+  else if (cannotConvert) failIntroduction(context, revision, cause)
+  else handleSimulationCrash(context, revision, fact, true)
 }
 
 /** If a past simulation object crashes the host this many times in a row, the peer stops serving the old versions that depend on it. */
 const pastCrashesMax = 2
 
 /** Handles a crash of the host in a past simulation object. */
-function handlePastCrash(turn: StepContext, revision: number, { cause, by }: HostExitedEvent): void {
-  const { state } = turn
+function handlePastCrash(context: StepContext, revision: number, { cause, by }: HostExitedEvent): void {
+  const { state } = context
   const { lineage, host } = state
   if (lineage === undefined) return
-  recordTrialCrash(turn, cause, by)
+  recordTrialCrash(context, cause, by)
   if (isOnTrialWithRollback(state, lineage)) return
   // If the host crashed during a call to the old version itself, count an ordinary crash. Do not retire the old version for such a crash,
   // because a retirement cannot be undone.
-  if (by !== undefined && by.revision <= revision) return recordObjectCrash(turn.state.host, turn.now.monoMs, cause)
+  if (by !== undefined && by.revision <= revision)
+    return recordObjectCrash(context.state.host, context.now.monoMs, cause)
   const times = host.suspect?.revision === revision && host.failures > 1 ? host.suspect.times + 1 : 1
   host.suspect = { revision, times }
-  if (times >= pastCrashesMax) handlePastFailure(turn, lineage, revision, cause)
+  if (times >= pastCrashesMax) handlePastFailure(context, lineage, revision, cause)
 }
 
 /**
  * Handles a twin that could not build its state because the machine lacked resources, such as disk space. The version is not at fault (§1).
  * The peer runs without the twin, and retries after a delay once the machine has enough resources.
  */
-function postponeTwinBuild(turn: StepContext, version: number, cause: Reason): void {
-  const { state, now } = turn
+function postponeTwinBuild(context: StepContext, version: number, cause: Reason): void {
+  const { state, now } = context
   const { host } = state
   const progress = state.versions.get(version)
   if (progress === undefined || (progress.phase !== 'introducing' && !isIntroducedPhase(progress.phase))) return
@@ -176,7 +177,7 @@ function postponeTwinBuild(turn: StepContext, version: number, cause: Reason): v
   progress.isRehearsed = true
   // Discard the measurement of free resources, because it was taken before the failed attempt.
   state.machine.facts = undefined
-  setPhase(turn, version, 'rehearsing', {
+  setPhase(context, version, 'rehearsing', {
     cause,
     reason: embedReasonInSentence(cause, clause => `an attempt failed: ${clause}`)
   })
@@ -186,10 +187,10 @@ function postponeTwinBuild(turn: StepContext, version: number, cause: Reason): v
   host.building = new Set([...host.building].filter(each => each < version))
 }
 
-function handlePastFailure(turn: StepContext, lineage: ClassLineage, revision: number, cause: Reason): void {
-  const { state } = turn
+function handlePastFailure(context: StepContext, lineage: ClassLineage, revision: number, cause: Reason): void {
+  const { state } = context
   if (isOnTrialWithRollback(state, lineage)) {
-    beginRollback(turn, state.running, cause)
+    beginRollback(context, state.running, cause)
     return
   }
   // Do not retire the old version during a rollback to it, even though its simulation object may fail again in the meantime.
@@ -201,7 +202,7 @@ function handlePastFailure(turn: StepContext, lineage: ClassLineage, revision: n
     (wasVersionSkipped(state, low) || classAtVersion(state.log, lineage, low).revision <= revision)
   )
     low++
-  retireVersionsBelow(turn, low, { ...cause, code: 'retiredAfterFailure' })
+  retireVersionsBelow(context, low, { ...cause, code: 'retiredAfterFailure' })
 }
 
 function isOnTrialWithRollback(state: PeerState, lineage: ClassLineage): boolean {

@@ -7,7 +7,7 @@ import { buildHostPlan, computeHostGoal, listPlanBundles } from '../hosting/goal
 import { isSwitchingPhase } from '../phase.js'
 import { findHistoryConflict } from '../state/history.js'
 import type { PeerState } from '../state/state.js'
-import { findVersionStop } from '../state/stop.js'
+import { findReasonToStopVersion } from '../state/stop.js'
 import type { StepContext } from '../state/step-context.js'
 import { reconcileHost } from './upgrade/switch-host.js'
 
@@ -25,7 +25,7 @@ export function findEarlyStartPlan(state: Readonly<PeerState>): HostPlan | undef
     const phase = versions.get(version)?.phase
     // In these two cases, the lifecycle rules must decide before the host starts (P1). A version that is being loaded must pass the health
     // gate. And a version may have been halted while the peer was stopped.
-    if (phase === 'introducing' || (phase !== 'superseded' && findVersionStop(state, version) !== undefined))
+    if (phase === 'introducing' || (phase !== 'superseded' && findReasonToStopVersion(state, version) !== undefined))
       return undefined
   }
   const plan = buildHostPlan(state, goal, host.lastPlan + 1)
@@ -33,8 +33,8 @@ export function findEarlyStartPlan(state: Readonly<PeerState>): HostPlan | undef
 }
 
 /** Starts the service with the plan of {@link findEarlyStartPlan}, if there is one. A failed start is retried when the rules run. */
-export function maybeStartServiceEarly(turn: StepContext): void {
-  if (findEarlyStartPlan(turn.state) !== undefined) reconcileHost(turn)
+export function maybeStartServiceEarly(context: StepContext): void {
+  if (findEarlyStartPlan(context.state) !== undefined) reconcileHost(context)
 }
 
 /**

@@ -1,4 +1,4 @@
-import { blockingPeerShare, findFirstDivergentVersion, listMatchingPeers } from '../gates/peer-queries.js'
+import { findFirstDivergentVersion, listMatchingPeers, peerShareToBlockUpgrade } from '../gates/peer-queries.js'
 import { classKey } from '../roster/roster-queries.js'
 import { hasService, noServiceClassName, type RosterEntry } from '../roster/entry.js'
 import type { SortedList } from '../roster/sorted-list.js'
@@ -16,7 +16,7 @@ import {
 import { findCalledContractId, findContractIdAtVersion } from '../version-log/contract-ids.js'
 import { trackNewVersions } from '../state/history.js'
 import type { Now } from '../now.js'
-import { findHaltOrFork, findOperatorStopForServiceVersion, needsOperatorConsent } from '../state/stop.js'
+import { findHaltOrFork, findOperatorRestrictionOnService, needsOperatorConsent } from '../state/stop.js'
 import { hasJoined, newestKnownVersion, type PeerState } from '../state/state.js'
 import { wakeAtMonotonicTime, type StepContext } from '../state/step-context.js'
 import { isOffUpgradePath, isVersionOfOtherChannel, selectChannelToJoin } from '../state/upgrade-path.js'
@@ -27,20 +27,20 @@ import { channelOf } from '../version-log/channels.js'
  * committed; see `findVersionsInUse`. The operator's policy can require a lower version. A peer that runs alone begins at the first version
  * of its class.
  */
-export function maybeJoinNetwork(turn: StepContext): void {
-  const { state } = turn
+export function maybeJoinNetwork(context: StepContext): void {
+  const { state } = context
   if (!state.started || hasJoined(state) || state.damage !== undefined || state.log.length === 0) return
   if (state.config.isVisitor === true) return
-  if (!runsStandalone(state) && (needsSyncWithTicketPeer(state) || !hasSyncedWithMember(state, turn.now))) return
+  if (!runsStandalone(state) && (needsSyncWithTicketPeer(state) || !hasSyncedWithMember(state, context.now))) return
   if (state.config.className === noServiceClassName) {
     state.isWithoutService = true
     const chainId = chainIdPrefixOf(state.log, 1) ?? ''
-    turn.entries.push({ type: 'joined', lineage: { since: 1, className: noServiceClassName }, version: 1, chainId })
+    context.entries.push({ type: 'joined', lineage: { since: 1, className: noServiceClassName }, version: 1, chainId })
     return
   }
   const lineage = lineageToJoin(state)
   if (lineage === undefined) return
-  const { committed, served } = findVersionsInUse(state, lineage, turn.now)
+  const { committed, served } = findVersionsInUse(state, lineage, context.now)
   // Do not join while members run a version that this peer does not know. This peer's trust documents are then outdated, possibly because
   // they came from a non-member. The newest version in them may since have been halted and skipped.
   if (committed > newestKnownVersion(state)) return
@@ -52,17 +52,17 @@ export function maybeJoinNetwork(turn: StepContext): void {
   )
     return
   // Only a peer that was reset waits for an approval. A new peer does not, because its operator has just chosen to join.
-  if (findUnapprovedFirstVersion(state, turn.now) !== undefined) return
+  if (findRejoinVersionNeedingApproval(state, context.now) !== undefined) return
   state.lineage = lineage
   state.joinedAt = version
   state.running = version
   state.lowest = Math.max(lineage.since, Math.min(version, served))
   discardCommandsBeforeJoin(state)
-  turn.entries.push(
+  context.entries.push(
     { type: 'joined', lineage, version, chainId: chainIdPrefixOf(state.log, version) ?? '' },
     { type: 'served', low: state.lowest }
   )
-  trackNewVersions(turn)
+  trackNewVersions(context)
 }
 
 /** Whether a newcomer cannot join, because the network runs a version that is missing from the newcomer's trust documents. */
@@ -181,12 +181,12 @@ function majorityCommittedVersion(state: Readonly<PeerState>, peers: readonly Ro
 
 /**
  * Returns the oldest version that enough of these peers serve. If there are at most two peers, one of them is enough. Otherwise at least
- * two peers must serve the version, and they must make up at least the fraction `blockingPeerShare`. Without this quorum, a single
+ * two peers must serve the version, and they must make up at least the fraction `peerShareToBlockUpgrade`. Without this quorum, a single
  * dishonest peer could make this peer wait forever for the code of a retired version.
  */
 function lowestServedVersion(peers: readonly RosterEntry[]): number {
   const lows = peers.flatMap(({ announcement }) => announcement.served?.[0] ?? [])
-  const needed = lows.length <= 2 ? 1 : Math.max(2, Math.ceil(lows.length * blockingPeerShare))
+  const needed = lows.length <= 2 ? 1 : Math.max(2, Math.ceil(lows.length * peerShareToBlockUpgrade))
   return lows.sort((a, b) => a - b)[needed - 1] ?? Infinity
 }
 
@@ -220,11 +220,11 @@ export const announcementWaitMs = 10_000
  * Makes a peer that has just started wait for fresh announcements, until it has synced with a member or `announcementWaitMs` has passed. Returns
  * whether it still waits.
  */
-export function awaitAnnouncements(turn: StepContext): boolean {
-  const { state, now } = turn
+export function awaitAnnouncements(context: StepContext): boolean {
+  const { state, now } = context
   // Only a sync with a member ends the wait early. An untrusted neighbour could send an empty response before any fresh announcement arrives.
   if (now.monoMs - state.startedMonoMs >= announcementWaitMs || hasSyncedWithMember(state, now)) return false
-  wakeAtMonotonicTime(turn, state.startedMonoMs + announcementWaitMs)
+  wakeAtMonotonicTime(context, state.startedMonoMs + announcementWaitMs)
   return true
 }
 
@@ -264,7 +264,7 @@ export function discardCommandsBeforeJoin({ versions, running }: PeerState): voi
  */
 function newestAllowedVersion(state: Readonly<PeerState>, since: number, committed: number): number | undefined {
   const isStopped = (version: number): boolean => {
-    const scope = findOperatorStopForServiceVersion(state, version)?.scope
+    const scope = findOperatorRestrictionOnService(state, version)?.scope
     if (version <= state.log.length && isVersionOfOtherChannel(state, version)) return false
     if (scope === 'all') return version > Math.max(since, state.ranBeforeReset ?? 0)
     return scope !== undefined && scope !== 'unapproved' && !isOffUpgradePath(state, version)
@@ -281,7 +281,7 @@ function newestAllowedVersion(state: Readonly<PeerState>, since: number, committ
  * Returns the version that the operator must approve before a peer that was reset can rejoin the network. Returns undefined if no approval
  * is missing. Only a peer with the policy `ask` needs such an approval.
  */
-export function findUnapprovedFirstVersion(state: Readonly<PeerState>, now: Now): number | undefined {
+export function findRejoinVersionNeedingApproval(state: Readonly<PeerState>, now: Now): number | undefined {
   const lineage = state.isReset && !hasJoined(state) ? lineageToJoin(state) : undefined
   let version = lineage && newestAllowedVersion(state, lineage.since, findVersionsInUse(state, lineage, now).committed)
   // Step back over updates of Instar, because they do not change the service. The operator must approve the last version of the service instead.

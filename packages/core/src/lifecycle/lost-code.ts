@@ -17,8 +17,8 @@ export function recordLostBundle({ state }: StepContext, bundle: string): void {
 }
 
 /** Fetches the lost bundles of the running and the pending versions. Sets `state.lostCode` while the pending versions must wait. */
-export function recoverLostCode(turn: StepContext): void {
-  const { state } = turn
+export function recoverLostCode(context: StepContext): void {
+  const { state } = context
   for (const progress of state.lostCode === undefined ? [] : state.versions.values())
     if (progress.reason === state.lostCode?.reason) progress.reason = undefined
   state.lostCode = undefined
@@ -27,11 +27,11 @@ export function recoverLostCode(turn: StepContext): void {
   const upgrades = [...currentAndPendingUpgrades(state)].filter(each => each.version > state.running)
   const served = listServedBundles(state)
   const needed = [...served, ...upgrades.flatMap(each => listRequiredBundles(state, each.upgrade))]
-  for (const bundle of missing) if (needed.includes(bundle)) ensureBundle(turn, bundle)
+  for (const bundle of missing) if (needed.includes(bundle)) ensureBundle(context, bundle)
   const bundle = missing.find(each => served.includes(each))
   // Do not make later versions wait after a crash loop or a failed rollback. Only an upgrade can help then, and the upgrade may not need
   // the lost code.
-  if (bundle === undefined || isInRestartLoop(turn) || isStuckRollingBack(state)) return
+  if (bundle === undefined || isInRestartLoop(context) || isStuckRollingBack(state)) return
   const { version = state.running } = state.log.find(each => listVersionBundles(each.descriptor).includes(bundle)) ?? {}
   const reason = `the code of version ${version} is damaged or missing, and the peer tries to fetch it`
   state.lostCode = { bundle, reason }

@@ -1,8 +1,8 @@
-import { baseVersionInChannel } from '../descriptor/source-versions.js'
+import { previousVersionInChannel } from '../descriptor/source-versions.js'
 import { chainIdPrefixOf, findClassUpgrade, findInstarUpdate, versionEntryOf } from '../version-log/version-log.js'
 import type { JournalEntry, OperatorCommand } from '../state/journal-entries.js'
-import { buildResumeAnnouncementFields } from '../gates/peer-queries.js'
-import { areBothVersionsDown, resetCrashCounts } from '../hosting/supervise.js'
+import { buildAnnouncementFieldsAboutResume } from '../gates/peer-queries.js'
+import { areOldAndNewVersionsDown, resetCrashCounts } from '../hosting/supervise.js'
 import { detectCrashLoop } from '../health/crashes.js'
 import type { Now } from '../now.js'
 import {
@@ -18,15 +18,15 @@ import type { PeerState, VersionProgress } from '../state/state.js'
 import {
   describeDivergence,
   describeRejectedDescriptor,
-  findInstarUpdateStop,
+  findHaltOfServiceVersion,
   findReasonNotToLoadCode,
-  findServiceVersionHalt,
+  findReasonToStopInstarUpdate,
+  findReasonToStopVersion,
   findSnapshotRevert,
-  findVersionStop,
   isVersionOnHold,
   lacksUpgradePathToRepairVersion,
   needsOperatorConsent,
-  type VersionStop
+  type VersionStopReason
 } from '../state/stop.js'
 import {
   approveTrial,
@@ -35,7 +35,11 @@ import {
   operatorRollbackReason,
   restartTrialChecks
 } from './trial/trial.js'
-import { findFailureAfterCommit, findInconclusiveReason, isCaughtByRehearsal } from '../hosting/monitored-version.js'
+import {
+  findFailureAfterCommit,
+  findInconclusiveReason,
+  hasRehearsalFoundRegression
+} from '../hosting/monitored-version.js'
 import {
   createPeerWaitTimes,
   createVersionProgress,
@@ -64,60 +68,60 @@ import { setHoldOnAllVersions } from '../state/policy.js'
  * Stops work on halted, forked and superseded versions, and resumes the work once the cause is gone (P1). The result depends only on the
  * halts and forks that are known now, not on the order in which they arrived.
  */
-export function stopOrResumeVersions(turn: StepContext): void {
-  const { state } = turn
+export function stopOrResumeVersions(context: StepContext): void {
+  const { state } = context
   const skips = areVersionSkipsFrozen(state) ? undefined : planVersionSkips(state)
   for (const progress of [...state.versions.values()]) {
     if (progress.version <= state.running || isSwitchingPhase(progress.phase)) continue
     const later = skips === undefined ? progress.skippedFor : skips.get(progress.version)
-    if (later === undefined) stopOrResumeVersion(turn, progress)
-    else skipVersion(turn, progress, later)
+    if (later === undefined) stopOrResumeVersion(context, progress)
+    else skipVersion(context, progress, later)
   }
-  maybeRollBackStoppedTrial(turn)
-  maybeRollBackForRepair(turn)
-  markDiverged(turn)
+  maybeRollBackStoppedTrial(context)
+  maybeRollBackForRepair(context)
+  markDiverged(context)
 }
 
-function skipVersion(turn: StepContext, progress: VersionProgress, skippedFor: number): void {
-  const { state } = turn
+function skipVersion(context: StepContext, progress: VersionProgress, skippedFor: number): void {
+  const { state } = context
   if (progress.skippedFor === skippedFor) return
-  cancelRehearsalAndSchedule(turn, progress)
+  cancelRehearsalAndSchedule(context, progress)
   const reason = createSkipReason(skippedFor)
-  setPhase(turn, progress.version, 'superseded', { reason, skippedFor, ...failureToKeep(state, progress) })
+  setPhase(context, progress.version, 'superseded', { reason, skippedFor, ...failureToKeep(state, progress) })
   // Discard the result of any `instar peer rehearse` for the later version. That rehearsal included the version that is now skipped.
   const later = progressOf(state, skippedFor)
   if (later.rehearsal.passed === undefined) return
-  cancelRehearsalAndSchedule(turn, later)
-  resetVersionProgress(turn, later)
+  cancelRehearsalAndSchedule(context, later)
+  resetVersionProgress(context, later)
 }
 
-function stopOrResumeVersion(turn: StepContext, progress: VersionProgress): void {
+function stopOrResumeVersion(context: StepContext, progress: VersionProgress): void {
   const { version, phase, cause, pastFailure } = progress
-  const stop = findVersionStop(turn.state, version)
+  const stop = findReasonToStopVersion(context.state, version)
   // The version had failed here before it was superseded. Restore that failure if the version is no longer superseded. This happens if the
   // root key holders reject the repair, or if this peer stops skipping the version.
   if (pastFailure !== undefined && stop?.phase !== 'superseded')
-    return setPhase(turn, version, pastFailure.phase, omitUndefined({ cause, reason: cause }))
+    return setPhase(context, version, pastFailure.phase, omitUndefined({ cause, reason: cause }))
   if (stop === undefined) {
-    if (isStoppedPhase(phase)) resetVersionProgress(turn, progress)
+    if (isStoppedPhase(phase)) resetVersionProgress(context, progress)
     return
   }
   const reason = stop.code === undefined ? stop.reason : { code: stop.code, words: stop.reason }
   if (phase === stop.phase && progress.skippedFor === undefined) progress.reason = reason
-  else if (stopChangesPhase(turn.state, progress, stop)) {
-    cancelRehearsalAndSchedule(turn, progress)
-    setPhase(turn, version, stop.phase, { reason, ...failureToKeep(turn.state, progress) })
+  else if (stopChangesPhase(context.state, progress, stop)) {
+    cancelRehearsalAndSchedule(context, progress)
+    setPhase(context, version, stop.phase, { reason, ...failureToKeep(context.state, progress) })
   }
 }
 
 function failureToKeep(state: PeerState, { version, phase, cause, pastFailure }: VersionProgress) {
   if (pastFailure !== undefined) return omitUndefined({ cause, pastFailure })
   return isFailurePhase(phase)
-    ? omitUndefined({ cause, pastFailure: { phase, ...buildResumeAnnouncementFields(state, version) } })
+    ? omitUndefined({ cause, pastFailure: { phase, ...buildAnnouncementFieldsAboutResume(state, version) } })
     : {}
 }
 
-function stopChangesPhase(state: PeerState, { version, phase }: VersionProgress, stop: VersionStop): boolean {
+function stopChangesPhase(state: PeerState, { version, phase }: VersionProgress, stop: VersionStopReason): boolean {
   if (stop.phase === 'superseded') return true
   // A version leaves a failure phase only when it is resumed (§4). A halt does not change that phase.
   if (isFailurePhase(phase)) return false
@@ -135,28 +139,29 @@ function stopChangesPhase(state: PeerState, { version, phase }: VersionProgress,
  * Rolls back from a trial if the version is halted or the root key holders have rejected it. During an unresolved fork, the trial continues
  * (R20).
  */
-function maybeRollBackStoppedTrial(turn: StepContext): void {
-  const { state } = turn
+function maybeRollBackStoppedTrial(context: StepContext): void {
+  const { state } = context
   const { running } = state
   if (state.versions.get(running)?.phase !== 'trial') return
   const at = findHistoryConflict(state)
-  const halt = findServiceVersionHalt(state, running)
+  const halt = findHaltOfServiceVersion(state, running)
   if (at !== undefined && at <= running)
-    beginRollback(turn, running, { code: 'rejected', words: describeRejectedDescriptor(state, at) })
-  else if (halt !== undefined) beginRollback(turn, running, { code: 'halted', words: `it was halted: ${halt.reason}` })
+    beginRollback(context, running, { code: 'rejected', words: describeRejectedDescriptor(state, at) })
+  else if (halt !== undefined)
+    beginRollback(context, running, { code: 'halted', words: `it was halted: ${halt.reason}` })
 }
 
 /** Marks a committed version as `diverged` if the root key holders have rejected it. Clears the mark if they reverse their decision. */
-function markDiverged(turn: StepContext): void {
-  const { state } = turn
+function markDiverged(context: StepContext): void {
+  const { state } = context
   const at = findDivergedVersion(state)
   for (const { version, phase } of [...state.versions.values()]) {
-    if (phase === 'diverged' && version !== at) setPhase(turn, version, 'committed')
+    if (phase === 'diverged' && version !== at) setPhase(context, version, 'committed')
   }
   if (at === undefined) return
-  const progress = state.versions.get(at) ?? createVersionProgress(at, 'committed', turn.now.wallMs)
+  const progress = state.versions.get(at) ?? createVersionProgress(at, 'committed', context.now.wallMs)
   state.versions.set(at, progress)
-  setPhase(turn, at, 'diverged', { reason: describeDivergence(state, at) })
+  setPhase(context, at, 'diverged', { reason: describeDivergence(state, at) })
 }
 
 /**
@@ -168,21 +173,21 @@ function markDiverged(turn: StepContext): void {
  *
  * The peer sees all orders again at every start, so this function skips the orders that it has already applied.
  */
-export function applyResumeOrders(turn: StepContext): void {
-  const { state } = turn
+export function applyResumeOrders(context: StepContext): void {
+  const { state } = context
   for (const [version, order] of state.resumed) {
     if (version > state.log.length || state.resumedHere.get(version)?.order === order) continue
-    recordResume(turn, version, order)
+    recordResume(context, version, order)
   }
 }
 
 /** Resumes a version at this peer. Without `order`, the resume comes from the peer's own operator instead of a signed order. */
-function recordResume(turn: StepContext, version: number, order?: string): void {
-  const { state, now } = turn
-  const isExcused = (order !== undefined && hasFailedHere(turn, version)) || undefined
+function recordResume(context: StepContext, version: number, order?: string): void {
+  const { state, now } = context
+  const isExcused = (order !== undefined && hasFailedHere(context, version)) || undefined
   const chainId = chainIdPrefixOf(state.log, version) ?? ''
   const entry = { type: 'resumed', version, chainId, atMs: now.wallMs, ...omitUndefined({ order, isExcused }) } as const
-  turn.entries.push(entry)
+  context.entries.push(entry)
   applyResumeEntry(state, entry, now)
   const progress = findInstallationProgress(state, version)
   if (progress === undefined) return
@@ -191,14 +196,14 @@ function recordResume(turn: StepContext, version: number, order?: string): void 
   state.rosterRevision++
   progress.waited = createPeerWaitTimes()
   if (order !== undefined) {
-    markInconclusiveTrialNonBlocking(turn, progress)
-    acceptReplayDifferences(turn, progress)
+    markInconclusiveTrialNonBlocking(context, progress)
+    acceptReplayDifferences(context, progress)
   }
   if (findFailureAfterCommit(state)?.version === version || progress.trial?.failure !== undefined)
-    restartTrialChecks(turn, progress)
-  if (progress.isUpdate) resumeUpdate(turn, version)
+    restartTrialChecks(context, progress)
+  if (progress.isUpdate) resumeUpdate(context, version)
   else if (version > state.running && isFailurePhase(phaseToResume(state, progress)))
-    resetVersionProgress(turn, progress)
+    resetVersionProgress(context, progress)
 }
 
 /**
@@ -223,7 +228,7 @@ export function applyResumeEntry(state: PeerState, entry: Extract<JournalEntry, 
 }
 
 function hasFailedHere({ state, now }: StepContext, version: number): boolean {
-  if (areBothVersionsDown(state, version)) return true
+  if (areOldAndNewVersionsDown(state, version)) return true
   if (version === state.running && detectCrashLoop(state, now.monoMs) !== undefined) return true
   if (findFailureAfterCommit(state)?.version === version) return true
   const { phase = 'known', cause, trial, skippedFor, pastFailure } = findInstallationProgress(state, version) ?? {}
@@ -238,8 +243,8 @@ function hasFailedHere({ state, now }: StepContext, version: number): boolean {
  * from the previous version. If the running version is already committed, the peer rolls back only for a signed revert. That rollback keeps
  * the current data, unless the operator agrees to return to the snapshot.
  */
-function maybeRollBackForRepair(turn: StepContext): void {
-  const { state, now } = turn
+function maybeRollBackForRepair(context: StepContext): void {
+  const { state, now } = context
   const repair = nextUpgradeVersion(state)
   if (
     repair === undefined ||
@@ -249,16 +254,16 @@ function maybeRollBackForRepair(turn: StepContext): void {
     return
   const phase = state.versions.get(state.running)?.phase
   if (phase === 'trial')
-    beginRollback(turn, state.running, {
+    beginRollback(context, state.running, {
       code: 'replaced',
       words: `version ${repair} supersedes it, and has no upgrade from it`
     })
   else if (
     phase === 'committed' &&
     versionEntryOf(state.log, repair).descriptor.reverts !== undefined &&
-    !isRevertHeld(turn, repair)
+    !isRevertHeld(context, repair)
   )
-    maybeRevert(turn, repair)
+    maybeRevert(context, repair)
 }
 
 /**
@@ -274,14 +279,14 @@ function isRevertHeld({ state, now }: StepContext, repair: number): boolean {
   )
 }
 
-function maybeRevert(turn: StepContext, repair: number): void {
-  const { state, now } = turn
+function maybeRevert(context: StepContext, repair: number): void {
+  const { state, now } = context
   const { log, lineage, running } = state
   if (lineage === undefined || running === state.joinedAt) return
   const upgrade = findClassUpgrade(log, lineage, running)
   const target = rollbackTargetOf(state, running)
   if (findRemovedFeatureNeededByVersion(state, running, target) !== undefined) return
-  const base = baseVersionInChannel(versionEntryOf(log, repair).descriptor, lineage.channel)
+  const base = previousVersionInChannel(versionEntryOf(log, repair).descriptor, lineage.channel)
   const toSnapshot = findSnapshotRevert(state, repair)
   if (toSnapshot !== undefined) {
     // If a program never starts, no host can list its snapshots. So in a crash loop, try the rollback anyway: the rollback itself looks for
@@ -291,7 +296,7 @@ function maybeRevert(turn: StepContext, repair: number): void {
   // After a twin upgrade, the old version has a state of its own. That state receives no more commands once the old version is retired, so
   // the peer can no longer roll back to it.
   if (upgrade?.past === 'twin' && target < state.lowest) return
-  const limit = requestSlot(turn, 'restart')
+  const limit = requestSlot(context, 'restart')
   if (!limit.open) {
     progressOf(state, repair).reason = embedReasonInSentence(
       limit.why,
@@ -303,66 +308,72 @@ function maybeRevert(turn: StepContext, repair: number): void {
   // First retire the old versions that the running version cannot serve. The rollback cannot bring them back, because the commit has
   // deleted the states of their simulation objects.
   const lowestIntact = Math.min(target, lowestServableVersion(log, lineage, running))
-  retireVersionsBelow(turn, lowestIntact, {
+  retireVersionsBelow(context, lowestIntact, {
     code: 'missedCommands',
     words: `it has missed the commands of version ${running}`
   })
   if (!state.versions.has(target)) state.versions.set(target, createVersionProgress(target, 'retired', now.wallMs))
-  setPhase(turn, target, 'committed')
+  setPhase(context, target, 'committed')
   state.lowest = Math.min(state.lowest, target)
-  turn.entries.push({ type: 'served', low: state.lowest })
+  context.entries.push({ type: 'served', low: state.lowest })
   // Reset the restart delay of a crash loop, because the rollback needs a running host.
-  resetCrashCounts(turn)
-  setPhase(turn, running, 'rollingBack', { cause, reason: cause })
+  resetCrashCounts(context)
+  setPhase(context, running, 'rollingBack', { cause, reason: cause })
 }
 
 /**
  * Applies a command from this peer's operator. Commands override the schedule, but not a halt or the availability limit. They persist
  * across restarts.
  */
-export function applyOperatorCommand(turn: StepContext, word: OperatorCommand, version: number | undefined): void {
-  const { state } = turn
+export function applyOperatorCommand(context: StepContext, word: OperatorCommand, version: number | undefined): void {
+  const { state } = context
   if (version === undefined) {
-    if (word === 'hold' || word === 'resume') setHoldOnAllVersions(turn, word === 'hold')
+    if (word === 'hold' || word === 'resume') setHoldOnAllVersions(context, word === 'hold')
     return
   }
-  if (word === 'approve' && needsOperatorConsent(state, version)) return applyOperatorCommand(turn, 'consent', version)
+  if (word === 'approve' && needsOperatorConsent(state, version))
+    return applyOperatorCommand(context, 'consent', version)
   const wasHeld = isVersionOnHold(state, version)
   const isUpdate = findInstarUpdate(state.log, version) !== undefined
   const { phase = 'known' } = findInstallationProgress(state, version) ?? {}
   // Also put the version on hold. Otherwise a signed resume would install it again.
-  if (word === 'rollBack' && isSwitchingOrOnTrial(phase)) applyOperatorCommand(turn, 'hold', version)
+  if (word === 'rollBack' && isSwitchingOrOnTrial(phase)) applyOperatorCommand(context, 'hold', version)
   if (word === 'hold') state.holds.set(version, { chainId: chainIdPrefixOf(state.log, version), isUpdate })
   if (word === 'resume') state.holds.delete(version)
   if (isUpdate) {
-    const update = ensureUpdateProgress(turn, version)
-    executeCommand(turn, update, word, wasHeld)
-    turn.entries.push(toUpdateEntry(state, update))
+    const update = ensureUpdateProgress(context, version)
+    executeCommand(context, update, word, wasHeld)
+    context.entries.push(toUpdateEntry(state, update))
     return
   }
-  turn.entries.push({
+  context.entries.push({
     type: 'operator',
     word,
     version,
     ...omitUndefined({ chainId: chainIdPrefixOf(state.log, version) })
   })
   const progress = state.versions.get(version)
-  if (state.lineage === undefined) storeOperatorCommand(state, version, word, turn.now.wallMs)
-  else if (progress !== undefined) executeCommand(turn, progress, word, wasHeld)
+  if (state.lineage === undefined) storeOperatorCommand(state, version, word, context.now.wallMs)
+  else if (progress !== undefined) executeCommand(context, progress, word, wasHeld)
 }
 
-function executeCommand(turn: StepContext, progress: VersionProgress, word: OperatorCommand, wasHeld: boolean): void {
-  const { state } = turn
+function executeCommand(
+  context: StepContext,
+  progress: VersionProgress,
+  word: OperatorCommand,
+  wasHeld: boolean
+): void {
+  const { state } = context
   const { version, phase } = progress
   // An approval overrides only a pause of the roll-out or an inconclusive result that already exists. The operator cannot have meant to
   // approve a problem that appears later.
   const isApproval = word === 'approve' || word === 'goNow'
   const isInconclusive = isApproval && findInconclusiveReason(progress) !== undefined
-  if (isInconclusive && isCaughtByRehearsal(progress)) {
-    acceptReplayDifferences(turn, progress)
-    approveDataLosses(turn, progress)
-  } else if (isInconclusive && isNotYetInstalled(state, progress)) applyOperatorCommand(turn, 'passDoubt', version)
-  if (isApproval && isRollOutPaused(state, progress, turn.now)) applyOperatorCommand(turn, 'passPause', version)
+  if (isInconclusive && hasRehearsalFoundRegression(progress)) {
+    acceptReplayDifferences(context, progress)
+    approveDataLosses(context, progress)
+  } else if (isInconclusive && isNotYetInstalled(state, progress)) applyOperatorCommand(context, 'passDoubt', version)
+  if (isApproval && isRollOutPaused(state, progress, context.now)) applyOperatorCommand(context, 'passPause', version)
   const endsOnlyHold =
     wasHeld && isNotYetInstalled(state, progress) && !isFailurePhase(progress.pastFailure?.phase ?? phase)
   // Discard the result of any running schedule evaluation, because it predates the operator's command.
@@ -370,18 +381,20 @@ function executeCommand(turn: StepContext, progress: VersionProgress, word: Oper
   state.schedulesRestMonoMs = -Infinity
   progress.schedule = undefined
   recordApproval(progress, word)
-  if (word === 'approve' || isInconclusive) approveTrial(turn, progress)
-  if (word === 'rollBack') beginRollback(turn, version, operatorRollbackReason)
+  if (word === 'approve' || isInconclusive) approveTrial(context, progress)
+  if (word === 'rollBack') beginRollback(context, version, operatorRollbackReason)
   if (word !== 'resume' || endsOnlyHold) return
   // The `resume` has just ended the hold. But during a rollback, `resume` is only meant to retry the rollback. So put the version back on
   // hold, or the peer would install it again.
-  if (wasHeld && phase === 'rollingBack') applyOperatorCommand(turn, 'hold', version)
-  restartTrialChecks(turn, progress)
+  if (wasHeld && phase === 'rollingBack') applyOperatorCommand(context, 'hold', version)
+  restartTrialChecks(context, progress)
   progress.attempt = 0
   progress.retryMonoMs = progress.rehearsal.retryMonoMs = 0
   // A failed version is retried only after a `resume` (§4), and only if it is not halted.
-  const stop = progress.isUpdate ? findInstarUpdateStop(state, version) : findVersionStop(state, version)
-  if (isNotYetInstalled(state, progress) && stop === undefined) recordResume(turn, version)
+  const stop = progress.isUpdate
+    ? findReasonToStopInstarUpdate(state, version)
+    : findReasonToStopVersion(state, version)
+  if (isNotYetInstalled(state, progress) && stop === undefined) recordResume(context, version)
 }
 
 /**

@@ -77,11 +77,11 @@ function selectScheduleFields(entry: RosterEntry | undefined): readonly unknown[
 }
 
 /** Re-evaluates the schedules when a certificate becomes valid or expires, because no message signals those events. */
-export function watchCertificateValidity(turn: StepContext): void {
-  const { state, now } = turn
+export function watchCertificateValidity(context: StepContext): void {
+  const { state, now } = context
   if (now.wallMs >= state.admissionChangesAtMs) state.rosterRevision++
   state.admissionChangesAtMs = state.roster.certificatesChangeAtMs
-  wakeAtWallClockTime(turn, state.admissionChangesAtMs)
+  wakeAtWallClockTime(context, state.admissionChangesAtMs)
 }
 
 /** Deletes the peers that have departed (§14). Runs at most once every `lookEveryMs`. */

@@ -6,15 +6,15 @@ import { serviceTraitsOf } from '../service-traits.js'
 import { sha256Hex } from '../codec/hash.js'
 import { omitUndefined } from '../primitives/defined.js'
 import { requiredHealthyDurationMs } from '../descriptor/program.js'
-import { findLastMemberWaitCondition, listMembersNotUpgraded, slotRequestAgeMsMax } from '../gates/limit-gate.js'
+import { findWaitRequiredOfLastMember, listMembersNotUpgraded, slotRequestTtlMs } from '../gates/limit-gate.js'
 import { nextUpgradeVersion } from '../hosting/goal.js'
 import { buildSlotView, isServiceRestarting } from '../hosting/availability.js'
 import {
+  type AvailabilityGroupsView,
   computeNextSlotAnnouncement,
-  findGroupAtDownLimit,
-  findGroupWithoutSlot,
-  selectSlotRequestsToGrant,
-  type SlotView
+  findBlockingAvailabilityGroup,
+  findGroupWhereNoMemberMayGoDown,
+  selectSlotRequestsToGrant
 } from '../roster/slots.js'
 import type { ProgramCheckOutcome } from '../state/input.js'
 import { nextProgramCheckMonoMs, updateLastProgramCheck } from '../state/program-check.js'
@@ -32,8 +32,8 @@ const requestRetryMs = 60_000
  * Updates the slot request and the grants that this peer announces to its groups. Call it after all rules that can request a slot or take
  * the service down.
  */
-export function reconcileSlots(turn: StepContext): void {
-  const { state, now } = turn
+export function reconcileSlots(context: StepContext): void {
+  const { state, now } = context
   const { slots } = state
   slots.unwantedMonoMs = slots.isWanted ? Infinity : Math.min(slots.unwantedMonoMs, now.monoMs)
   slots.isWanted = false
@@ -45,42 +45,46 @@ export function reconcileSlots(turn: StepContext): void {
     return
   }
   const wantsSlot = now.monoMs < slots.unwantedMonoMs + requestLingerMs
-  if (wantsSlot) wakeAtMonotonicTime(turn, slots.unwantedMonoMs + requestLingerMs)
+  if (wantsSlot) wakeAtMonotonicTime(context, slots.unwantedMonoMs + requestLingerMs)
   else slots.purpose = undefined
   const { hasReadyCheck } = serviceTraitsOf(state.host.plan?.object)
   const { last } = slots.check
   const checked = last?.result === 'passed' || last?.result === 'behind' ? last.requests : []
-  const next = computeNextSlotAnnouncement(withoutExpiredRequest(turn, view), {
+  const next = computeNextSlotAnnouncement(withoutExpiredRequest(context, view), {
     wantsSlot,
     isChecked: request => !hasReadyCheck || checked.includes(request),
     newRequest() {
       slots.askedMonoMs = now.monoMs
       // Include the time, so that two starts from the same backup get different request ids.
-      return sha256Hex([state.config.peer, state.epoch, now.wallMs, allocateEffectId(turn)].join()).slice(0, 16)
+      return sha256Hex([state.config.peer, state.epoch, now.wallMs, allocateEffectId(context)].join()).slice(0, 16)
     }
   })
-  slots.own = { ...next, ...omitUndefined({ cedes: findYieldedVersion(turn, view) }) }
-  if (slots.own.request !== undefined) wakeAtMonotonicTime(turn, slots.askedMonoMs + requestRetryMs)
+  slots.own = { ...next, ...omitUndefined({ cedes: findYieldedVersion(context, view) }) }
+  if (slots.own.request !== undefined) wakeAtMonotonicTime(context, slots.askedMonoMs + requestRetryMs)
   // Run the rules again soon, so that the reason for the wait can name the members that have not responded.
-  if (slots.own.request !== view.self.slot.request) wakeAtMonotonicTime(turn, now.monoMs + requestLingerMs)
-  maybeCheckProgram(turn, { ...view, self: { ...view.self, slot: slots.own } }, wantsSlot)
-  trackLastMemberSoak(turn, view)
+  if (slots.own.request !== view.self.slot.request) wakeAtMonotonicTime(context, now.monoMs + requestLingerMs)
+  maybeCheckProgram(context, { ...view, self: { ...view.self, slot: slots.own } }, wantsSlot)
+  trackLastMemberSoak(context, view)
 }
 
 /**
  * Returns the version for which this peer lets another member of its group upgrade first. This peer yields to a member that waits for the
  * same version, and is down or lags behind its cluster. Until that member recovers, this peer gets no permission to go down anyway.
  */
-function findYieldedVersion({ state: { slots, roster } }: StepContext, view: SlotView): number | undefined {
-  return findGroupAtDownLimit(view)
+function findYieldedVersion(
+  { state: { slots, roster } }: StepContext,
+  view: AvailabilityGroupsView
+): number | undefined {
+  return findGroupWhereNoMemberMayGoDown(view)
     ?.obstacles.filter(({ obstacle }) => obstacle === 'down' || obstacle === 'behind')
     .flatMap(({ peer }) => roster.get(peer)?.announcement.versions ?? [])
     .find(({ version, phase }) => version === slots.purpose && phase === 'waiting')?.version
 }
 
-function withoutExpiredRequest({ state, now }: StepContext, view: SlotView): SlotView {
+function withoutExpiredRequest({ state, now }: StepContext, view: AvailabilityGroupsView): AvailabilityGroupsView {
   const ageMs = now.monoMs - state.slots.askedMonoMs
-  const isOld = ageMs >= requestRetryMs || (ageMs > slotRequestAgeMsMax && findGroupWithoutSlot(view) === undefined)
+  const isOld =
+    ageMs >= requestRetryMs || (ageMs > slotRequestTtlMs && findBlockingAvailabilityGroup(view) === undefined)
   return isOld ? { ...view, self: { ...view.self, slot: { ...view.self.slot, request: undefined } } } : view
 }
 
@@ -91,8 +95,8 @@ function withoutExpiredRequest({ state, now }: StepContext, view: SlotView): Slo
  * - regularly while this member does not count as up
  * - regularly while any member waits to upgrade
  */
-function maybeCheckProgram(turn: StepContext, view: SlotView, wantsSlot: boolean): void {
-  const { state, now } = turn
+function maybeCheckProgram(context: StepContext, view: AvailabilityGroupsView, wantsSlot: boolean): void {
+  const { state, now } = context
   const { check } = state.slots
   const object = state.host.plan?.object
   if (!serviceTraitsOf(object).hasReadyCheck || isServiceRestarting(state) || check.running !== undefined) return
@@ -104,10 +108,10 @@ function maybeCheckProgram(turn: StepContext, view: SlotView, wantsSlot: boolean
   const { last } = check
   if (last !== undefined && requests.every(each => last.requests.includes(each))) {
     const dueMonoMs = nextProgramCheckMonoMs(last, requiredHealthyDurationMs(object))
-    if (now.monoMs < dueMonoMs) return wakeAtMonotonicTime(turn, dueMonoMs)
+    if (now.monoMs < dueMonoMs) return wakeAtMonotonicTime(context, dueMonoMs)
   }
-  check.running = { effect: allocateEffectId(turn), requests }
-  turn.effects.push({ effect: 'checkProgram', id: check.running.effect, check: 'caughtUp' })
+  check.running = { effect: allocateEffectId(context), requests }
+  context.effects.push({ effect: 'checkProgram', id: check.running.effect, check: 'caughtUp' })
 }
 
 /** Records the result of a `caughtUp` check. */
@@ -128,7 +132,7 @@ export function recordCaughtUpCheck(
  * Discards the result of the program's last `caughtUp` check, if that check had passed. This member then no longer counts as up. So it
  * checks its program again, even if no member of its group is upgrading.
  */
-export function invalidateCaughtUpCheck({ state: { slots } }: StepContext): void {
+export function discardPassedProgramCheck({ state: { slots } }: StepContext): void {
   if (slots.check.last?.result === 'passed') delete slots.check.last
 }
 
@@ -136,11 +140,11 @@ export function invalidateCaughtUpCheck({ state: { slots } }: StepContext): void
  * Measures for how long this peer has been the last member of its group on the old version, with all other members up. A schedule can
  * require this soak time before the last member upgrades.
  */
-function trackLastMemberSoak(turn: StepContext, view: SlotView): void {
-  const { state, now } = turn
+function trackLastMemberSoak(context: StepContext, view: AvailabilityGroupsView): void {
+  const { state, now } = context
   const { slots } = state
   const version = nextUpgradeVersion(state)
-  const soakMs = version === undefined ? undefined : findLastMemberWaitCondition(state, version)
+  const soakMs = version === undefined ? undefined : findWaitRequiredOfLastMember(state, version)
   const isSoaking =
     version !== undefined &&
     typeof soakMs === 'number' &&
@@ -151,5 +155,5 @@ function trackLastMemberSoak(turn: StepContext, view: SlotView): void {
     return
   }
   if (slots.soak?.version !== version) slots.soak = { version, sinceMonoMs: now.monoMs }
-  if (now.monoMs < slots.soak.sinceMonoMs + soakMs) wakeAtMonotonicTime(turn, slots.soak.sinceMonoMs + soakMs)
+  if (now.monoMs < slots.soak.sinceMonoMs + soakMs) wakeAtMonotonicTime(context, slots.soak.sinceMonoMs + soakMs)
 }

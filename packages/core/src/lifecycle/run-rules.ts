@@ -2,7 +2,7 @@ import type { PeerState } from '../state/state.js'
 import { wakeAtMonotonicTime, type StepContext } from '../state/step-context.js'
 
 /** A lifecycle rule. It is idempotent: a second run on the same state changes nothing, and only repeats its request for a wake-up. */
-export type LifecycleRule = (turn: StepContext) => void
+export type LifecycleRule = (context: StepContext) => void
 
 /** One lifecycle step repeats the rules at most this often. Processing one version takes fewer than ten repetitions. */
 const repetitionsMax = 100
@@ -16,19 +16,19 @@ const repetitionsMax = 100
  * two rules undid each other's changes, and such a bug must not take the service down.
  */
 export function runLifecycleRules(
-  turn: StepContext,
+  context: StepContext,
   selectRules: (state: PeerState) => readonly LifecycleRule[]
 ): boolean {
-  const { state, now, wakeMonoMs } = turn
-  const changes = (): number => turn.entries.length + turn.changesCount
+  const { state, now, wakeMonoMs } = context
+  const changes = (): number => context.entries.length + context.changesCount
   for (let pass = 0; pass < repetitionsMax; pass++) {
     const before = changes()
     // Discard the wake-up times of earlier passes. Only the last pass shows what the peer still waits for.
-    turn.wakeMonoMs = wakeMonoMs
-    for (const rule of selectRules(state)) if (changes() === before) rule(turn)
+    context.wakeMonoMs = wakeMonoMs
+    for (const rule of selectRules(state)) if (changes() === before) rule(context)
     if (changes() === before) return true
   }
-  for (const rule of selectRules(state)) rule(turn)
-  wakeAtMonotonicTime(turn, now.monoMs + state.config.timing.retryMinMs)
+  for (const rule of selectRules(state)) rule(context)
+  wakeAtMonotonicTime(context, now.monoMs + state.config.timing.retryMinMs)
   return false
 }

@@ -8,7 +8,7 @@ import {
 } from '../version-log/version-log.js'
 import { restoreUpdates, toUpdateEntry } from './progress/update-progress.js'
 import { recordRollback, recordUpgradeTo } from './upgrade/record-upgrade.js'
-import { findVersionHistoryOfJournal, refreshPeerLineage, rollbackTargetOf } from '../state/history.js'
+import { findVersionLogMatchingJournal, refreshPeerLineage, rollbackTargetOf } from '../state/history.js'
 import { createTrialMonitor } from '../health/evaluate-health.js'
 import { type CoreEvent, type StoredStateVersion } from '../state/input.js'
 import type { Now } from '../now.js'
@@ -17,7 +17,7 @@ import { abortStateRestore, completeStateRestore } from './retire/clean.js'
 import { applyJournalEntryToHolds, holdsToJournalEntries } from '../state/stop.js'
 import { applyResumeEntry, storeOperatorCommand } from './orders.js'
 import { isSwitchingPhase } from '../phase.js'
-import { replayUnusedTime, toUnusedTimeEntry } from './retire/retire.js'
+import { restoreIdleTimeFromJournal, toIdleTimeJournalEntry } from './retire/retire.js'
 import { approvalCommands, type PeerState, type VersionProgress } from '../state/state.js'
 import { serviceTraitsOf } from '../service-traits.js'
 import {
@@ -66,21 +66,21 @@ import { omitUndefined } from '../primitives/defined.js'
  *
  * The state is also damaged if it belongs to another version history, or if it is missing although the journal has a `began` entry.
  */
-export function restoreStateAtStart(turn: StepContext, boot: Extract<CoreEvent, { fact: 'start' }>): void {
-  const { state } = turn
+export function restoreStateAtStart(context: StepContext, boot: Extract<CoreEvent, { fact: 'start' }>): void {
+  const { state } = context
   state.started = true
   state.isLoadingRoster = boot.isLoadingRoster === true
   state.epoch = boot.epoch
-  state.startedMonoMs = state.downtime.sinceMonoMs = state.host.startingMonoMs = turn.now.monoMs
+  state.startedMonoMs = state.downtime.sinceMonoMs = state.host.startingMonoMs = context.now.monoMs
   state.downtime.ms = 0
-  state.clean.dueMonoMs = turn.now.monoMs + state.config.timing.cleanEveryMs
+  state.clean.dueMonoMs = context.now.monoMs + state.config.timing.cleanEveryMs
   for (const bundle of boot.bundles)
     state.bundles.set(bundle, { status: 'ready', ...initialRetryState, cause: undefined })
-  state.log = findVersionHistoryOfJournal(state.trusted, boot.others ?? [], boot.entries)
+  state.log = findVersionLogMatchingJournal(state.trusted, boot.others ?? [], boot.entries)
   for (const entry of boot.entries) {
     applyJournalEntryToHolds(state.holds, entry)
     if (entry.type === 'update') continue
-    if (belongsToHistory(state.log, entry)) applyJournalEntry(state, entry, turn.now)
+    if (belongsToHistory(state.log, entry)) applyJournalEntry(state, entry, context.now)
     else if (entry.type === 'phase') {
       state.foreign.add(entry.version)
       // The peer wrote this entry while it followed another fork of the version history. Discard the progress that earlier entries have
@@ -88,7 +88,7 @@ export function restoreStateAtStart(turn: StepContext, boot: Extract<CoreEvent, 
       if (entry.version > state.running) state.versions.delete(entry.version)
     }
   }
-  restoreUpdates(turn, boot.entries, boot.launch)
+  restoreUpdates(context, boot.entries, boot.launch)
   state.host.stateVersion = boot.found?.version
   state.host.steps = boot.found?.steps
   refreshPeerLineage(state)
@@ -98,7 +98,7 @@ export function restoreStateAtStart(turn: StepContext, boot: Extract<CoreEvent, 
         'the state directory holds an object, but the journal does not know it: restore the journal, or move the state directory away to start over'
     return
   }
-  reconcileWithStoredState(turn, state.lineage, boot.found)
+  reconcileWithStoredState(context, state.lineage, boot.found)
 }
 
 /** Whether a journal entry belongs to the given version history. Entries from another history are ignored (§6). */
@@ -198,7 +198,7 @@ function applyJournalEntry(
       state.policy = entry.set
       break
     case 'quiet':
-      replayUnusedTime(state, entry, monoMs)
+      restoreIdleTimeFromJournal(state, entry, monoMs)
       break
     case 'operator':
       storeOperatorCommand(state, entry.version, entry.word, wallMs)
@@ -206,11 +206,11 @@ function applyJournalEntry(
 }
 
 function reconcileWithStoredState(
-  turn: StepContext,
+  context: StepContext,
   lineage: ClassLineage,
   found: StoredStateVersion | undefined
 ): void {
-  const { state } = turn
+  const { state } = context
   const code = (version: number): number => classAtVersion(state.log, lineage, version).codeVersion
   const underWay = [...state.versions.values()].find(
     each => each.version > state.running && isSwitchingPhase(each.phase)
@@ -221,25 +221,25 @@ function reconcileWithStoredState(
     if (state.host.began)
       state.damage = `the journal says that version ${state.running} runs here, but the state directory is empty: restore it, or move the journal away to start over`
     else if (underWay !== undefined)
-      setPhase(turn, underWay.version, 'waiting', { reason: 'interrupted before it began' })
+      setPhase(context, underWay.version, 'waiting', { reason: 'interrupted before it began' })
   } else if (found.chainId !== chainIdPrefixOf(state.log, found.version)) {
     // The stored state has the right version number, but was written on another fork of the version history (R20).
     state.damage = `the state directory holds version ${found.version} of another history (chain id ${found.chainId}): restore the one that belongs to this journal`
   } else if (state.restoring?.version === found.version) {
-    completeStateRestore(turn, lineage, found.version)
+    completeStateRestore(context, lineage, found.version)
   } else if (underWay !== undefined && found.version === code(underWay.version)) {
-    assumeFirstStartInterrupted(turn, underWay)
-    recordUpgradeTo(turn, underWay.version)
+    assumeFirstStartInterrupted(context, underWay)
+    recordUpgradeTo(context, underWay.version)
   } else if (rollingBack !== undefined && found.version === code(rollbackTargetOf(state, rollingBack.version))) {
-    recordRollback(turn, rollingBack.version)
+    recordRollback(context, rollingBack.version)
   } else if (found.version !== code(state.running)) {
     state.damage = `the journal says that version ${state.running} runs here, but the state directory holds version ${found.version}: they do not belong together; restore both from the same backup`
   } else if (underWay !== undefined) {
-    handleInterruptedUpgrade(turn, lineage, underWay, found)
+    handleInterruptedUpgrade(context, lineage, underWay, found)
   }
-  if (state.restoring !== undefined && state.damage === undefined) abortStateRestore(turn)
-  endFirstStart(turn, 'interrupted')
-  resumeIntroductions(turn)
+  if (state.restoring !== undefined && state.damage === undefined) abortStateRestore(context)
+  endFirstStart(context, 'interrupted')
+  resumeIntroductions(context)
 }
 
 /**
@@ -247,12 +247,12 @@ function reconcileWithStoredState(
  * Otherwise the old version serves again, and the upgrade starts from the beginning (§14).
  */
 function handleInterruptedUpgrade(
-  turn: StepContext,
+  context: StepContext,
   lineage: ClassLineage,
   progress: VersionProgress,
   { walkedTo }: StoredStateVersion
 ): void {
-  const { state } = turn
+  const { state } = context
   const { version, phase } = progress
   // Count the interruption, because the migration itself may have crashed the machine, for example by using all memory.
   if (
@@ -260,24 +260,24 @@ function handleInterruptedUpgrade(
     progress.firstStart === undefined &&
     serviceTraitsOf(findClassUpgrade(state.log, lineage, version)).takesSnapshot
   ) {
-    recordFirstStartState(turn, progress, 'interrupted')
+    recordFirstStartState(context, progress, 'interrupted')
     const cause = describeFirstStartInterruptions(progress)
-    if (!closeUpgradeAttempt(turn, progress)) return setPhase(turn, version, 'failed', { cause, reason: cause })
+    if (!closeUpgradeAttempt(context, progress)) return setPhase(context, version, 'failed', { cause, reason: cause })
   }
   const multiVersionUpgrade = activeMultiVersionUpgrade(state, version)
   if (multiVersionUpgrade === undefined)
-    setPhase(turn, version, 'waiting', { reason: 'the upgrade was interrupted and begins again' })
+    setPhase(context, version, 'waiting', { reason: 'the upgrade was interrupted and begins again' })
   else if (walkedTo === undefined || isMultiVersionUpgradeStopped(state, multiVersionUpgrade))
-    abortMultiVersionUpgrade(turn, multiVersionUpgrade)
+    abortMultiVersionUpgrade(context, multiVersionUpgrade)
 }
 
 /** After a restart, the peer repeats any unfinished loading or probation of a new version. */
-function resumeIntroductions(turn: StepContext): void {
-  for (const progress of turn.state.versions.values()) {
+function resumeIntroductions(context: StepContext): void {
+  for (const progress of context.state.versions.values()) {
     if (progress.phase === 'probation') progress.phase = 'introducing'
     if (progress.phase === 'fetching' || progress.phase === 'rehearsing') progress.phase = 'known'
-    progress.watchedMonoMs = turn.now.monoMs
-    progress.trial = progress.phase === 'trial' ? (progress.trial ?? createTrialMonitor(turn.now)) : undefined
+    progress.watchedMonoMs = context.now.monoMs
+    progress.trial = progress.phase === 'trial' ? (progress.trial ?? createTrialMonitor(context.now)) : undefined
   }
 }
 
@@ -351,7 +351,7 @@ export function buildCompactedJournal(state: Readonly<PeerState>, now: Now): rea
     // Keep only the idle time that the old journal had already recorded. The peer writes any more recent idle time with its next periodic
     // journal entry.
     if (quiet.writtenMs > quiet.writtenFromMs || quiet.fault !== undefined)
-      entries.push(toUnusedTimeEntry(state, version, quiet))
+      entries.push(toIdleTimeJournalEntry(state, version, quiet))
   }
   entries.push(...[...state.update.versions.values()].map(each => toUpdateEntry(state, each)))
   return [...entries, ...holdsToJournalEntries(state.holds, entries), ...policy, { type: 'served', low: state.lowest }]

@@ -1,10 +1,10 @@
 import { listFailedOrInconclusiveVersions } from '../announcement/announcement.js'
 import { invariant } from '../errors.js'
 import { refreshPeerQueryCache } from '../gates/peer-queries.js'
-import { recordSettledCheck, repeatSettledCheck } from '../gates/settled-check.js'
+import { recordSettledCheck, retryFailedSettledCheck } from '../gates/settled-check.js'
 import { maybeAnnounce } from './announce.js'
-import { invalidateCaughtUpCheck, reconcileSlots, recordCaughtUpCheck } from './reconcile-slots.js'
-import { ensureArchiveBundles, recordFetchOutcome } from './introduce/bundles.js'
+import { discardPassedProgramCheck, reconcileSlots, recordCaughtUpCheck } from './reconcile-slots.js'
+import { prefetchBundlesForOtherPeers, recordFetchOutcome } from './introduce/bundles.js'
 import { recordLostBundle, recoverLostCode } from './lost-code.js'
 import { maybeCleanUp, recordCleanUpDone } from './retire/clean.js'
 import type { Effect } from '../state/effect.js'
@@ -17,7 +17,7 @@ import {
 import { advanceInstarUpdates, handleInstarUpdateTaskResult, recordCallStatsForInstarUpdate } from './update/update.js'
 import { advanceMultiVersionUpgrade } from './upgrade/catch-up.js'
 import { addTrustedVersion, adoptTrustedHistory, applyForkDecision, trackNewVersions } from '../state/history.js'
-import { introduceVersions, recordSimulationBuilt, recordTestLoadOutcome } from './introduce/introduce.js'
+import { introduceVersions, recordSimulationStateBuilt, recordTestLoadOutcome } from './introduce/introduce.js'
 import { handleSwitchOutcome, reconcileHost, recordSwitchStage } from './upgrade/switch-host.js'
 import { handleConfigChange, maybeResetCrashLoop, recordExecCommandStatus } from '../hosting/supervise.js'
 import { handleHostExit, handleSimulationFailure } from './crashes.js'
@@ -61,34 +61,34 @@ export interface StepResult {
  * @throws InvariantViolation if the input contradicts earlier inputs, which is a mistake in the calling code
  */
 export function step(state: PeerState, input: Input): StepResult {
-  const turn = createStepContext(state, input.now)
-  accumulateDowntime(turn)
+  const context = createStepContext(state, input.now)
+  accumulateDowntime(context)
   const { rosterRevision } = state
-  maybePruneDepartedPeers(turn)
-  applyFact(turn, input)
+  maybePruneDepartedPeers(context)
+  applyFact(context, input)
   const tallies = refreshPeerQueryCache(state, input.now)
-  watchCertificateValidity(turn)
+  watchCertificateValidity(context)
   const isAboutPeers = input.fact === 'announcement' || input.fact === 'admissions'
   const isRelevant =
     !isAboutPeers || affectsOwnGroups(state, input) || tallies.hasChanged || invalidatesSchedule(state, rosterRevision)
   let isSettled = true
   if (canBatchAnnouncement(state, input) || (!isRelevant && input.now.monoMs < state.idleUntilMonoMs)) {
-    wakeAtMonotonicTime(turn, state.idleUntilMonoMs)
-    if (isRelevant) wakeAtMonotonicTime(turn, input.now.monoMs + announcementBatchMs)
-    state.idleUntilMonoMs = turn.wakeMonoMs
+    wakeAtMonotonicTime(context, state.idleUntilMonoMs)
+    if (isRelevant) wakeAtMonotonicTime(context, input.now.monoMs + announcementBatchMs)
+    state.idleUntilMonoMs = context.wakeMonoMs
   } else if (canRunLifecycleRules(state)) {
     tallies.resetReadTracking(input.now)
-    isSettled = runLifecycleRules(turn, selectRules)
-    state.idleUntilMonoMs = turn.wakeMonoMs
+    isSettled = runLifecycleRules(context, selectRules)
+    state.idleUntilMonoMs = context.wakeMonoMs
     // The rules can change the context of the cached peer queries, such as the version log. Refresh the cache, so that the next
     // announcement does not update stale results.
     refreshPeerQueryCache(state, input.now)
   }
-  const persist: Effect[] = turn.entries.length === 0 ? [] : [{ effect: 'persist', entries: turn.entries }]
-  const wake: Effect[] = Number.isFinite(turn.wakeMonoMs)
-    ? [{ effect: 'wake', afterMs: Math.max(0, Math.ceil(turn.wakeMonoMs - input.now.monoMs)) }]
+  const persist: Effect[] = context.entries.length === 0 ? [] : [{ effect: 'persist', entries: context.entries }]
+  const wake: Effect[] = Number.isFinite(context.wakeMonoMs)
+    ? [{ effect: 'wake', afterMs: Math.max(0, Math.ceil(context.wakeMonoMs - input.now.monoMs)) }]
     : []
-  return { state, effects: [...persist, ...turn.effects, ...wake], isSettled }
+  return { state, effects: [...persist, ...context.effects, ...wake], isSettled }
 }
 
 /** If a peer knows more peers than this, it collects announcements for `announcementBatchMs`, and then runs its rules once for the whole batch. */
@@ -141,7 +141,7 @@ const rules: readonly LifecycleRule[] = [
   evaluateLoadedSimulations,
   accumulateRollOutPauseTime,
   recoverLostCode,
-  turn => (turn.isWalking = advanceMultiVersionUpgrade(turn)),
+  context => (context.isWalking = advanceMultiVersionUpgrade(context)),
   unlessMultiVersionUpgrade(unlessCodeIsLost(introduceVersions)),
   advanceTrial,
   advanceDatabaseOutageCheck,
@@ -152,10 +152,10 @@ const rules: readonly LifecycleRule[] = [
   sendDueProbes,
   advanceInstarUpdates,
   // The rules from here on change no phase and write nothing to the journal. So each of these rules runs only once per call of `step`.
-  repeatSettledCheck,
+  retryFailedSettledCheck,
   reconcileSlots,
   maybeResetCrashLoop,
-  ensureArchiveBundles,
+  prefetchBundlesForOtherPeers,
   maybeCleanUp,
   maybeAnnounce,
   scheduleNextPoll
@@ -169,14 +169,14 @@ const rulesWithoutService: readonly LifecycleRule[] = [
   adoptTrustedHistory,
   applyResumeOrders,
   advanceInstarUpdates,
-  ensureArchiveBundles,
+  prefetchBundlesForOtherPeers,
   maybeCleanUp,
   maybeAnnounce,
   scheduleNextPoll
 ]
 
-function scheduleNextPoll(turn: StepContext): void {
-  wakeAtMonotonicTime(turn, turn.now.monoMs + turn.state.config.timing.lookEveryMs)
+function scheduleNextPoll(context: StepContext): void {
+  wakeAtMonotonicTime(context, context.now.monoMs + context.state.config.timing.lookEveryMs)
 }
 
 function selectRules(state: PeerState): readonly LifecycleRule[] {
@@ -185,23 +185,23 @@ function selectRules(state: PeerState): readonly LifecycleRule[] {
 }
 
 function unlessMultiVersionUpgrade(rule: LifecycleRule): LifecycleRule {
-  return turn => (turn.isWalking ? undefined : rule(turn))
+  return context => (context.isWalking ? undefined : rule(context))
 }
 
 function unlessCodeIsLost(rule: LifecycleRule): LifecycleRule {
-  return turn => (turn.state.lostCode === undefined ? rule(turn) : undefined)
+  return context => (context.state.lostCode === undefined ? rule(context) : undefined)
 }
 
-function applyFact(turn: StepContext, fact: CoreEvent): void {
-  const { state } = turn
+function applyFact(context: StepContext, fact: CoreEvent): void {
+  const { state } = context
   switch (fact.fact) {
     case 'start':
       invariant(!state.started, 'a peer is started once per boot')
-      return restoreStateAtStart(turn, fact)
+      return restoreStateAtStart(context, fact)
     case 'serveFirst':
-      return maybeStartServiceEarly(turn)
+      return maybeStartServiceEarly(context)
     case 'rosterLoaded':
-      return markRosterLoaded(turn)
+      return markRosterLoaded(context)
     case 'versionTrusted':
       addTrustedVersion(state, fact.descriptor)
       if (!state.started) state.log = state.trusted
@@ -230,9 +230,9 @@ function applyFact(turn: StepContext, fact: CoreEvent): void {
       state.resumed.set(fact.version, fact.order)
       return
     case 'announcement':
-      return receiveAnnouncement(turn, fact)
+      return receiveAnnouncement(context, fact)
     case 'silence':
-      return updatePeerLiveness(turn, fact)
+      return updatePeerLiveness(context, fact)
     case 'admissions':
       if (state.roster.updateAdmissions(fact.admissions)) state.rosterRevision++
       return
@@ -251,56 +251,56 @@ function applyFact(turn: StepContext, fact: CoreEvent): void {
       if (fact.isNewcomer !== true) recordSyncedPeer(state, fact.peer)
       return
     case 'operator':
-      return applyOperatorCommand(turn, fact.word, fact.version)
+      return applyOperatorCommand(context, fact.word, fact.version)
     case 'retire':
-      return retireByOperatorCommand(turn, fact.version)
+      return retireByOperatorCommand(context, fact.version)
     case 'policy':
-      return changePolicy(turn, fact.set, fact.unset)
+      return changePolicy(context, fact.set, fact.unset)
     case 'configChanged':
-      return handleConfigChange(turn)
+      return handleConfigChange(context)
     case 'exec':
-      return recordExecCommandStatus(turn, fact.isRunning)
+      return recordExecCommandStatus(context, fact.isRunning)
     case 'firstStartEnded':
-      return fact.version === state.running ? endFirstStart(turn, fact.outcome) : undefined
+      return fact.version === state.running ? endFirstStart(context, fact.outcome) : undefined
     case 'querySampled':
       state.hasSampledQuery = true
       return
     case 'programUnready':
-      return invalidateCaughtUpCheck(turn)
+      return discardPassedProgramCheck(context)
     case 'timers':
       state.host.timerRevisions = fact.revisions
       return
     case 'used':
-      return recordVersionUse(turn, fact.version)
+      return recordVersionUse(context, fact.version)
     case 'bundleLost':
-      return recordLostBundle(turn, fact.bundle)
+      return recordLostBundle(context, fact.bundle)
     case 'hostExited':
-      return handleHostExit(turn, fact)
+      return handleHostExit(context, fact)
     case 'hostSpent':
       if (state.host.plan?.plan === fact.plan) state.host.isSpent = true
       return
     case 'simulationFailed':
-      return handleSimulationFailure(turn, fact)
+      return handleSimulationFailure(context, fact)
     case 'unreadable':
-      return recordUnreadableData(turn, fact.plan, fact.cause)
+      return recordUnreadableData(context, fact.plan, fact.cause)
     case 'simulationBuilt':
-      return recordSimulationBuilt(turn, fact.plan, fact.revision)
+      return recordSimulationStateBuilt(context, fact.plan, fact.revision)
     case 'health':
-      return recordCallStats(turn, fact)
+      return recordCallStats(context, fact)
     case 'machineFault':
-      return restartStablePeriod(turn)
+      return restartStablePeriod(context)
     case 'switchStage':
-      return recordSwitchStage(turn, fact)
+      return recordSwitchStage(context, fact)
     case 'stateRehearsed': {
       const progress = state.versions.get(fact.version)
-      if (progress !== undefined && fact.version > state.running) recordStateRehearsal(turn, progress, fact.outcome)
+      if (progress !== undefined && fact.version > state.running) recordStateRehearsal(context, progress, fact.outcome)
       return
     }
     case 'load':
       state.callsPerSecond = fact.callsPerSecond
       return
     case 'calls':
-      return recordCallStatsForInstarUpdate(turn, fact)
+      return recordCallStatsForInstarUpdate(context, fact)
     case 'oldStates':
       state.oldStates = fact.states
       return
@@ -308,51 +308,53 @@ function applyFact(turn: StepContext, fact: CoreEvent): void {
       state.clean.isAsked = true
       return
     case 'done':
-      return handleEffectOutcome(turn, fact.id, fact.outcome)
+      return handleEffectOutcome(context, fact.id, fact.outcome)
     case 'tick':
       return
   }
 }
 
-function handleEffectOutcome(turn: StepContext, id: number, outcome: EffectOutcome): void {
-  const { state } = turn
+function handleEffectOutcome(context: StepContext, id: number, outcome: EffectOutcome): void {
+  const { state } = context
   if (outcome.of === 'switchHost') {
-    if (state.host.switching?.effect === id) handleSwitchOutcome(turn, outcome)
+    if (state.host.switching?.effect === id) handleSwitchOutcome(context, outcome)
     return
   }
   if (outcome.of === 'fetchBundle') {
     const bundle = [...state.bundles.values()].find(each => each.effect === id)
-    if (bundle !== undefined) recordFetchOutcome(turn, bundle, outcome)
+    if (bundle !== undefined) recordFetchOutcome(context, bundle, outcome)
     return
   }
   if (outcome.of === 'checkProgram')
-    return state.settled.effect === id ? recordSettledCheck(turn, outcome) : recordCaughtUpCheck(turn, id, outcome)
-  if (outcome.of === 'checkDatabases') return handleDatabaseCheckResult(turn, id, outcome)
-  if (outcome.of === 'updateInstar') return handleInstarUpdateTaskResult(turn, id, outcome)
-  if (outcome.of === 'clean') return recordCleanUpDone(turn, id)
+    return state.settled.effect === id
+      ? recordSettledCheck(context, outcome)
+      : recordCaughtUpCheck(context, id, outcome)
+  if (outcome.of === 'checkDatabases') return handleDatabaseCheckResult(context, id, outcome)
+  if (outcome.of === 'updateInstar') return handleInstarUpdateTaskResult(context, id, outcome)
+  if (outcome.of === 'clean') return recordCleanUpDone(context, id)
   if (outcome.of === 'rehearseState') {
-    if (state.walk?.effect === id) return handleMultiVersionRehearsalResult(turn, state.walk, outcome)
+    if (state.walk?.effect === id) return handleMultiVersionRehearsalResult(context, state.walk, outcome)
     const rehearsing = [...state.versions.values()].find(each => each.rehearsal.effect === id)
-    if (rehearsing !== undefined) recordStateRehearsal(turn, rehearsing, outcome)
+    if (rehearsing !== undefined) recordStateRehearsal(context, rehearsing, outcome)
     return
   }
   const withUpdates = [...state.versions.values(), ...state.update.versions.values()]
   if (outcome.of === 'probe') {
     const probed = withUpdates.find(each => each.probe.effect === id)
-    if (probed !== undefined) handleProbeResult(turn, probed, outcome)
+    if (probed !== undefined) handleProbeResult(context, probed, outcome)
     return
   }
   if (outcome.of === 'preflight') {
     if (state.machine.measuring !== id) return
-    recordMachineMeasurement(turn, outcome.facts)
+    recordMachineMeasurement(context, outcome.facts)
     // Re-evaluate the schedules at once. An upgrade starts only if the resource measurement and the schedule's decision are both fresh.
     state.schedulesRestMonoMs = -Infinity
     return
   }
   if (outcome.of === 'rehearse' && state.walk?.effect === id)
-    return handleMultiVersionCodeLoadResult(turn, state.walk, outcome)
+    return handleMultiVersionCodeLoadResult(context, state.walk, outcome)
   const progress = withUpdates.find(each => each.effect === id)
   if (progress === undefined) return
-  if (outcome.of === 'evaluateSchedule') recordScheduleDecision(turn, progress, outcome)
-  else recordTestLoadOutcome(turn, progress, outcome)
+  if (outcome.of === 'evaluateSchedule') recordScheduleDecision(context, progress, outcome)
+  else recordTestLoadOutcome(context, progress, outcome)
 }

@@ -416,7 +416,7 @@ export function buildProblemAdvice(problem: Problem, context: AdviceContext): Ad
  * supersede the bad version by default.
  * @param canSkip whether the peer can skip the version even if no release supersedes it
  */
-export function buildSkipAdvice(problem: Problem, context: AdviceContext, canSkip: boolean): Advice {
+export function buildAdviceToSkipVersion(problem: Problem, context: AdviceContext, canSkip: boolean): Advice {
   const it = toAdviceInput(problem, context)
   const { version, running, log } = it
   const toSkip = `to let the peer skip version ${version}`

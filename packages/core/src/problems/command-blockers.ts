@@ -1,7 +1,11 @@
 // An operator's command that would have no effect fails with a message that names the blocker. A wait that ends by itself is not a blocker.
 // So an operator can approve a version before its download, its wave or its maintenance window.
 
-import { findFailureAfterCommit, findInconclusiveReason, isCaughtByRehearsal } from '../hosting/monitored-version.js'
+import {
+  findFailureAfterCommit,
+  findInconclusiveReason,
+  hasRehearsalFoundRegression
+} from '../hosting/monitored-version.js'
 import { listPendingUpdates } from '../hosting/instar-releases.js'
 import { describePhase, isFailurePhase, isStoppedPhase, isSwitchingPhase } from '../phase.js'
 import { embedReasonInSentence, publicTextOf, type ReasonOrText } from '../reason.js'
@@ -9,11 +13,11 @@ import { lowestRunnableVersion, rollbackTargetOf } from '../state/history.js'
 import {
   findHaltOrFork,
   findHeldVersionOnPath,
-  findInstarUpdateStop,
-  findOperatorStop,
-  findOperatorStopForServiceVersion,
+  findOperatorRestriction,
+  findOperatorRestrictionOnService,
+  findReasonToStopInstarUpdate,
+  findReasonToStopVersion,
   findSnapshotRevert,
-  findVersionStop,
   isVersionOnHold
 } from '../state/stop.js'
 import { effectivePolicy } from '../state/policy.js'
@@ -27,7 +31,7 @@ import {
   usesChannels
 } from '../state/upgrade-path.js'
 import { areVersionSkipsFrozen, createSkipReason, planVersionSkips } from '../state/skips.js'
-import { planPeerMigrationSteps } from '../state/applied-migration-steps.js'
+import { planMigrationStepsForPeer } from '../state/applied-migration-steps.js'
 import { stripFullStop } from '../format.js'
 import { buildProblemAdvice, isLocalBlockerCode, type OperatorCommandKind, type Problem } from './advice.js'
 import { isRevertHalt } from '../legacy-messages.js'
@@ -129,7 +133,7 @@ export function findApprovalBlocker(state: State, version: number): string | und
     if (skips.has(earlier) || isOffUpgradePath(state, earlier) || isUpdate(state, earlier)) continue
     const stopped = explainStop(state, earlier)
     if (stopped === undefined) continue
-    const step = planPeerMigrationSteps(state, version, each => each === earlier || skips.has(each))?.obstacle
+    const step = planMigrationStepsForPeer(state, version, each => each === earlier || skips.has(each))?.obstacle
     const noSkip = step === undefined ? '' : `; it cannot skip version ${earlier}, because ${step}`
     return `it waits for version ${earlier}, and ${stopped}${noSkip}`
   }
@@ -199,10 +203,12 @@ function findResumeBlocker(state: State, version: number): string | undefined {
     return progress.pastFailure && !areVersionSkipsFrozen(state)
       ? undefined
       : createSkipReason(progress.skippedFor).words
-  if (progress !== undefined && isCaughtByRehearsal(progress))
+  if (progress !== undefined && hasRehearsalFoundRegression(progress))
     return explainStop(state, version) ?? `its rehearsal has caught it; \`instar peer approve ${version}\` accepts that`
   if (!isFailurePhase(phase)) return explainStop(state, version)
-  return (isUpdate(state, version) ? findInstarUpdateStop(state, version) : findVersionStop(state, version))?.reason
+  return (
+    isUpdate(state, version) ? findReasonToStopInstarUpdate(state, version) : findReasonToStopVersion(state, version)
+  )?.reason
 }
 
 function findResumeAllBlocker(state: State): string | undefined {
@@ -230,9 +236,11 @@ function explainStop(state: State, version: number, isApproved = false): string 
     return 'this peer has not opted in to updates of Instar; restart it with --set selfUpdate=true'
   const by = findSupersedingVersionInOwnChannel(state, version)
   if (by !== undefined && progress?.phase !== 'trial') return `version ${by} supersedes it`
-  const signed = isUpdate(state, version) ? findInstarUpdateStop(state, version) : findHaltOrFork(state, version)
+  const signed = isUpdate(state, version)
+    ? findReasonToStopInstarUpdate(state, version)
+    : findHaltOrFork(state, version)
   const unusable = isUpdate(state, version) && progress && isStoppedPhase(progress.phase) ? progress.reason : undefined
-  const isWaivedByApproval = isApproved && findOperatorStop(state, version)?.scope === 'unapproved'
+  const isWaivedByApproval = isApproved && findOperatorRestriction(state, version)?.scope === 'unapproved'
   return (
     signed?.reason ??
     (isWaivedByApproval ? undefined : explainLocalStop(state, version)) ??
@@ -242,9 +250,9 @@ function explainStop(state: State, version: number, isApproved = false): string 
 }
 
 function explainLocalStop(state: State, version: number): string | undefined {
-  if (findProgress(state, version)?.phase !== 'trial') return findOperatorStop(state, version)?.reason
+  if (findProgress(state, version)?.phase !== 'trial') return findOperatorRestriction(state, version)?.reason
   const held = findHeldVersionOnPath(state, version)
-  return held === undefined ? undefined : findOperatorStopForServiceVersion(state, held)?.reason
+  return held === undefined ? undefined : findOperatorRestrictionOnService(state, held)?.reason
 }
 
 function explainFailure(state: State, version: number): string | undefined {

@@ -3,27 +3,27 @@
 // status and `instar release` all use these records. `advice.ts` has their messages.
 
 import { reportsFailure, type Announcement } from '../announcement/announcement.js'
-import { satisfiesRuntime } from '../descriptor/runtime.js'
+import { satisfiesInstarRequirement } from '../descriptor/runtime.js'
 import { evaluateHealthGate, isRollOutPaused } from '../gates/health-gate.js'
-import { evaluateLimitGate } from '../gates/limit-gate.js'
+import { evaluateGroupLimitGate } from '../gates/limit-gate.js'
 import {
   evaluateConnectivityGate,
   evaluateDowntimeGate,
   evaluateOperatorPolicyGate,
-  evaluateSettledGate,
+  evaluateProgramSettledGate,
   isSwitchBlockedLocally
 } from '../gates/schedule-gate.js'
 import { describeCrashLoop, detectCrashLoop } from '../health/crashes.js'
-import { hasErrorsWithoutVerdict } from '../health/evaluate-health.js'
+import { hasManyErrorsButTooFewCalls } from '../health/evaluate-health.js'
 import { hasAbandonedRollback, nextUpgradeVersion } from '../hosting/goal.js'
 import {
   findFailureAfterCommit,
   findInconclusiveReason,
-  hasRehearsalDataLoss,
-  isCaughtByRehearsal,
-  shouldAnnounceCaughtByRehearsal
+  hasRehearsalFoundDataLoss,
+  hasRehearsalFoundRegression,
+  shouldAnnounceRehearsalRegression
 } from '../hosting/monitored-version.js'
-import { findRetirementFault, findSimulationFault } from '../hosting/past-failures.js'
+import { findFaultThatRetiredVersion, findSimulationFault } from '../hosting/past-failures.js'
 import { findUnavailableBundle, findUnrunnableVersion, listRequiredBundles } from '../hosting/programs.js'
 import type { Now } from '../now.js'
 import { describePhase, isFailurePhase, isStoppedPhase, isSwitchingPhase } from '../phase.js'
@@ -31,7 +31,7 @@ import { reasonCodeOf } from '../reason.js'
 import { isLive } from '../roster/entry.js'
 import { isCheckWaivedByOperator, type PeerState, type VersionProgress } from '../state/state.js'
 import { resolveTrialHealthPolicy } from '../state/policy.js'
-import { planPeerMigrationSteps } from '../state/applied-migration-steps.js'
+import { planMigrationStepsForPeer } from '../state/applied-migration-steps.js'
 import { findHaltOrFork, findReasonNotToLoadCode } from '../state/stop.js'
 import { findRollOutSettings, isNotYetInstalled } from '../state/roll-out-settings.js'
 import { serviceTraitsOf } from '../service-traits.js'
@@ -64,7 +64,7 @@ export function listLocalProblems(state: PeerState, now: Now): Problem[] {
 }
 
 /** Returns the code of the first problem that blocks a version until a person acts. The peer announces this code in the field `needs`. */
-export function findWaitRequiringIntervention(
+export function findProblemNeedingIntervention(
   state: PeerState,
   progress: VersionProgress,
   now: Now
@@ -101,7 +101,7 @@ export function isUpgradeBlockedLocally(state: PeerState, version: number, now: 
     // Do not report this peer as blocked if its rehearsal has found much worse responses or a loss of data in this version. Other peers do
     // not wait for a blocked peer, but here they should wait, as they do for an inconclusive trial.
     if (findInconclusiveReason(each) !== undefined)
-      return !shouldAnnounceCaughtByRehearsal(state, each) || each.version < version
+      return !shouldAnnounceRehearsalRegression(state, each) || each.version < version
     // The operator's hold blocks only the switch, so the peer counts as blocked only once it is ready to switch. Before that, a peer on
     // hold still loads and serves the version, and other peers must wait for that.
     return each.version === version && isReadyToUpgrade(each) && isSwitchBlockedLocally(state, each, now)
@@ -112,8 +112,8 @@ export function isUpgradeBlockedLocally(state: PeerState, version: number, now: 
 export function toInconclusiveProblemCode(progress: VersionProgress): ProblemCode {
   return classifyInconclusive({
     phase: progress.phase,
-    isCaught: isCaughtByRehearsal(progress),
-    losesData: hasRehearsalDataLoss(progress)
+    isCaught: hasRehearsalFoundRegression(progress),
+    losesData: hasRehearsalFoundDataLoss(progress)
   })
 }
 
@@ -146,8 +146,8 @@ function findOldVersionProblems(state: PeerState, now: Now): Problem[] {
     return fault === undefined ? [] : [{ code: 'simulationFails', version, cause: fault.cause }]
   })
   // Several versions may have been retired after a failure. Report only the newest, because versions retire in order.
-  const version = Math.max(0, ...[...state.versions.keys()].filter(each => findRetirementFault(state, each)))
-  const cause = findRetirementFault(state, version)
+  const version = Math.max(0, ...[...state.versions.keys()].filter(each => findFaultThatRetiredVersion(state, each)))
+  const cause = findFaultThatRetiredVersion(state, version)
   return cause === undefined ? failing : [...failing, { code: 'retiredAfterFailure', version, cause }]
 }
 
@@ -220,7 +220,7 @@ function findTrialWait(state: PeerState, progress: VersionProgress, now: Now): O
   if (outage !== undefined)
     return { code: 'database', cause: outage.silent, endsByItself: now.monoMs - outage.sinceMonoMs <= outageMsMax }
   const lacksVerdict =
-    hasErrorsWithoutVerdict(trial, resolveTrialHealthPolicy(state, version)) &&
+    hasManyErrorsButTooFewCalls(trial, resolveTrialHealthPolicy(state, version)) &&
     !isCheckWaivedByOperator(progress, 'health')
   return findHostWait(state) ?? (lacksVerdict ? { code: 'verdict', cause: reason } : undefined)
 }
@@ -237,9 +237,12 @@ function isDownloadStalled({ bundles }: PeerState, bundle: string, now: Now): bo
 }
 
 function findCannotRunWait(state: PeerState, version: number): OptionalProblem {
-  const cause = planPeerMigrationSteps(state, version)?.obstacle
+  const cause = planMigrationStepsForPeer(state, version)?.obstacle
   if (cause !== undefined) return { code: 'steps', cause }
-  const canRunHere = satisfiesRuntime(versionEntryOf(state.log, version).descriptor.runtime, state.config.instar)
+  const canRunHere = satisfiesInstarRequirement(
+    versionEntryOf(state.log, version).descriptor.runtime,
+    state.config.instar
+  )
   return canRunHere && findUnrunnableVersion(state)?.version !== version ? undefined : { code: 'machine' }
 }
 
@@ -289,12 +292,12 @@ function findGateWait(state: PeerState, progress: VersionProgress, now: Now): Op
   // The `settled` check fails while the program runs a job, which ends by itself. But a faulty check fails for ever. The peer cannot tell
   // the two apart, so it reports only a long wait.
   const busyMs = now.monoMs - (state.settled.busySinceMonoMs ?? Infinity)
-  if (busyMs >= state.config.timing.introduceGraceMs && !evaluateSettledGate(state, progress, now).open)
+  if (busyMs >= state.config.timing.introduceGraceMs && !evaluateProgramSettledGate(state, progress, now).open)
     return { code: 'settled', cause }
   const contact = evaluateConnectivityGate(state, progress, now)
   if (!contact.open) return { code: contact.rule === 'R21' ? 'lapsed' : 'contact' }
   if ((progress.schedule?.failuresCount ?? 0) > 1) return { code: 'schedule', cause }
-  const limit = evaluateLimitGate(state, isUpdate ? 'restart' : version, now)
+  const limit = evaluateGroupLimitGate(state, isUpdate ? 'restart' : version, now)
   const isMissing = (peer: string): boolean => {
     const entry = state.roster.get(peer)
     return entry === undefined || !isLive(entry) || entry.announcement.slot?.standing === 'behind'

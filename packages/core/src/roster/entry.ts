@@ -1,5 +1,5 @@
 import type { AnnouncedProgress, Announcement } from '../announcement/announcement.js'
-import type { PositionedPeer } from './roll-out-position.js'
+import type { PeerWithRollOutPosition } from './roll-out-position.js'
 import type { Now } from '../now.js'
 import type { Phase } from '../phase.js'
 import { findClassLineage, type VersionLog } from '../version-log/version-log.js'
@@ -19,7 +19,7 @@ export interface RosterEntry {
   /** For each version that the other peer reports as failed or inconclusive, the monotonic time at which this peer first received the report (§1). */
   readonly troubleMonoMs: ReadonlyMap<number, number>
   /** The peer's cached position in the most recently evaluated roll-out. The cache avoids computing a hash for each announcement. */
-  placed?: PositionedPeer | undefined
+  placed?: PeerWithRollOutPosition | undefined
 }
 
 /** The part of a peer's state that determines which other peers are admitted. */
@@ -210,7 +210,7 @@ export function validateCertificateForPeer(
 ): string | undefined {
   if (wallMs < certificate.fromMs) return `its certificate is not valid before ${toIsoTime(certificate.fromMs)}`
   if (wallMs >= certificate.untilMs) return `its certificate expired at ${toIsoTime(certificate.untilMs)}`
-  return matchesCertifiedClass(log, runs, certificate.class)
+  return matchesClassInCertificate(log, runs, certificate.class)
     ? undefined
     : `its certificate is for class ${certificate.class}, and it runs ${runs.class}`
 }
@@ -219,7 +219,7 @@ export function validateCertificateForPeer(
  * Whether the class that a peer announces can be the class that its certificate names, perhaps after a rename. Also true if a name is
  * unknown, because the name may come from a version that this peer has not received yet.
  */
-export function matchesCertifiedClass(
+export function matchesClassInCertificate(
   log: VersionLog,
   { class: name, running }: RunningClass,
   certified: string

@@ -3,7 +3,7 @@ import { SortedList } from './sorted-list.js'
 import type { Now } from '../now.js'
 import { isAdmitted, isReachable, type RosterEntry } from './entry.js'
 import type { Announcement } from '../announcement/announcement.js'
-import { toPositionedPeer, type PositionedPeer } from './roll-out-position.js'
+import { toPeerWithRollOutPosition, type PeerWithRollOutPosition } from './roll-out-position.js'
 import type { PeerConfig } from '../config.js'
 import { type ClassLineage, findClassLineage, type VersionLog } from '../version-log/version-log.js'
 
@@ -93,8 +93,8 @@ export function listSilenceTimeoutsMs({ config: { timing } }: RosterQueryContext
 }
 
 /** Returns a peer's position in the roll-out order, and caches it in the roster entry; see `computeRollOutPosition`. */
-export function cachedRollOutPosition(versionHash: string, { entry }: AdmittedPeerSnapshot): PositionedPeer {
-  entry.placed = toPositionedPeer(entry.announcement.peer, versionHash, entry.placed)
+export function cachedRollOutPosition(versionHash: string, { entry }: AdmittedPeerSnapshot): PeerWithRollOutPosition {
+  entry.placed = toPeerWithRollOutPosition(entry.announcement.peer, versionHash, entry.placed)
   return entry.placed
 }
 

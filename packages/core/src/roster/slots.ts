@@ -11,11 +11,11 @@
 // members can have granted that request, so the member cannot have had a slot. This proof relies on no clock, no stored data and no order
 // of messages.
 
-import { groupsPerPeerMax, slotGrantsMax, type AnnouncedSlot } from '../announcement/announcement.js'
+import { groupsPerPeerMax, slotGrantsPerMemberMax, type AnnouncedSlotState } from '../announcement/announcement.js'
 import { sha256Hex } from '../codec/hash.js'
 
 /** A group of members, of which at most `limit` may be down at the same time. */
-export interface DownLimitGroup {
+export interface AvailabilityGroup {
   /** The name of a signed group. The default group of a replicated program has none. */
   readonly group?: string
   /** The peer ids, in ascending order. */
@@ -30,10 +30,10 @@ export interface DownLimitGroup {
  * If the default group contains all replicas, one of its members may be down at a time. If some replicas are in signed groups, no member of
  * the default group may go down. The signed groups would not notice that outage, although they may belong to the same cluster.
  */
-export function listDownLimitGroups(
-  signed: readonly DownLimitGroup[],
+export function listAvailabilityGroups(
+  signed: readonly AvailabilityGroup[],
   replicas: readonly string[]
-): readonly DownLimitGroup[] {
+): readonly AvailabilityGroup[] {
   const members = replicas.filter(peer => !signed.some(each => each.members.includes(peer))).sort()
   return members.length === 0 ? signed : [...signed, { members, limit: members.length === replicas.length ? 1 : 0 }]
 }
@@ -42,7 +42,7 @@ export function listDownLimitGroups(
 const groupHashCache = new Map<string, string>()
 
 /** Returns a short hash of a group's members and limit. Members compare these hashes to check that they define the group in the same way. */
-export function computeGroupHash({ limit, members }: DownLimitGroup): string {
+export function computeGroupHash({ limit, members }: AvailabilityGroup): string {
   const text = `${limit} ${members.join()}`
   const id = groupHashCache.get(text) ?? sha256Hex(text).slice(0, 12)
   if (groupHashCache.size > 2 * groupsPerPeerMax) groupHashCache.clear()
@@ -54,50 +54,53 @@ export function computeGroupHash({ limit, members }: DownLimitGroup): string {
  * The state of a group member, according to its newest announcement. `slot` contains the member's availability, its request to go down, and
  * the requests that it grants.
  */
-export interface SlotMember {
+export interface GroupMemberState {
   readonly peer: string
   readonly running: number
-  readonly slot: AnnouncedSlot
+  readonly slot: AnnouncedSlotState
 }
 
 /** One member's view of its groups, from which it decides whether it may go down. */
-export interface SlotView {
-  readonly self: SlotMember
+export interface AvailabilityGroupsView {
+  readonly self: GroupMemberState
   /** The groups of this member. */
-  readonly groups: readonly DownLimitGroup[]
+  readonly groups: readonly AvailabilityGroup[]
   /** The other members of these groups, as far as they are known. */
-  readonly others: ReadonlyMap<string, SlotMember>
+  readonly others: ReadonlyMap<string, GroupMemberState>
 }
 
 /**
  * Why another member counts against the group's limit on unavailable members. `silent` means that the other member has not granted this
  * member's request to go down. Making a request can remove the blocker `silent`, but none of the others.
  */
-export type SlotBlocker = Exclude<AnnouncedSlot['standing'], 'up'> | 'ahead' | 'otherList' | 'silent'
+export type SlotBlocker = Exclude<AnnouncedSlotState['standing'], 'up'> | 'ahead' | 'otherList' | 'silent'
 
 /**
  * A group that does not permit a member to go down. `obstacles` lists the other members that count against the group's limit on unavailable
  * members.
  */
-export interface GroupWithoutSlot {
-  readonly group: DownLimitGroup
+export interface BlockingAvailabilityGroup {
+  readonly group: AvailabilityGroup
   readonly obstacles: ReadonlyArray<{ readonly peer: string; readonly obstacle: SlotBlocker }>
 }
 
 /** Returns a group that does not permit this member to go down. If there is no such group, the member may go down. */
-export function findGroupWithoutSlot(view: SlotView): GroupWithoutSlot | undefined {
-  return findGroupAtDownLimit(view) ?? findBlockedGroup(view, () => true)
+export function findBlockingAvailabilityGroup(view: AvailabilityGroupsView): BlockingAvailabilityGroup | undefined {
+  return findGroupWhereNoMemberMayGoDown(view) ?? findBlockedGroup(view, () => true)
 }
 
 /**
  * Returns a group that has reached its limit: the announcements already show that no further member may go down. While there is such a
  * group, a request to go down is pointless.
  */
-export function findGroupAtDownLimit(view: SlotView): GroupWithoutSlot | undefined {
+export function findGroupWhereNoMemberMayGoDown(view: AvailabilityGroupsView): BlockingAvailabilityGroup | undefined {
   return findBlockedGroup(view, obstacle => obstacle !== 'silent')
 }
 
-function findBlockedGroup(view: SlotView, counts: (obstacle: SlotBlocker) => boolean): GroupWithoutSlot | undefined {
+function findBlockedGroup(
+  view: AvailabilityGroupsView,
+  counts: (obstacle: SlotBlocker) => boolean
+): BlockingAvailabilityGroup | undefined {
   for (const group of view.groups) {
     const list = computeGroupHash(group)
     const obstacles = group.members.flatMap(peer => {
@@ -113,7 +116,11 @@ function findBlockedGroup(view: SlotView, counts: (obstacle: SlotBlocker) => boo
  * Returns why another member counts against a group's limit on unavailable members. Returns undefined if the other member has granted this
  * member's request to go down. `list` is the group's hash; see `computeGroupHash`.
  */
-export function findSlotBlocker({ self, others }: SlotView, list: string, peer: string): SlotBlocker | undefined {
+export function findSlotBlocker(
+  { self, others }: AvailabilityGroupsView,
+  list: string,
+  peer: string
+): SlotBlocker | undefined {
   const other = others.get(peer)
   if (other === undefined) return 'silent'
   const { standing, lists, request, grants } = other.slot
@@ -128,7 +135,7 @@ export function findSlotBlocker({ self, others }: SlotView, list: string, peer: 
 }
 
 /** Orders competing requests to go down. The member with the older version goes first, so that the members' versions stay close together. */
-function compareRequestPriority(a: SlotMember, b: SlotMember): number {
+function compareRequestPriority(a: GroupMemberState, b: GroupMemberState): number {
   return a.running - b.running || (a.peer < b.peer ? -1 : 1)
 }
 
@@ -136,16 +143,19 @@ function compareRequestPriority(a: SlotMember, b: SlotMember): number {
  * Returns the other members' requests to go down that this member is willing to grant. While this member wants to go down itself, it grants
  * only requests with a higher priority than its own.
  */
-export function selectSlotRequestsToGrant({ self, others }: SlotView, isRequesting: boolean): readonly string[] {
+export function selectSlotRequestsToGrant(
+  { self, others }: AvailabilityGroupsView,
+  isRequesting: boolean
+): readonly string[] {
   return [...others.values()]
     .filter(other => !isRequesting || compareRequestPriority(other, self) < 0)
     .sort(compareRequestPriority)
     .flatMap(({ slot }) => slot.request ?? [])
-    .slice(0, slotGrantsMax)
+    .slice(0, slotGrantsPerMemberMax)
 }
 
 /** The local inputs from which a member decides whether it requests to go down, and which requests of other members it grants. */
-export interface SlotDecisionInputs {
+export interface SlotAnnouncementInputs {
   readonly wantsSlot: boolean
   /** Whether this member has checked the health of its own service since it first saw the other member's request. */
   readonly isChecked: (request: string) => boolean
@@ -158,12 +168,12 @@ export interface SlotDecisionInputs {
  * contains the member's current status, and its previous request and grants.
  */
 export function computeNextSlotAnnouncement(
-  view: SlotView,
-  { wantsSlot, isChecked, newRequest }: SlotDecisionInputs
-): AnnouncedSlot {
+  view: AvailabilityGroupsView,
+  { wantsSlot, isChecked, newRequest }: SlotAnnouncementInputs
+): AnnouncedSlotState {
   const { standing, request, grants } = view.self.slot
   const lists = view.groups.map(computeGroupHash)
-  const isRequesting = wantsSlot && standing !== 'recovering' && findGroupAtDownLimit(view) === undefined
+  const isRequesting = wantsSlot && standing !== 'recovering' && findGroupWhereNoMemberMayGoDown(view) === undefined
   const mayGrant = standing === 'up' || standing === 'behind'
   const due = mayGrant
     ? selectSlotRequestsToGrant(view, isRequesting).filter(each => grants.includes(each) || isChecked(each))

@@ -1,7 +1,7 @@
 // Determines which migration steps have run on this peer's data, and which ones an upgrade still has to run.
 
 import type { Announcement } from '../announcement/announcement.js'
-import { listBaselineMigrationSteps, sortSteps } from '../descriptor/migration-steps.js'
+import { listBaselineMigrationSteps, sortMigrationStepNames } from '../descriptor/migration-steps.js'
 import { migrationStepsAtVersion, planMigrationSteps, type MigrationStepPlan } from '../version-log/migration-steps.js'
 import {
   findClassLineage,
@@ -26,7 +26,7 @@ export function listAppliedMigrationSteps({
 }: Readonly<PeerState>): readonly string[] {
   if (host.steps !== undefined || lineage === undefined || running > log.length) return host.steps ?? []
   const ran = listUpgradePathToVersion(log, lineage, running).filter(each => each >= Math.min(joinedAt, running))
-  return sortSteps([
+  return sortMigrationStepNames([
     ...new Set(ran.flatMap(each => listBaselineMigrationSteps(migrationStepsAtVersion(log, lineage, each))))
   ])
 }
@@ -37,7 +37,7 @@ export function listAppliedMigrationSteps({
  * @param isSkipped selects the versions to treat as skipped, by default those that the peer skips. No step is taken from the files of a
  *   skipped version
  */
-export function planPeerMigrationSteps(
+export function planMigrationStepsForPeer(
   state: Readonly<PeerState>,
   version: number,
   isSkipped = (each: number) => isVersionSkippedByThisPeer(state, each)

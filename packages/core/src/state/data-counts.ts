@@ -84,11 +84,11 @@ function isSameData(one: DataLoss, other: DataLoss): boolean {
  * Marks the data losses that currently stop a version as accepted by the operator. The caller has checked that the operator was shown
  * exactly these losses.
  */
-export function approveDataLosses(turn: StepContext, progress: VersionProgress): void {
+export function approveDataLosses(context: StepContext, progress: VersionProgress): void {
   const { passed } = progress.rehearsal
   if (passed?.count === undefined || listUnacceptedLosses(passed.count).length === 0) return
   const losses = passed.count.losses.map((each): DataLoss => ({ ...each, acceptedBy: each.acceptedBy ?? 'operator' }))
-  recordRehearsalResult(turn, progress, { ...passed, count: { ...passed.count, losses } })
+  recordRehearsalResult(context, progress, { ...passed, count: { ...passed.count, losses } })
 }
 
 /** Returns the data count of the release that this peer has rehearsed or installed last. Undefined if that release converts no state. */

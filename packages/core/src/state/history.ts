@@ -49,12 +49,12 @@ export function addTrustedVersion(state: PeerState, descriptor: Descriptor): voi
 }
 
 /** Creates a progress record in the phase `known` for each new version above the running one. */
-export function trackNewVersions(turn: StepContext): void {
-  const { state } = turn
+export function trackNewVersions(context: StepContext): void {
+  const { state } = context
   if (state.lineage === undefined) return
   for (const entry of state.log) {
     if (entry.version <= state.running || state.versions.has(entry.version)) continue
-    state.versions.set(entry.version, createVersionProgress(entry.version, 'known', turn.now.wallMs))
+    state.versions.set(entry.version, createVersionProgress(entry.version, 'known', context.now.wallMs))
   }
 }
 
@@ -117,8 +117,8 @@ export function lowestRunnableVersion(state: Readonly<PeerState>): number {
 }
 
 /** Switches this peer to the network's version history as soon as the peer no longer runs code from a rejected history. */
-export function adoptTrustedHistory(turn: StepContext): void {
-  const { state } = turn
+export function adoptTrustedHistory(context: StepContext): void {
+  const { state } = context
   const { log, trusted, lineage } = state
   const at = findHistoryConflict(state)
   if (at === undefined) {
@@ -127,12 +127,12 @@ export function adoptTrustedHistory(turn: StepContext): void {
   }
   if (lineage !== undefined) {
     if (state.running >= at && classAtVersion(log, lineage, state.running).codeVersion < at)
-      lowerRunningVersion(turn, lineage, at - 1)
+      lowerRunningVersion(context, lineage, at - 1)
     if (!hasUnloadedVersionsFrom(state, at)) return
-    cancelMultiVersionUpgrade(turn, at)
+    cancelMultiVersionUpgrade(context, at)
     // Reset the rejected versions to the phase `known` in the journal. The root key holders may still accept these versions later. Without
     // the reset, a restarted peer would then continue from their old phases.
-    for (const { version } of state.versions.values()) if (version >= at) setPhase(turn, version, 'known')
+    for (const { version } of state.versions.values()) if (version >= at) setPhase(context, version, 'known')
   }
   // Delete the progress of the rejected versions, including any approvals that the operator gave before this peer joined. Otherwise an
   // approval would carry over to a different version with the same number.
@@ -141,15 +141,15 @@ export function adoptTrustedHistory(turn: StepContext): void {
 }
 
 /** Lowers the running version number. The object stays the same, because the abandoned versions did not change its class. */
-function lowerRunningVersion(turn: StepContext, { since, className }: ClassLineage, version: number): void {
-  const { state, entries } = turn
+function lowerRunningVersion(context: StepContext, { since, className }: ClassLineage, version: number): void {
+  const { state, entries } = context
   const chainId = chainIdPrefixOf(state.log, version) ?? ''
   if (version < state.joinedAt) {
     state.joinedAt = version
     entries.push({ type: 'joined', lineage: { since, className }, version, chainId })
   }
   // The peer may already have retired the version to which it returns. It must serve that version again, or it would serve nothing.
-  if (state.versions.get(version)?.phase === 'retired') setPhase(turn, version, 'committed')
+  if (state.versions.get(version)?.phase === 'retired') setPhase(context, version, 'committed')
   state.lowest = Math.min(state.lowest, version)
   state.running = version
   entries.push({ type: 'served', low: state.lowest }, { type: 'running', version, chainId })
@@ -177,7 +177,7 @@ function hasUnloadedVersionsFrom({ running, host }: PeerState, at: number): bool
  *
  * @param others stored descriptors that the network does not accept
  */
-export function findVersionHistoryOfJournal(
+export function findVersionLogMatchingJournal(
   trusted: VersionLog,
   others: readonly Descriptor[],
   entries: readonly JournalEntry[]
@@ -255,21 +255,21 @@ export function wasVersionSkipped({ log, lineage, running }: Readonly<PeerState>
 }
 
 /** Cancels the rehearsal of a version, and discards the cached decision of its schedule. */
-export function cancelRehearsalAndSchedule(turn: StepContext, progress: VersionProgress): void {
+export function cancelRehearsalAndSchedule(context: StepContext, progress: VersionProgress): void {
   if (progress.phase === 'rehearsing' && progress.effect !== undefined)
-    turn.effects.push({ effect: 'cancelRehearsal', id: progress.effect })
+    context.effects.push({ effect: 'cancelRehearsal', id: progress.effect })
   progress.effect = undefined
   progress.schedule = undefined
   progress.waited = createPeerWaitTimes()
 }
 
 /** Returns a version to the phase `known`, and clears the results of earlier attempts. */
-export function resetVersionProgress(turn: StepContext, progress: VersionProgress): void {
+export function resetVersionProgress(context: StepContext, progress: VersionProgress): void {
   progress.attempt = 0
   progress.retryMonoMs = 0
   progress.cause = undefined
   resetRehearsal(progress)
-  setPhase(turn, progress.version, 'known')
+  setPhase(context, progress.version, 'known')
 }
 
 /**

@@ -6,7 +6,7 @@ import type { Reason } from '../reason.js'
  * The versions that the host process must serve. `object` is the version that the service's object runs. `low` and `high` are the lowest
  * and highest version that callers can use. `buildHostPlan` creates the host plan from these versions.
  */
-export interface HostGoal {
+export interface DesiredHostVersions {
   readonly object: number
   readonly high: number
   readonly low: number
@@ -22,7 +22,7 @@ export interface HostState extends CrashCounts {
   status: 'down' | 'up'
   /** Whether the object has ever had a stored state. */
   began: boolean
-  goal: HostGoal | undefined
+  goal: DesiredHostVersions | undefined
   plan: HostPlan | undefined
   /**
    * The simulation objects that are still building their own copy of the state, as in a twin upgrade. Each is identified by the version
@@ -50,7 +50,7 @@ export interface HostState extends CrashCounts {
   switching:
     | {
         effect: number
-        goal: HostGoal
+        goal: DesiredHostVersions
         plan: HostPlan
         purpose: SwitchPurpose
         version: number | undefined

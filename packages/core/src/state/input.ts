@@ -5,7 +5,7 @@ import type { StateMeta, SwitchStage } from '../host-plan/host-plan.js'
 import type { JournalEntry, OperatorCommand } from './journal-entries.js'
 import type { MachineMeasurement, OldStateBackup } from './host-state.js'
 import type { PeerAdmission } from '../roster/entry.js'
-import type { DownLimitGroup } from '../roster/slots.js'
+import type { AvailabilityGroup } from '../roster/slots.js'
 import type { DetectedCodeFeatures, StateRehearsalSummary } from './rehearsal-summary.js'
 import type { PolicyField, PolicyOverrides } from '../config.js'
 import type { CallReport, FailedCall, FailedOutgoingCall, ProbeOutcome } from '../health/evaluate-health.js'
@@ -91,7 +91,7 @@ export type CoreEvent =
    */
   | { readonly fact: 'synced'; readonly peer: string; readonly isNewcomer?: boolean }
   /** All groups that the network's signed documents define. Sent before the start, and whenever they change. */
-  | { readonly fact: 'groups'; readonly groups: readonly DownLimitGroup[] }
+  | { readonly fact: 'groups'; readonly groups: readonly AvailabilityGroup[] }
   /** This peer's certificate expires at this time. The time is 0 if a rotation of keys has made the certificate invalid. */
   | { readonly fact: 'membership'; readonly lapsesAtMs: number }
   /** The peers that are connected now. */

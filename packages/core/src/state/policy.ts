@@ -20,12 +20,12 @@ export function effectivePolicy({
 }
 
 /** Changes policy settings at run time. `unset` names the settings to remove. The changes stay valid after a restart. */
-export function changePolicy(turn: StepContext, set: PolicyOverrides, unset: readonly PolicyField[] = []): void {
-  const { state } = turn
+export function changePolicy(context: StepContext, set: PolicyOverrides, unset: readonly PolicyField[] = []): void {
+  const { state } = context
   const kept = Object.entries({ ...state.policy, ...set }).filter(([field]) => !unset.includes(field as PolicyField))
   state.policy = Object.fromEntries(kept)
   // The journal entry contains all settings, so only the newest entry matters.
-  turn.entries.push({ type: 'policy', set: state.policy })
+  context.entries.push({ type: 'policy', set: state.policy })
   // Invalidate all schedule decisions, because they were based on the old policy.
   state.rosterRevision++
   state.schedulesRestMonoMs = -Infinity
@@ -33,10 +33,10 @@ export function changePolicy(turn: StepContext, set: PolicyOverrides, unset: rea
 }
 
 /** Holds or resumes all upgrades. Handles the `hold` and `resume` commands when no version is given. */
-export function setHoldOnAllVersions(turn: StepContext, isHeld: boolean): void {
-  if (isHeld && effectivePolicy(turn.state).hold === 'unload') return
-  if (isHeld || turn.state.config.policy.hold) changePolicy(turn, { hold: isHeld })
-  else changePolicy(turn, {}, ['hold'])
+export function setHoldOnAllVersions(context: StepContext, isHeld: boolean): void {
+  if (isHeld && effectivePolicy(context.state).hold === 'unload') return
+  if (isHeld || context.state.config.policy.hold) changePolicy(context, { hold: isHeld })
+  else changePolicy(context, {}, ['hold'])
 }
 
 /** Returns the health policy for the trial of a version, with its timeout multiplied by this peer's `limitFactor`. */

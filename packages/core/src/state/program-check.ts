@@ -14,7 +14,7 @@ export interface LastProgramCheck {
  * The state of the running program's `settled` check, which reports whether the program has finished its work in progress. An upgrade waits
  * for this check to pass. This state is not persisted.
  */
-export interface SettledCheckState {
+export interface ProgramSettledCheckState {
   /** The effect id of the check that is running now. */
   effect?: number | undefined
   last?: LastProgramCheck | undefined

@@ -66,7 +66,7 @@ export interface StateRehearsalSummary {
  * Returns why a rehearsal blocks the upgrade: it has found lost data or much worse responses, and no person has accepted that result. If
  * the rehearsal has found both problems, the reason describes both, and has the code for data loss.
  */
-export function explainReplayOrCountFailure(
+export function explainDataLossOrReplayFailure(
   rehearsed: Pick<StateRehearsalSummary, 'count' | 'replay'> | undefined
 ): Reason | undefined {
   const [loss, difference] = [
@@ -82,7 +82,7 @@ export function explainReplayOrCountFailure(
  * The default fields for the summary of a rehearsal that only replays samples of entries or queries. Such a rehearsal measures nothing, so
  * all times and sizes are zero.
  */
-export const unmeasuredRehearsalDefaults = {
+export const rehearsalSummaryWithoutMeasurements = {
   isSample: true,
   pauseMs: 0,
   transformMs: 0,

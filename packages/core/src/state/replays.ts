@@ -1,4 +1,4 @@
-import { noReplayReasons } from '../health/coverage.js'
+import { reasonsForSkippingReplay } from '../health/coverage.js'
 import { describeReplayDifferences, findReplayBlocker, type ReplayResult } from '../health/replay.js'
 import type { Reason } from '../reason.js'
 import { serviceTraitsOf } from '../service-traits.js'
@@ -13,9 +13,9 @@ export function findReasonToSkipReplay(state: Readonly<PeerState>, version: numb
   const { log, lineage } = state
   const upgrade = lineage && findClassUpgrade(log, lineage, version)
   const { takesSnapshot, convertsState } = serviceTraitsOf(upgrade)
-  if (convertsState && !takesSnapshot) return noReplayReasons.replicated
-  if (versionEntryOf(log, version).descriptor.reverts !== undefined) return noReplayReasons.revert
-  return resolveTrialHealthPolicy(state, version).replay ? undefined : noReplayReasons.waived
+  if (convertsState && !takesSnapshot) return reasonsForSkippingReplay.replicated
+  if (versionEntryOf(log, version).descriptor.reverts !== undefined) return reasonsForSkippingReplay.revert
+  return resolveTrialHealthPolicy(state, version).replay ? undefined : reasonsForSkippingReplay.waived
 }
 
 /** The settings for a rehearsal that only replays samples of stored entries or recent queries. */
@@ -43,24 +43,24 @@ export function buildSampleReplayRequest(
  * Without them, a repeated rehearsal might miss a problem that this rehearsal has found.
  */
 export function recordRehearsalResult(
-  turn: StepContext,
+  context: StepContext,
   { version, rehearsal }: VersionProgress,
   rehearsed: StateRehearsalSummary
 ): void {
   rehearsal.passed = rehearsed
-  turn.entries.push({
+  context.entries.push({
     type: 'rehearsed',
     version,
-    chainId: chainIdPrefixOf(turn.state.log, version) ?? '',
+    chainId: chainIdPrefixOf(context.state.log, version) ?? '',
     ...rehearsed
   })
 }
 
 /** Marks the differences that the replay of a version has found as accepted, so that they no longer stop the upgrade. */
-export function acceptReplayDifferences(turn: StepContext, progress: VersionProgress): void {
+export function acceptReplayDifferences(context: StepContext, progress: VersionProgress): void {
   const { passed } = progress.rehearsal
   if (passed?.replay !== undefined && findReplayBlocker(passed.replay) !== undefined)
-    recordRehearsalResult(turn, progress, { ...passed, replay: { ...passed.replay, isAccepted: true } })
+    recordRehearsalResult(context, progress, { ...passed, replay: { ...passed.replay, isAccepted: true } })
 }
 
 /** Returns the version that this peer has rehearsed or installed last. Undefined before any upgrade. */

@@ -22,13 +22,13 @@ import type { PeerState, VersionProgress } from './state.js'
 export type RollOutSettings = Pick<ClassUpgrade, 'schedule' | 'stableMs'>
 
 /** The roll-out of an update of Instar treats all peers that have opted in to updates as one class. This is the name of that class. */
-export const instarUpdateClassName = 'Instar'
+export const classNameForInstarUpdates = 'Instar'
 
 /**
  * Returns the schedule and the trial duration of a version for the peers of a class. Returns undefined if the version changes nothing at
  * those peers.
  */
-export function findClassRollOutSettings(
+export function findRollOutSettingsForClass(
   log: VersionLog,
   lineage: ClassLineage | undefined,
   version: number
@@ -48,14 +48,14 @@ export function findRollOutSettings(
 }
 
 /** Returns the class name that a version's roll-out uses for a peer when it divides the peers into waves. */
-export function findRollOutClassName(
+export function findClassNameUsedInRollOut(
   log: VersionLog,
   lineage: ClassLineage | undefined,
   version: number
 ): string | undefined {
   return findInstarUpdate(log, version) === undefined
     ? lineage && classNameAtVersion(log, lineage, version)
-    : instarUpdateClassName
+    : classNameForInstarUpdates
 }
 
 /** Returns the progress record that tracks the installation of a version or an update of Instar at this peer. */
@@ -75,7 +75,7 @@ export function isNotYetInstalled(
  * Returns the health policy for the trial of a version or of an update of Instar. An update uses the default policy, except that it sends
  * the same test query (`probe`) as the running service.
  */
-export function resolveVersionOrUpdateHealthPolicy(
+export function resolveHealthPolicyForVersionOrUpdate(
   state: Readonly<PeerState>,
   { version, isUpdate }: VersionProgress
 ): HealthPolicy {

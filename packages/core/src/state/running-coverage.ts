@@ -1,4 +1,4 @@
-import { buildRehearsalCoverage, noReplayReasons, type RehearsalCoverage } from '../health/coverage.js'
+import { buildRehearsalCoverage, reasonsForSkippingReplay, type RehearsalCoverage } from '../health/coverage.js'
 import { classAtVersion } from '../version-log/version-log.js'
 import { findLastDataCount } from './data-counts.js'
 import { findLastReplay, findReasonToSkipReplay } from './replays.js'
@@ -8,14 +8,14 @@ import type { PeerState } from './state.js'
  * Returns a summary of the tests that the peer ran before it switched to the running version. Returns undefined if that version did not
  * change the peer's code.
  */
-export function findRunningVersionTestCoverage(state: Readonly<PeerState>): RehearsalCoverage | undefined {
+export function findTestCoverageOfRunningVersion(state: Readonly<PeerState>): RehearsalCoverage | undefined {
   const { log, lineage, running, joinedAt, versions } = state
   if (lineage === undefined || running <= joinedAt || running > log.length) return undefined
   if (classAtVersion(log, lineage, running).codeVersion !== running) return undefined
   const replay = findLastReplay(state, running) ?? {
     reads: 0,
     differences: [],
-    skipped: findReasonToSkipReplay(state, running) ?? noReplayReasons.noQuery
+    skipped: findReasonToSkipReplay(state, running) ?? reasonsForSkippingReplay.noQuery
   }
   const skipped = versions.get(running)?.rehearsal.passed?.skipped
   return buildRehearsalCoverage(running, { skipped, replay, count: findLastDataCount(state, running) })

@@ -1,6 +1,6 @@
 import type { Labels } from '../descriptor/labels.js'
 import type { Phase } from '../phase.js'
-import type { waitKinds } from '../announcement/announcement.js'
+import type { waitReasonKinds } from '../announcement/announcement.js'
 
 /** Everything that a schedule may read (R15), as plain JSON. Peers that have received the same announcements get the same peer data. */
 export interface ScheduleInputs {
@@ -98,8 +98,8 @@ export const rollOutPositionBuckets = [
 /** The maximum number of peer ids listed in one {@link PeerCountRow} row. */
 export const peerIdsPerRowMax = 3
 
-/** The category of a wait; one of {@link waitKinds}. */
-export type WaitKind = (typeof waitKinds)[number]
+/** The category of a wait; one of {@link waitReasonKinds}. */
+export type WaitKind = (typeof waitReasonKinds)[number]
 
 /**
  * Why a peer must wait for its wave of the roll-out. `waitsFor` lists the peers that cause the wait. These are either the peers at which

@@ -4,14 +4,14 @@
 // version stays on the upgrade path. So the peer still serves callers that use the skipped version. The peer recomputes the skips in each
 // step, until the switch to the later version begins.
 
-import { canFollowSkippedVersions, isSkippableWhenBad } from '../descriptor/descriptor.js'
-import { explainReplayOrCountFailure } from './rehearsal-summary.js'
+import { canApplyAfterSkippedVersions, canSkipBadUpgrade } from '../descriptor/descriptor.js'
+import { explainDataLossOrReplayFailure } from './rehearsal-summary.js'
 import { isFailurePhase, isSwitchingPhase } from '../phase.js'
 import type { Reason } from '../reason.js'
 import { findClassUpgrade } from '../version-log/version-log.js'
 import { isCheckWaivedByOperator, type PeerState, type VersionProgress } from './state.js'
-import { findHaltOrFork, findOperatorStopForServiceVersion, lacksUpgradePathToRepairVersion } from './stop.js'
-import { planPeerMigrationSteps } from './applied-migration-steps.js'
+import { findHaltOrFork, findOperatorRestrictionOnService, lacksUpgradePathToRepairVersion } from './stop.js'
+import { planMigrationStepsForPeer } from './applied-migration-steps.js'
 import { findSupersedingVersionInOwnChannel, isVersionOfOtherChannel } from './upgrade-path.js'
 
 /**
@@ -35,18 +35,19 @@ export function planVersionSkips(state: Readonly<PeerState>, approved = 0): Read
     const upgrade = findClassUpgrade(log, lineage, version)
     const isUnfit =
       isFailurePhase(progress.pastFailure?.phase ?? progress.phase) ||
-      planPeerMigrationSteps(state, version, each => skips.has(each) || passed.includes(each))?.obstacle !== undefined
+      planMigrationStepsForPeer(state, version, each => skips.has(each) || passed.includes(each))?.obstacle !==
+        undefined
     const isAsked = needsOperatorToSkip(state, progress, isUnfit)
     if (isAsked && isUnfit && version >= lastApproved) break
     // A version without new code for this class keeps the code of the previous version. So if the previous version is skipped, skip this version too.
     if (isUnfit || (isAsked && version < lastApproved) || (upgrade === undefined && passed.length > 0)) {
-      if (upgrade === undefined || isSkippableWhenBad(upgrade)) {
+      if (upgrade === undefined || canSkipBadUpgrade(upgrade)) {
         passed.push(version)
         continue
       }
       if (isUnfit) break
     }
-    if (upgrade !== undefined && passed.length > 0 && !canFollowSkippedVersions(upgrade)) break
+    if (upgrade !== undefined && passed.length > 0 && !canApplyAfterSkippedVersions(upgrade)) break
     for (const each of passed.splice(0)) skips.set(each, version)
   }
   return skips
@@ -81,7 +82,7 @@ function needsOperatorToSkip(
   { version, rehearsal }: VersionProgress,
   isUnfit: boolean
 ): boolean {
-  const scope = findOperatorStopForServiceVersion(state, version)?.scope
-  const isInconclusive = (explainReplayOrCountFailure(rehearsal.passed) ?? rehearsal.doubt) !== undefined
+  const scope = findOperatorRestrictionOnService(state, version)?.scope
+  const isInconclusive = (explainDataLossOrReplayFailure(rehearsal.passed) ?? rehearsal.doubt) !== undefined
   return scope === 'version' || (!isUnfit && (scope === 'unapproved' || isInconclusive))
 }

@@ -1,11 +1,11 @@
-import type { AnnouncedSlot } from '../announcement/announcement.js'
-import type { DownLimitGroup } from '../roster/slots.js'
+import type { AnnouncedSlotState } from '../announcement/announcement.js'
+import type { AvailabilityGroup } from '../roster/slots.js'
 import type { LastProgramCheck } from './program-check.js'
 
 /** This peer's state in the slot protocol, which limits how many members of a group are down at once (§3). This state is not persisted. */
 export interface SlotState {
   /** All groups that the network's signed documents define. */
-  signed: readonly DownLimitGroup[]
+  signed: readonly AvailabilityGroup[]
   /**
    * The peers that have at some time announced that they belong to a group, and were admitted at that time. Such a replica stays in its
    * cluster even if its certificate becomes invalid, for example because of a wrong clock.
@@ -15,7 +15,7 @@ export interface SlotState {
    * What this peer announces to the other members of its groups: whether it is available, its own request to go down, and the requests that
    * it grants. Undefined if the peer is in no group.
    */
-  own: AnnouncedSlot | undefined
+  own: AnnouncedSlotState | undefined
   /** When this peer made its current request for permission to go down. */
   askedMonoMs: number
   /** Whether a lifecycle rule has requested permission to go down in the current call of `step`. */

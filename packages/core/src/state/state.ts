@@ -1,7 +1,7 @@
 import type { SimulationFault } from './journal-entries.js'
 import { emptyCallStats, type HealthSignals, type TrialMonitor } from '../health/evaluate-health.js'
 import type { PeerCountRow, WaveWaitReason } from './schedule-inputs.js'
-import type { AnnouncedWait, AnnouncementContent, VersionRef } from '../announcement/announcement.js'
+import type { AnnouncedWaitReason, AnnouncementContent, VersionRef } from '../announcement/announcement.js'
 import type { WaitCause } from './gate.js'
 import { Roster } from '../roster/roster.js'
 import type { ClassLineage, VersionLog } from '../version-log/version-log.js'
@@ -14,7 +14,7 @@ import {
   type ResourceShortage
 } from './host-state.js'
 import type { PastFailure, Phase } from '../phase.js'
-import type { SettledCheckState } from './program-check.js'
+import type { ProgramSettledCheckState } from './program-check.js'
 import { createSlotState, type SlotState } from './slot-state.js'
 import type { StateRehearsalSummary } from './rehearsal-summary.js'
 import type { InconclusiveRehearsalKind } from '../health/inconclusive.js'
@@ -97,7 +97,7 @@ export interface PeerState {
   lowest: number
   /** The policy settings that the operator has changed at run time; see `effectivePolicy`. */
   policy: PolicyOverrides
-  /** The individual versions and updates that the operator has put on hold, so that this peer does not install them; see `findOperatorStop`. */
+  /** The individual versions and updates that the operator has put on hold, so that this peer does not install them; see `findOperatorRestriction`. */
   readonly holds: Map<number, OperatorHold>
 
   /**
@@ -134,7 +134,7 @@ export interface PeerState {
 
   host: HostState
   readonly slots: SlotState
-  settled: SettledCheckState
+  settled: ProgramSettledCheckState
   /** Whether a command that the operator started with `instar exec` is running. */
   hasExec?: boolean
   bundles: Map<string, BundleDownloadState>
@@ -251,7 +251,7 @@ export interface VersionProgress {
   /** Why the version is still in its current phase, worded so that it can be embedded in a sentence (R18). */
   reason: ReasonOrText | undefined
   /** The machine-readable form of `reason`. Set only while a gate is closed. */
-  wait: AnnouncedWait | undefined
+  wait: AnnouncedWaitReason | undefined
   /** The reason for the version's last failure at this peer. */
   cause: Reason | undefined
   /** How many attempts to move the version to its next phase have failed. */
@@ -302,7 +302,7 @@ export interface VersionProgress {
    */
   leftOut: 'briefly' | 'untilUpgrade' | undefined
   /** Set while this peer has rehearsed the version, but must wait for its wave before it loads the version's code (§2b). */
-  loading: IntroductionWaitState | undefined
+  loading: VersionIntroductionWaitState | undefined
   /** Whether the version has failed while this peer was still waiting for its wave, for example in a rehearsal. */
   hasFailedEarly: boolean
   /** The resources that this machine lacked when the peer last checked whether it can take the upgrade's next step. */
@@ -332,7 +332,7 @@ export interface VersionProgress {
  */
 interface UpdateState {
   launch: LauncherReport
-  readonly versions: Map<number, UpdateProgress>
+  readonly versions: Map<number, InstarUpdateProgress>
   /** The running `updateInstar` effect. There is at most one. */
   work?: { readonly id: number; readonly task: InstarUpdateTask } | undefined
   /** The last report on the service's recent calls. It is the baseline for the trial of an update. */
@@ -344,7 +344,7 @@ interface UpdateState {
 }
 
 /** The progress of one update of Instar. It extends `VersionProgress`, so that an update passes the same checks as a version of the service. */
-export type UpdateProgress = VersionProgress &
+export type InstarUpdateProgress = VersionProgress &
   Pick<InstarUpdateRecord, 'chainId' | 'afterResume' | 'isExcused' | 'before'>
 
 interface CachedScheduleDecision {
@@ -398,7 +398,7 @@ interface ProbeState {
 }
 
 /** The state of a peer that waits for its wave before it may load a new version's simulation object. */
-export interface IntroductionWaitState {
+export interface VersionIntroductionWaitState {
   readonly sinceMs: number
   readonly waited: PeerWaitTimes
   /** The monotonic time at which the peer last computed `wait`. */

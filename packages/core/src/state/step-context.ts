@@ -1,5 +1,5 @@
-import { explainReplayOrCountFailure } from './rehearsal-summary.js'
-import type { AnnouncedWait } from '../announcement/announcement.js'
+import { explainDataLossOrReplayFailure } from './rehearsal-summary.js'
+import type { AnnouncedWaitReason } from '../announcement/announcement.js'
 import { invariant } from '../errors.js'
 import type { JournalEntry } from './journal-entries.js'
 import { chainIdPrefixOf } from '../version-log/version-log.js'
@@ -45,21 +45,21 @@ export function createStepContext(state: PeerState, now: Now): StepContext {
   }
 }
 
-export function allocateEffectId(turn: StepContext): number {
-  return ++turn.state.lastEffect
+export function allocateEffectId(context: StepContext): number {
+  return ++context.state.lastEffect
 }
 
 /** Requests that the rules run again at this time of the monotonic clock. */
-export function wakeAtMonotonicTime(turn: StepContext, monoMs: number): void {
-  turn.wakeMonoMs = Math.min(turn.wakeMonoMs, monoMs)
+export function wakeAtMonotonicTime(context: StepContext, monoMs: number): void {
+  context.wakeMonoMs = Math.min(context.wakeMonoMs, monoMs)
 }
 
 /**
  * Requests that the rules run again at this time of the wall clock. The rules repeat the request each time they run, which corrects for
  * clock jumps.
  */
-export function wakeAtWallClockTime(turn: StepContext, wallMs: number): void {
-  wakeAtMonotonicTime(turn, turn.now.monoMs + Math.max(0, wallMs - turn.now.wallMs))
+export function wakeAtWallClockTime(context: StepContext, wallMs: number): void {
+  wakeAtMonotonicTime(context, context.now.monoMs + Math.max(0, wallMs - context.now.wallMs))
 }
 
 export function progressOf(state: PeerState, version: number): VersionProgress {
@@ -121,7 +121,7 @@ function createRehearsalState(): VersionRehearsalState {
  */
 export function resetRehearsal(progress: VersionProgress): void {
   const { effect, passed } = progress.rehearsal
-  progress.rehearsal = { ...createRehearsalState(), effect, passed: explainReplayOrCountFailure(passed) && passed }
+  progress.rehearsal = { ...createRehearsalState(), effect, passed: explainDataLossOrReplayFailure(passed) && passed }
   progress.approval.delete('passDoubt')
 }
 
@@ -135,23 +135,23 @@ export function endMultiVersionUpgrade(state: PeerState, version: number, phase:
 
 /** Changes the phase of a version, and writes it to the journal if a restart needs it. */
 export function setPhase(
-  turn: StepContext,
+  context: StepContext,
   version: number,
   phase: Phase,
   why: {
     reason?: ReasonOrText
     cause?: Reason
-    wait?: AnnouncedWait
+    wait?: AnnouncedWaitReason
     pastFailure?: PastFailure
     skippedFor?: number
   } = {}
 ): void {
-  const progress = progressOf(turn.state, version)
+  const progress = progressOf(context.state, version)
   progress.reason = why.reason
   progress.wait = why.wait
   if (why.cause !== undefined) progress.cause = why.cause
   if (progress.phase === phase && progress.skippedFor === why.skippedFor) return
-  turn.changesCount++
+  context.changesCount++
   progress.hasFailedEarly = isFailurePhase(phase) && ['rehearsing', 'introduced', 'waiting'].includes(progress.phase)
   progress.phase = phase
   progress.loading = undefined
@@ -163,18 +163,18 @@ export function setPhase(
   progress.pastFailure = why.pastFailure
   progress.skippedFor = why.skippedFor
   progress.neededConfig = undefined
-  endMultiVersionUpgrade(turn.state, version, phase)
-  progress.sinceWallMs = turn.now.wallMs
+  endMultiVersionUpgrade(context.state, version, phase)
+  progress.sinceWallMs = context.now.wallMs
   if (phase === 'known') {
     progress.readyMs = progress.freeSinceMs = progress.standstill = progress.lack = undefined
     progress.probation = createHealthSignals()
   }
-  if (phase === 'introduced') progress.readyMs ??= turn.now.wallMs
+  if (phase === 'introduced') progress.readyMs ??= context.now.wallMs
   if (transientPhases.has(phase)) return
-  turn.entries.push({
+  context.entries.push({
     type: 'phase',
     version,
-    chainId: chainIdPrefixOf(turn.state.log, version) ?? '',
+    chainId: chainIdPrefixOf(context.state.log, version) ?? '',
     phase,
     ...omitUndefined({
       cause: fullTextOf(why.cause),

@@ -22,7 +22,7 @@ import type { JournalEntry } from './journal-entries.js'
 import { effectivePolicy } from './policy.js'
 
 /** The reason why this peer must stop working on a version, such as a halt or a fork. The peer must stop even if all upgrade checks pass. */
-export interface VersionStop {
+export interface VersionStopReason {
   readonly phase: 'halted' | 'forked' | 'superseded'
   readonly rule: string
   readonly reason: string
@@ -34,7 +34,7 @@ export interface VersionStop {
  * Returns why this peer must stop working on a version, or undefined if there is no reason. If the version is superseded, that reason takes
  * priority, because the peer skips the version anyway (R4).
  */
-export function findVersionStop(state: Readonly<PeerState>, version: number): VersionStop | undefined {
+export function findReasonToStopVersion(state: Readonly<PeerState>, version: number): VersionStopReason | undefined {
   if (isVersionOfOtherChannel(state, version))
     return {
       phase: 'superseded',
@@ -45,7 +45,7 @@ export function findVersionStop(state: Readonly<PeerState>, version: number): Ve
   if (by !== undefined) return createSupersededStop(by)
   const keptOut = findReasonNotToLoadCode(state, version)
   const local = keptOut === undefined ? undefined : ({ phase: 'halted', rule: '§1', reason: keptOut } as const)
-  if (local !== undefined && findOperatorStopForServiceVersion(state, version)?.scope !== 'unapproved') return local
+  if (local !== undefined && findOperatorRestrictionOnService(state, version)?.scope !== 'unapproved') return local
   // Ask the operator for an approval only if it would help, that is, if no halt or fork also stops the version.
   const question = local && (findHaltOrFork(state, version) ?? ({ ...local, code: 'approval' } as const))
   if (!lacksUpgradePathToRepairVersion(state, version)) return question ?? findHaltOrFork(state, version)
@@ -56,7 +56,7 @@ export function findVersionStop(state: Readonly<PeerState>, version: number): Ve
   return { phase: 'halted', rule: '§4', reason, ...(needsApproval && { code: 'approval' }) }
 }
 
-function createSupersededStop(repair: number): VersionStop {
+function createSupersededStop(repair: number): VersionStopReason {
   return { phase: 'superseded', rule: '§4', reason: `version ${repair} supersedes it` }
 }
 
@@ -76,7 +76,7 @@ export function lacksUpgradePathToRepairVersion(
  */
 export function mayInstallVersion(state: Readonly<PeerState>, version: number): boolean {
   const isClear = (each: number): boolean =>
-    (findVersionStop(state, each) ?? findOperatorStopForServiceVersion(state, each)) === undefined &&
+    (findReasonToStopVersion(state, each) ?? findOperatorRestrictionOnService(state, each)) === undefined &&
     !isFailurePhase(state.versions.get(each)?.phase ?? 'known')
   const ahead = state.log.slice(state.running, version).map(each => each.version)
   return !isOffUpgradePath(state, version) && ahead.every(each => isOffUpgradePath(state, each) || isClear(each))
@@ -84,7 +84,7 @@ export function mayInstallVersion(state: Readonly<PeerState>, version: number): 
 
 /** Returns why the operator forbids this peer to load any code of the version, or undefined if loading is allowed. */
 export function findReasonNotToLoadCode(state: Readonly<PeerState>, version: number): string | undefined {
-  const stop = version > state.running ? findOperatorStopForServiceVersion(state, version) : undefined
+  const stop = version > state.running ? findOperatorRestrictionOnService(state, version) : undefined
   return stop?.keepsCodeOut === true ? stop.reason : undefined
 }
 
@@ -92,15 +92,18 @@ export function findReasonNotToLoadCode(state: Readonly<PeerState>, version: num
  * Returns the halt order for a version of the service. Returns undefined if the version is an update of Instar itself, because the halt of
  * an update must not block later versions of the service.
  */
-export function findServiceVersionHalt({ log, halted }: Readonly<PeerState>, version: number): Halt | undefined {
+export function findHaltOfServiceVersion({ log, halted }: Readonly<PeerState>, version: number): Halt | undefined {
   return findInstarUpdate(log, version) === undefined ? halted.get(version) : undefined
 }
 
 /**
- * Returns why this peer must not install an update of Instar: it is superseded, halted or forked. This is the counterpart of `findVersionStop` for
+ * Returns why this peer must not install an update of Instar: it is superseded, halted or forked. This is the counterpart of `findReasonToStopVersion` for
  * updates.
  */
-export function findInstarUpdateStop(state: Readonly<PeerState>, version: number): VersionStop | undefined {
+export function findReasonToStopInstarUpdate(
+  state: Readonly<PeerState>,
+  version: number
+): VersionStopReason | undefined {
   const by = findSupersedingVersion(state.log, version)
   if (by !== undefined) return createSupersededStop(by)
   return findHaltOrFork(state, version, state.halted.get(version))
@@ -110,8 +113,8 @@ export function findInstarUpdateStop(state: Readonly<PeerState>, version: number
 export function findHaltOrFork(
   state: Readonly<PeerState>,
   version: number,
-  halt = findServiceVersionHalt(state, version)
-): VersionStop | undefined {
+  halt = findHaltOfServiceVersion(state, version)
+): VersionStopReason | undefined {
   const forked = Math.min(...[...state.forked].filter(each => each <= version))
   if (Number.isFinite(forked)) {
     const reason = `two valid descriptors of version ${forked} are known: no peer upgrades to it until the root role decides`
@@ -197,7 +200,7 @@ export function findSnapshotRevert(state: Readonly<PeerState>, repair: number): 
 // signed order would reset.
 
 /** A restriction by which the operator keeps this peer from installing a version. It is either a hold (`instar halt --local`) or a policy setting. */
-export interface OperatorStop {
+export interface OperatorRestriction {
   /** Which versions the operator has stopped: this version, all versions above a number, all versions, or all unapproved versions. */
   readonly scope: 'version' | 'above' | 'all' | 'unapproved'
   /** Whether the peer loads none of the version's code, even for a rehearsal. */
@@ -212,14 +215,14 @@ export interface OperatorStop {
  * Returns the operator's restriction that keeps this peer from installing a version of the service or an update of Instar. A restriction is
  * a hold (`instar halt --local`) or a policy setting. If several apply, the most specific one is returned.
  */
-export function findOperatorStop(
+export function findOperatorRestriction(
   state: Readonly<PeerState>,
   version: number,
   skipsVersionChecks = false
-): OperatorStop | undefined {
+): OperatorRestriction | undefined {
   const isUnapproved = !skipsVersionChecks && needsOperatorConsent(state, version)
   const { hold, highestVersion = Infinity, keepOut } = effectivePolicy(state)
-  const stop = (scope: OperatorStop['scope'], words: string, command: string): OperatorStop => {
+  const stop = (scope: OperatorRestriction['scope'], words: string, command: string): OperatorRestriction => {
     const keepsCodeOut = keepOut || hold === 'unload' || isUnapproved
     const reason = `${words}${keepsCodeOut ? ', and keeps its code out' : ''}; \`${command}\` ends that`
     return { scope, keepsCodeOut, command, reason }
@@ -263,15 +266,15 @@ export function needsOperatorConsent(state: Readonly<PeerState>, version: number
 }
 
 /**
- * Returns the operator's restriction that keeps the service from advancing to a version. Unlike `findOperatorStop`, this function ignores a
+ * Returns the operator's restriction that keeps the service from advancing to a version. Unlike `findOperatorRestriction`, this function ignores a
  * hold or a missing approval if the version is an update of Instar. Otherwise, holding back one update would block all later versions of
  * the service.
  */
-export function findOperatorStopForServiceVersion(
+export function findOperatorRestrictionOnService(
   state: Readonly<PeerState>,
   version: number
-): OperatorStop | undefined {
-  return findOperatorStop(state, version, findInstarUpdate(state.log, version) !== undefined)
+): OperatorRestriction | undefined {
+  return findOperatorRestriction(state, version, findInstarUpdate(state.log, version) !== undefined)
 }
 
 /** Whether the operator has put this specific version on hold, which keeps this peer from upgrading to it. A hold on all versions is ignored here. */
@@ -290,7 +293,7 @@ export function findHeldVersionOnPath(state: Readonly<PeerState>, version: numbe
       each <= version &&
       each > rollbackTargetOf(state, version) &&
       (each === version || !isOffUpgradePath(state, each)) &&
-      findOperatorStopForServiceVersion(state, each)?.scope === 'version'
+      findOperatorRestrictionOnService(state, each)?.scope === 'version'
   )
 }
 
@@ -335,7 +338,7 @@ export function holdsToJournalEntries(
  * The stored settings with which an operator keeps this peer from installing versions: holds (`instar halt --local`) and the policy. They
  * are stored in the journal and in the configuration file.
  */
-export interface StoredOperatorStops {
+export interface StoredOperatorRestrictions {
   readonly journal: readonly JournalEntry[]
   /** The policy that the configuration file sets. */
   readonly policy: Partial<LocalPolicy>
@@ -348,8 +351,11 @@ export interface StoredOperatorStops {
  * A restore also keeps the other policy settings of `present`. Otherwise the backup could bring back a permission that the operator has
  * since withdrawn.
  */
-export function carryOverOperatorStops(present: StoredOperatorStops, next: StoredOperatorStops): JournalEntry[] {
-  const [mine, theirs] = [loadOperatorStops(present), loadOperatorStops(next)]
+export function carryOverOperatorRestrictions(
+  present: StoredOperatorRestrictions,
+  next: StoredOperatorRestrictions
+): JournalEntry[] {
+  const [mine, theirs] = [loadOperatorRestrictions(present), loadOperatorRestrictions(next)]
   const { hold, highestVersion = Infinity, keepOut, ask, channel } = mine.policy
   const strength = (value: LocalPolicy['hold']): number => [false, true, 'unload'].indexOf(value)
   const stricter: PolicyOverrides = {
@@ -368,7 +374,7 @@ export function carryOverOperatorStops(present: StoredOperatorStops, next: Store
   return [...holdsToJournalEntries(mine.holds, next.journal), ...(isSame ? [] : [{ type: 'policy', set } as const])]
 }
 
-function loadOperatorStops({ journal, policy }: StoredOperatorStops) {
+function loadOperatorRestrictions({ journal, policy }: StoredOperatorRestrictions) {
   const holds = new Map<number, OperatorHold>()
   for (const entry of journal) applyJournalEntryToHolds(holds, entry)
   const overrides = journal.findLast(each => each.type === 'policy')?.set ?? {}

@@ -68,7 +68,7 @@ export function takesPartInRollOut(log: VersionLog, peer: ChannelAndRunningVersi
 }
 
 /** Whether a peer cannot reach a version of its own channel, because no upgrade path leads there from the version that the peer runs. */
-export function missesVersion(log: VersionLog, peer: ChannelAndRunningVersion, version: number): boolean {
+export function cannotReachVersionInChannel(log: VersionLog, peer: ChannelAndRunningVersion, version: number): boolean {
   if (peer.running >= version || takesPartInRollOut(log, peer, version)) return false
   return isVersionInChannel(log, version, channelOf(peer)) && lacksUpgradePathInChannel(log, peer)
 }
@@ -88,7 +88,7 @@ export function listVersionsWithAncestors(log: VersionLog, versions: readonly nu
  * A promotion publishes a release of one channel again in another channel, with the same code and settings. If `version` is a promotion,
  * returns the version of the original release.
  */
-export function findPromotedSourceRelease(log: VersionLog, version: number): number | undefined {
+export function findReleasePromotedByVersion(log: VersionLog, version: number): number | undefined {
   const { descriptor } = versionEntryOf(log, version)
   if (descriptor.channels === undefined || (descriptor.reverts ?? descriptor.outlineOf) !== undefined) return undefined
   const codeAt = (each: number) =>

@@ -12,13 +12,13 @@ import {
 import { channelOf, isVersionInChannel } from './channels.js'
 
 /** The target of a call: a class name and a version. */
-export interface CalledClass {
+export interface ClassNameAndVersion {
   readonly className: string
   readonly version: number
 }
 
 /** Caches the versions of each contract, because every call between objects needs them. Logs are immutable, so the results stay valid. */
-const versionsByLog = new WeakMap<VersionLog, Map<string, readonly CalledClass[]>>()
+const versionsByLog = new WeakMap<VersionLog, Map<string, readonly ClassNameAndVersion[]>>()
 
 /**
  * Returns all versions at which a class has the contract with this {@link findCalledContractId id}. Each entry includes the name of the
@@ -29,16 +29,16 @@ export function listVersionsWithContract(
   log: VersionLog,
   className: string,
   contractId: string | undefined
-): readonly CalledClass[] {
+): readonly ClassNameAndVersion[] {
   let known = versionsByLog.get(log)
-  if (known === undefined) versionsByLog.set(log, (known = new Map<string, readonly CalledClass[]>()))
+  if (known === undefined) versionsByLog.set(log, (known = new Map<string, readonly ClassNameAndVersion[]>()))
   const key = `${className} ${contractId}`
   let found = known.get(key)
   if (found === undefined) known.set(key, (found = searchVersions(log, className, contractId)))
   return found
 }
 
-function searchVersions(log: VersionLog, name: string, contractId: string | undefined): CalledClass[] {
+function searchVersions(log: VersionLog, name: string, contractId: string | undefined): ClassNameAndVersion[] {
   const found = log.flatMap(({ version }) => {
     const lineage = findClassLineage(log, name, version) ?? findClassLineage(log, name)
     const className = lineage && version >= lineage.since ? classNameAtVersion(log, lineage, version) : undefined
@@ -46,7 +46,7 @@ function searchVersions(log: VersionLog, name: string, contractId: string | unde
       ? { className, version }
       : []
   })
-  const rank = ({ version }: CalledClass): number =>
+  const rank = ({ version }: ClassNameAndVersion): number =>
     findSupersedingVersion(log, version) === undefined ? version : version - log.length
   return found.sort((a, b) => rank(b) - rank(a))
 }
@@ -56,7 +56,7 @@ function searchVersions(log: VersionLog, name: string, contractId: string | unde
  * contract first appeared: it is the first 16 hexadecimal digits of that bundle's hash. A version number would not do, because after a fork
  * two different upgrades share a number (§6).
  */
-export function findCalledContractId(log: VersionLog, called: CalledClass): string | undefined {
+export function findCalledContractId(log: VersionLog, called: ClassNameAndVersion): string | undefined {
   const found = findCalledClass(log, called)
   if (found === undefined) return undefined
   const { revision } = classAtVersion(log, found.lineage, found.named)
@@ -82,7 +82,7 @@ export function findContractIdAtVersion(log: VersionLog, lineage: ClassLineage, 
  * Calls made by simulation objects are ignored. Otherwise the old versions of two classes could keep calling each other, and neither could
  * ever be retired.
  */
-export function isCallerOfContract(
+export function doesClassCallContract(
   log: VersionLog,
   { lineage, floor, running }: { readonly lineage: ClassLineage; readonly floor: number; readonly running: number },
   contractId: string | undefined
@@ -106,7 +106,7 @@ export function isCallerOfContract(
  */
 function findCalledClass(
   log: VersionLog,
-  { className, version }: CalledClass
+  { className, version }: ClassNameAndVersion
 ): { lineage: ClassLineage; named: number } | undefined {
   const lineage = version <= log.length ? findClassLineage(log, className, version) : undefined
   if (lineage === undefined) return undefined

@@ -85,7 +85,7 @@ export function lacksUpgradeToRepairVersion(
  * - The upgrade is a twin, so the old class has kept its own state up to date.
  * - The upgrade only adds to the contract, and can be rolled back without losing data.
  */
-export function isRevertibleWithCurrentData(upgrade: ClassUpgrade): boolean {
+export function canRevertAndKeepCurrentData(upgrade: ClassUpgrade): boolean {
   const { back, past } = upgrade
   return back === 'transform' || (back === 'exact' && past === 'twin') || isRevertibleExtension(upgrade)
 }
@@ -96,7 +96,7 @@ export function isRevertibleWithCurrentData(upgrade: ClassUpgrade): boolean {
  */
 export function isRevertibleToVersion(log: VersionLog, upgrade: ClassUpgrade, version: number, base: number): boolean {
   const isExact = upgrade.back === 'exact' && !serviceTraitsOf(upgrade).takesSnapshot
-  return isRevertibleWithCurrentData(upgrade) || (isExact && haveCompatibleState(log, upgrade.newClass, version, base))
+  return canRevertAndKeepCurrentData(upgrade) || (isExact && haveCompatibleState(log, upgrade.newClass, version, base))
 }
 
 /**

@@ -4,7 +4,7 @@
 import { type ClassUpgrade, listCalledContracts } from '../descriptor/descriptor.js'
 import { findMembersPlaceholders } from '../descriptor/member-placeholders.js'
 import { endpointsOf, isDirectEndpoint, mainEndpointName, type Endpoint } from '../descriptor/program.js'
-import { findCalledContractId, listVersionsWithContract, type CalledClass } from './contract-ids.js'
+import { findCalledContractId, listVersionsWithContract, type ClassNameAndVersion } from './contract-ids.js'
 import { classAtVersion, classNameAtVersion, findClassLineage, versionEntryOf, type VersionLog } from './version-log.js'
 
 /** A class that a program calls, and the endpoints at which the program may call it. */
@@ -72,7 +72,7 @@ export function listEndpointsOpenToClass(log: VersionLog, upgrade: ClassUpgrade,
 export function listCalledPrograms(log: VersionLog, upgrade: ClassUpgrade, version: number): CalledProgram[] {
   const { program, newClass, calls = [] } = upgrade
   if (program === undefined || findMembersPlaceholders(program).length === 0) return []
-  const toCalled = (called: CalledClass, releases: readonly ClassUpgrade[]): CalledProgram => {
+  const toCalled = (called: ClassNameAndVersion, releases: readonly ClassUpgrade[]): CalledProgram => {
     const open = releases.flatMap(each => listEndpointsOpenToClass(log, each, newClass))
     const endpoints = open.filter((each, i) => open.findIndex(({ name }) => name === each.name) === i)
     return { className: called.className, contractId: findCalledContractId(log, called) ?? '', endpoints }
@@ -84,7 +84,7 @@ export function listCalledPrograms(log: VersionLog, upgrade: ClassUpgrade, versi
   return isDeclared || own.endpoints.length === 0 ? declared : [own, ...declared]
 }
 
-function listReleasesWithContract(log: VersionLog, called: CalledClass): ClassUpgrade[] {
+function listReleasesWithContract(log: VersionLog, called: ClassNameAndVersion): ClassUpgrade[] {
   return listVersionsWithContract(log, called.className, findCalledContractId(log, called)).flatMap(
     ({ className, version }) => {
       const lineage = findClassLineage(log, className, version)

@@ -8,14 +8,14 @@
 import type { ClassUpgrade, Descriptor } from '../descriptor/descriptor.js'
 import { listParentVersions, sourceVersionOf } from '../descriptor/source-versions.js'
 import {
-  formatStepList,
+  formatMigrationStepNames,
   isMigrationStepFileName,
-  legacyStepName,
   listBaselineMigrationSteps,
   listCompatibleMigrationSteps,
   listUnappliedMigrationSteps,
   recordedStepName,
-  sortSteps,
+  sortMigrationStepNames,
+  stepNameForLegacyMigration,
   type MigrationSteps
 } from '../descriptor/migration-steps.js'
 import {
@@ -74,12 +74,12 @@ export function planMigrationSteps(
   // Plan missing steps only for a release that declares its steps. Any other release simply runs the migration commands that its authors
   // have configured.
   const isStated = versionEntryOf(log, version).descriptor.steps?.some(each => each === steps) === true
-  const after = sortSteps([...record, ...listBaselineMigrationSteps(steps)])
+  const after = sortMigrationStepNames([...record, ...listBaselineMigrationSteps(steps)])
   const refuse = (obstacle: string): MigrationStepPlan => ({ run: [], record: after, obstacle })
   const unread = listUnsupportedSteps(steps, isStated ? record : record.filter(isMigrationStepFileName))
   if (unread.length > 0)
     return refuse(
-      `it does not read ${formatStepList(unread)}, which the data has had: the authors must release code that has the same steps, or accept them with --reads`
+      `it does not read ${formatMigrationStepNames(unread)}, which the data has had: the authors must release code that has the same steps, or accept them with --reads`
     )
   const missing = (isStated ? listUnappliedMigrationSteps(steps, record) : []).map(name => ({
     name,
@@ -93,10 +93,10 @@ export function planMigrationSteps(
     const cause =
       source === 0
         ? 'each release that has it is halted, skipped or superseded'
-        : `version ${source}, which has it, does not read ${formatStepList(newer)}`
+        : `version ${source}, which has it, does not read ${formatMigrationStepNames(newer)}`
     if (source === 0 || newer.length > 0)
       return refuse(
-        `the data lacks ${formatStepList([name])}, and ${cause}: the authors must put that step into the folder of --migrations`
+        `the data lacks ${formatMigrationStepNames([name])}, and ${cause}: the authors must put that step into the folder of --migrations`
       )
     had.push(recordedStepName(steps, name))
   }
@@ -173,11 +173,16 @@ function inferUndeclaredSteps(log: VersionLog, descriptor: Descriptor, className
   const isMigration = (each: ClassUpgrade): boolean =>
     each.program?.migrate !== undefined &&
     classesAtVersion(log, sourceVersionOf(each, version)).get(className)?.bundle === each.bundle
-  const gone = sortSteps(ofParents.map(before).flatMap(listBaselineMigrationSteps)).filter(
+  const gone = sortMigrationStepNames(ofParents.map(before).flatMap(listBaselineMigrationSteps)).filter(
     each => !isMigrationStepFileName(each)
   )
-  const accepted = sortSteps(upgrades.map(before).flatMap(listCompatibleMigrationSteps)).filter(
+  const accepted = sortMigrationStepNames(upgrades.map(before).flatMap(listCompatibleMigrationSteps)).filter(
     each => !isMigrationStepFileName(each) && !gone.includes(each)
   )
-  return { files: ofParents.every(isMigration) ? { [legacyStepName(version)]: '' } : {}, gone, accepted, had: {} }
+  return {
+    files: ofParents.every(isMigration) ? { [stepNameForLegacyMigration(version)]: '' } : {},
+    gone,
+    accepted,
+    had: {}
+  }
 }

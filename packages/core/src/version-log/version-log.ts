@@ -7,15 +7,15 @@ import {
   type InstarUpdate
 } from '../descriptor/descriptor.js'
 import {
-  baseVersionInChannel,
   channelsOf,
   listParentVersions,
+  previousVersionInChannel,
   sourceVersionOf,
   sourceVersionsOf
 } from '../descriptor/source-versions.js'
 import { invariant } from '../errors.js'
 import { stableChannel } from '../descriptor/channel-name.js'
-import { satisfiesRuntime } from '../descriptor/runtime.js'
+import { satisfiesInstarRequirement } from '../descriptor/runtime.js'
 
 /** One trusted version of the network. Its chain id distinguishes it from other versions with the same number (§6). */
 export interface VersionEntry {
@@ -126,7 +126,7 @@ export function previousVersionOnUpgradePath(
     const last = ran?.findLast(each => each < version)
     return last !== undefined && sourceVersionsOf(descriptor).includes(last)
       ? last
-      : baseVersionInChannel(descriptor, channel)
+      : previousVersionInChannel(descriptor, channel)
   }
 
   let lowest = version
@@ -388,7 +388,7 @@ export function findInstarUpdate(log: VersionLog, version: number): InstarUpdate
  * fields of the version's descriptor (the outline).
  */
 export function needsNewerInstar({ descriptor }: VersionEntry, release: string): boolean {
-  return descriptor.outlineOf !== undefined || !satisfiesRuntime(descriptor.runtime, release)
+  return descriptor.outlineOf !== undefined || !satisfiesInstarRequirement(descriptor.runtime, release)
 }
 
 /** Returns the first version on a peer's upgrade path that needs a newer release of Instar than the peer has. */

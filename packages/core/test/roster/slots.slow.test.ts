@@ -4,31 +4,31 @@
 import { describe, expect, it } from 'vitest'
 import { sampleCases } from '../../../../test/draw.js'
 import { budget } from '../../../../test/property-budget.js'
-import type { AnnouncedSlot } from '../../src/announcement/announcement.js'
+import type { AnnouncedSlotState } from '../../src/announcement/announcement.js'
 import {
+  type AvailabilityGroup,
+  type AvailabilityGroupsView,
   computeGroupHash,
   computeNextSlotAnnouncement,
-  type DownLimitGroup,
-  findGroupWithoutSlot,
-  type SlotMember,
-  type SlotView
+  findBlockingAvailabilityGroup,
+  type GroupMemberState
 } from '../../src/roster/slots.js'
 
 const shipped = {
   nextSlot: computeNextSlotAnnouncement,
-  hasSlot: (view: SlotView) => findGroupWithoutSlot(view) === undefined
+  hasSlot: (view: AvailabilityGroupsView) => findBlockingAvailabilityGroup(view) === undefined
 }
 type Rules = typeof shipped
 
 interface Case {
   /** The lists of the group, oldest first. Each member learns of the next one at any time. */
-  readonly lists: readonly DownLimitGroup[]
+  readonly lists: readonly AvailabilityGroup[]
   /** How many requests each member can make. */
   readonly requests: readonly number[]
 }
 
 interface Local {
-  readonly slot: AnnouncedSlot
+  readonly slot: AnnouncedSlotState
   readonly list: number
   readonly asked: number
   /** The list under which the member has taken its slot. */
@@ -42,8 +42,8 @@ interface World {
 }
 
 const peers = ['a', 'b', 'c']
-const groupOf = (limit: number, members = peers): DownLimitGroup => ({ members, limit })
-const blank: AnnouncedSlot = { standing: 'recovering', lists: [], grants: [] }
+const groupOf = (limit: number, members = peers): AvailabilityGroup => ({ members, limit })
+const blank: AnnouncedSlotState = { standing: 'recovering', lists: [], grants: [] }
 
 /** Returns all states that one member can reach in one step, with these announcements of the others. */
 function stepsOf(
@@ -51,7 +51,7 @@ function stepsOf(
   { lists, requests }: Case,
   at: number,
   local: Local,
-  heard: readonly SlotMember[]
+  heard: readonly GroupMemberState[]
 ): Local[] {
   const { slot, list, asked } = local
   const [peer, group] = [peers[at]!, lists[list]!]
@@ -60,7 +60,7 @@ function stepsOf(
     { ...local, list: Math.min(list + 1, lists.length - 1) }
   ]
   if (!group.members.includes(peer)) return next
-  const view: SlotView = {
+  const view: AvailabilityGroupsView = {
     self: { peer, running: 1, slot: { ...slot, standing: local.downIn === undefined ? 'up' : 'down' } },
     groups: [group],
     others: new Map(heard.filter(each => group.members.includes(each.peer)).map(each => [each.peer, each]))
@@ -89,7 +89,7 @@ class Numbering<T> {
 
 /** Visits all reachable states. Returns whether one of them breaks the limit, and how many members were down at most. */
 function search(rules: Rules, searched: Case) {
-  const [locals, messages] = [new Numbering<Local>(), new Numbering<SlotMember>()]
+  const [locals, messages] = [new Numbering<Local>(), new Numbering<GroupMemberState>()]
   const known = new Map<string, ReadonlyArray<readonly [local: number, message: bigint]>>()
   const cachedSteps = (at: number, local: number, heard: readonly number[]) => {
     const key = `${at} ${local} ${heard.join()}`
@@ -108,7 +108,8 @@ function search(rules: Rules, searched: Case) {
     }
     return known.get(key)!
   }
-  const bitOf = (at: number, slot: AnnouncedSlot) => 1n << BigInt(messages.of({ peer: peers[at]!, running: 1, slot }))
+  const bitOf = (at: number, slot: AnnouncedSlotState) =>
+    1n << BigInt(messages.of({ peer: peers[at]!, running: 1, slot }))
   const visited = new Map<string, bigint[]>()
   const open: World[][] = []
   const add = (world: World): void => {
@@ -167,8 +168,10 @@ it.for(budget(Object.entries(cases).slice(0, 2), [...sampleCases('slots', Object
 )
 
 /** Returns rules under which a member misreads the announcements of the others when it counts its grants. */
-function misreading(change: (slot: AnnouncedSlot, view: SlotView) => Partial<AnnouncedSlot>): Partial<Rules> {
-  const misread = (view: SlotView) =>
+function misreading(
+  change: (slot: AnnouncedSlotState, view: AvailabilityGroupsView) => Partial<AnnouncedSlotState>
+): Partial<Rules> {
+  const misread = (view: AvailabilityGroupsView) =>
     [...view.others].map(
       ([peer, each]) => [peer, { ...each, slot: { ...each.slot, ...change(each.slot, view) } }] as const
     )
@@ -207,7 +210,10 @@ describe('the search finds the planted mistake', { timeout: 300_000 }, () => {
     [
       'a silent member does not count',
       'one slot and two requesters',
-      { hasSlot: view => findGroupWithoutSlot(view)?.obstacles.every(({ peer }) => !view.others.has(peer)) ?? true }
+      {
+        hasSlot: view =>
+          findBlockingAvailabilityGroup(view)?.obstacles.every(({ peer }) => !view.others.has(peer)) ?? true
+      }
     ],
     [
       'a grant under another list counts',

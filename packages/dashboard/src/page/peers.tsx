@@ -1,5 +1,5 @@
 import { formatCount, formatDuration, formatSize } from '@instar/core/format'
-import type { NeighbourStatus, PeerPage, PeerStatus, WhyReport } from '@instar/node/control'
+import type { NeighbourStatus, PeerListPage, PeerStatus, WhyReport } from '@instar/node/control'
 import { useMemo, useState } from 'preact/hooks'
 import { requestControlApi, useNetwork, usePolledMemberList, usePolling, useRollOutWithAllMembers } from './api.js'
 import {
@@ -85,7 +85,7 @@ function useMemberStates() {
 }
 
 async function loadAllPages(path: string, after?: string): Promise<NeighbourStatus[]> {
-  const { peers, next } = await requestControlApi<PeerPage>(after === undefined ? path : `${path}&after=${after}`)
+  const { peers, next } = await requestControlApi<PeerListPage>(after === undefined ? path : `${path}&after=${after}`)
   return next === undefined ? peers : [...peers, ...(await loadAllPages(path, next))]
 }
 
@@ -115,7 +115,7 @@ export function PeerView({ id }: { id: string }) {
   const states = useMemberStates()
   const { value: why, error = 'Loading…' } = usePolling<WhyReport>(`/v1/why?peer=${id}`)
   // Fetch only this peer. The list is sorted by id, so this peer is the first entry after its own id without the last character.
-  const { value: page } = usePolling<PeerPage>(`/v1/peers?limit=1&after=${id.slice(0, -1)}`)
+  const { value: page } = usePolling<PeerListPage>(`/v1/peers?limit=1&after=${id.slice(0, -1)}`)
   const peer = id === status.peer ? ownPeer(status) : page?.peers.find(each => each.peer === id)
   if (why === undefined || peer === undefined) return <Heading title={nameOf(id)}>{error}</Heading>
   const { served, certificate } = peer

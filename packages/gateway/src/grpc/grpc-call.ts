@@ -1,7 +1,7 @@
 import type { OutgoingHttpHeaders, ServerHttp2Stream } from 'node:http2'
 import { CallError } from '@instar/core'
 import {
-  grpcPrefixBytes,
+  grpcFrameHeaderBytes,
   loadHttp2Module,
   parseGrpcTimeout,
   readGrpcMessage,
@@ -229,7 +229,7 @@ class MessageCounter {
 
   add(chunk: Buffer): void {
     for (let at = 0; at < chunk.byteLength;) {
-      if (this.#prefixBytes === grpcPrefixBytes) {
+      if (this.#prefixBytes === grpcFrameHeaderBytes) {
         const bytes = Math.min(this.#missingBytes, chunk.byteLength - at)
         this.#missingBytes -= bytes
         at += bytes
@@ -237,7 +237,7 @@ class MessageCounter {
         const byte = chunk[at++] as number
         if (this.#prefixBytes++ > 0) this.#missingBytes = this.#missingBytes * 256 + byte
       }
-      if (this.#prefixBytes < grpcPrefixBytes || this.#missingBytes > 0) continue
+      if (this.#prefixBytes < grpcFrameHeaderBytes || this.#missingBytes > 0) continue
       this.#prefixBytes = 0
       this.count++
     }

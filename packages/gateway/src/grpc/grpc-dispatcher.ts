@@ -2,11 +2,11 @@ import type { ClientHttp2Session } from 'node:http2'
 import { connect } from 'node:net'
 import { CallError } from '@instar/core'
 import {
-  grpcPrefixBytes,
+  frameGrpcMessage,
+  grpcFrameHeaderBytes,
   grpcTrailerPrefix,
   httpStatusByGrpcStatus,
-  readGrpcMessage,
-  toGrpcBody
+  readGrpcMessage
 } from '@instar/simulator-runtime/codec'
 import { startGrpcSession } from '@instar/simulator-runtime/host'
 import { ContractRoutes, type RoutedMethod } from '../access/contract-routes.js'
@@ -110,7 +110,7 @@ export class GrpcDispatcher {
       rpc.received.add(call.caller, createCallHeader(target, method.name), rejection.code)
       throw rejection
     }
-    const body = await call.readAll(limits.jsonBytesMax + grpcPrefixBytes)
+    const body = await call.readAll(limits.jsonBytesMax + grpcFrameHeaderBytes)
     const request = readGrpcMessage(body, call.head.headers['grpc-encoding']?.toString())
     if (request === undefined)
       throw new CallError('InvalidInput', {
@@ -126,7 +126,7 @@ export class GrpcDispatcher {
     const first = metadata.filter(([name]) => !name.startsWith(grpcTrailerPrefix))
     call.respond({ ...Object.fromEntries(first), 'instar-version': `${version}` })
     this.#maybeSample(call, target)
-    call.write(toGrpcBody(value as Uint8Array))
+    call.write(frameGrpcMessage(value as Uint8Array))
     call.finish({ ...Object.fromEntries(trailers), 'grpc-status': '0' })
   }
 }

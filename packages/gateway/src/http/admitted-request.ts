@@ -1,5 +1,5 @@
 import type { IncomingHttpHeaders } from 'node:http'
-import { toCallerName, toVisibleCallerName, type CallError, type Token } from '@instar/core'
+import { toCallerName, toCallerNameSeenByService, type CallError, type Token } from '@instar/core'
 import type { CallOutcome, Cancellation } from '@instar/rpc'
 import type { MemberConnection } from '../member-connection.js'
 import { findAllowedOrigin } from './access.js'
@@ -99,7 +99,7 @@ export abstract class AdmittedRequest implements Cancellation {
     const before = headers['x-forwarded-for']?.toString()
     const address = this.init.remoteAddress ?? 'unknown'
     kept.push('x-forwarded-for', before === undefined ? address : `${before}, ${address}`)
-    kept.push('instar-caller', toVisibleCallerName(this.caller))
+    kept.push('instar-caller', toCallerNameSeenByService(this.caller))
     return kept
   }
 

@@ -2,7 +2,7 @@
 // in which type tags mark values such as dates, bytes and bigints.
 
 import { CallError } from '@instar/core'
-import { parseTaggedJson, watchesPerStreamMax, type WatchedQuery } from '@instar/simulator-runtime/web'
+import { parseTaggedJson, subscriptionsPerStreamMax, type WatchedQuery } from '@instar/simulator-runtime/web'
 import * as z from 'zod'
 import { findHeaderValue } from './headers.js'
 import type { BufferedResponse } from './problem.js'
@@ -18,10 +18,10 @@ const querySchema = z.object({
 /** Parses the body of a request for one stream with several subscriptions. @throws CallError InvalidInput */
 export function parseWatchedQueries(body: string): WatchedQuery[] {
   try {
-    const queries = z.array(z.unknown()).min(1).max(watchesPerStreamMax).parse(parseTaggedJson(body))
+    const queries = z.array(z.unknown()).min(1).max(subscriptionsPerStreamMax).parse(parseTaggedJson(body))
     return queries.map(each => querySchema.parse(each))
   } catch {
-    const message = `Send an array of 1 to ${watchesPerStreamMax} queries, such as [{"method": "list", "args": []}].`
+    const message = `Send an array of 1 to ${subscriptionsPerStreamMax} queries, such as [{"method": "list", "args": []}].`
     throw new CallError('InvalidInput', { message })
   }
 }

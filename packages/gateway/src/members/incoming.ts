@@ -1,7 +1,7 @@
 import {
-  type CalledClass,
   CallError,
   classAtVersion,
+  type ClassNameAndVersion,
   type Endpoint,
   endpointsOf,
   isDirectEndpoint,
@@ -128,10 +128,10 @@ export class IncomingMemberConnections {
     const versions = listVersionsWithContract(log, className, contractId)
     if (versions.length > 0 && !isSameClass(log, className, lineage?.className ?? ''))
       throw new CallError('UnknownClass', { message: `This peer does not run ${className}.` })
-    const stateOf = ({ version }: CalledClass) => entries.find(each => each.version === version)?.state
+    const stateOf = ({ version }: ClassNameAndVersion) => entries.find(each => each.version === version)?.state
     const served = versions.find(each => stateOf(each) === 'served')
     if (served !== undefined) return served.version
-    const isComing = (each: CalledClass): boolean =>
+    const isComing = (each: ClassNameAndVersion): boolean =>
       stateOf(each) === 'notYet' && !isFailurePhase(progress.get(each.version)?.phase ?? 'known')
     // No version with this contract is served or will be served soon. Return the first one anyway, so that the router rejects the call with
     // the exact reason.

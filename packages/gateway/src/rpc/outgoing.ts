@@ -1,7 +1,7 @@
 import {
-  type CalledClass,
   CallError,
   chainIdPrefixOf,
+  type ClassNameAndVersion,
   findSupersedingVersion,
   listVersionsWithContract,
   type RoutingTable,
@@ -17,7 +17,7 @@ import {
   type RpcCall,
   type RpcCallerInit
 } from '@instar/rpc'
-import { commitCheckMethodName, openSession, openSessionMethodName } from '@instar/simulator-runtime/codec'
+import { commitStatusMethodName, openSession, openSessionMethodName } from '@instar/simulator-runtime/codec'
 import { type OutgoingCall } from '@instar/simulator-runtime/host'
 import type { Subscribe } from './watch/subscription.js'
 import { ChannelSubscriptions } from './channel-subscriptions.js'
@@ -30,7 +30,7 @@ export interface OutgoingRpcCall extends Omit<OutgoingCall, 'kind'>, Pick<RpcCal
    */
   readonly contractId?: string
   /** Returns the class and version to call. It runs again for each attempt. @throws CallError */
-  readonly at?: () => CalledClass
+  readonly at?: () => ClassNameAndVersion
 }
 
 export interface OutgoingRpcInit {
@@ -84,7 +84,7 @@ export class OutgoingRpc {
    */
   async call({ peer, request, contractId, ...call }: OutgoingRpcCall): Promise<Uint8Array> {
     const isQueued =
-      request !== undefined || call.method === openSessionMethodName || call.method === commitCheckMethodName
+      request !== undefined || call.method === openSessionMethodName || call.method === commitStatusMethodName
     // If this peer's service makes the call, add this peer to the call's trail of visited peers. An operator's call starts here and has no
     // trail.
     const trail = call.hops === 0 ? call.trail : `${call.trail} at ${shortenPeerId(this.#init.self)}`
@@ -115,7 +115,7 @@ function createOwnSubscriptions({ self, subscribe }: OutgoingRpcInit): Pick<Chan
   return { request: (header, body, { signal = neverAborted } = {}) => subscriptions.handle(who, header, body, signal) }
 }
 
-type Send = (at: CalledClass) => Promise<Uint8Array>
+type Send = (at: ClassNameAndVersion) => Promise<Uint8Array>
 
 interface ContractCall {
   readonly className: string
@@ -159,7 +159,10 @@ async function sendToContract(log: VersionLog, call: ContractCall, send: Send): 
   }
 }
 
-function findFirstServed(versions: readonly CalledClass[], served: RoutingTable['served']): CalledClass | undefined {
+function findFirstServed(
+  versions: readonly ClassNameAndVersion[],
+  served: RoutingTable['served']
+): ClassNameAndVersion | undefined {
   return served && versions.find(({ version }) => version >= served[0] && version <= served[1])
 }
 
@@ -176,7 +179,7 @@ function isVersionRejection(thrown: unknown): thrown is CallError {
  */
 function shouldAwaitOwnRollback(
   { isQueued, routes }: ContractCall,
-  versions: readonly CalledClass[],
+  versions: readonly ClassNameAndVersion[],
   { code }: CallError
 ): boolean {
   if (!isQueued || code !== 'Superseded') return false
@@ -192,7 +195,7 @@ function shouldAwaitOwnRollback(
  */
 function mayServeLater(
   log: VersionLog,
-  versions: readonly CalledClass[],
+  versions: readonly ClassNameAndVersion[],
   { detail: { served, newest = 0 } }: CallError
 ): boolean {
   if (served === undefined || newest > log.length) return true

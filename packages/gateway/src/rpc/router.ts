@@ -12,7 +12,7 @@ import {
 } from '@instar/core'
 import type { ServiceCallTarget } from '@instar/driver'
 import type { CallHeader, Cancellation } from '@instar/rpc'
-import { commitCheckMethodName, contractMethodName, encodeValue } from '@instar/simulator-runtime/codec'
+import { commitStatusMethodName, contractMethodName, encodeValue } from '@instar/simulator-runtime/codec'
 import type { FacadeDescription } from '@instar/simulator-runtime/host'
 import { hopsMax, type CallStatistics } from './call-statistics.js'
 import { assertCallInScope } from '../access/scope.js'
@@ -77,7 +77,7 @@ export function createRouter(init: RouterInit): Router {
     const isFromObject = (header.hops ?? 0) > 0
     // The built-in method `$committed` checks whether committed code serves a version. Send a trivial call through the host first, so that
     // the response waits until any running switch has ended.
-    const asksIfCommitted = isFromObject && header.method === commitCheckMethodName
+    const asksIfCommitted = isFromObject && header.method === commitStatusMethodName
     const method = asksIfCommitted ? contractMethodName : header.method
     try {
       // The caller named in the header can be forged. Replace it with the connection's authenticated identity.

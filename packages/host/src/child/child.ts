@@ -11,7 +11,7 @@ import {
   type StateMeta
 } from '@instar/core'
 import { Channel, enableBufferGc, SocketTransport, type CallHandler } from '@instar/rpc/channel'
-import { disableNetworkAccess, installSourceMappedTraces } from '@instar/simulator-runtime/confinement'
+import { disableNetworkAccess, installSourceMappedStackTraces } from '@instar/simulator-runtime/confinement'
 import {
   type CopiedState,
   exceptionChannel,
@@ -293,7 +293,7 @@ function extractBundleId(url: string): string | undefined {
   return /\/([0-9a-f]{64})\/files\//.exec(url)?.[1]
 }
 
-const traceOf = installSourceMappedTraces(url => extractBundleId(url) !== undefined)
+const traceOf = installSourceMappedStackTraces(url => extractBundleId(url) !== undefined)
 exceptionChannel.subscribe(reportException)
 
 /** Sends an error's stack trace to the peer, if the trace includes the author's code. */

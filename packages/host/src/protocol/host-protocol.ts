@@ -74,7 +74,7 @@ export interface HostRequests {
    * states. Returns undefined if no state is open or the deletion failed.
    */
   keepStates: Request<readonly number[] | 'all', readonly OldStateBackup[] | undefined>
-  /** Replaces the list that `ctx.members` returns. The argument comes from `encodeMembers`. The state need not be open. */
+  /** Replaces the list that `ctx.members` returns. The argument comes from `encodeNetworkMembers`. The state need not be open. */
   setMembers: Request<string, void>
   /** Stops tracking the given runs of watched queries. The host then no longer reports when their results become stale. */
   forgetRuns: Request<readonly number[], void>

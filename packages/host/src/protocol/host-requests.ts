@@ -1,6 +1,6 @@
 import {
   errorCodes,
-  formatRaiseTimeoutHint,
+  formatHintToRaiseTimeout,
   InstarError,
   messageOf,
   type ErrorCode,
@@ -43,8 +43,8 @@ interface HostRequestOptions<N extends Name> {
 }
 
 const timeoutHints: Partial<Record<ErrorCode, string>> = {
-  HostStartTimeout: ` ${formatRaiseTimeoutHint('loadMs')}`,
-  TransformTimeout: ` ${formatRaiseTimeoutHint('transformMs')}`
+  HostStartTimeout: ` ${formatHintToRaiseTimeout('loadMs')}`,
+  TransformTimeout: ` ${formatHintToRaiseTimeout('transformMs')}`
 }
 
 interface PendingRequest {

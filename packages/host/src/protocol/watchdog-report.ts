@@ -1,6 +1,6 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { writeSync } from 'node:fs'
-import { formatRaiseTimeoutHint, maybeParseJson, omitUndefined, type FailedCall } from '@instar/core'
+import { formatHintToRaiseTimeout, maybeParseJson, omitUndefined, type FailedCall } from '@instar/core'
 import { describeProcessExit, type ProcessExit } from '@instar/sandbox'
 
 /** One function on the stack of the host's main thread. The field `of` names the class of the function's `this` value, if there is one. */
@@ -157,7 +157,7 @@ export interface HostProcessExit extends ProcessExit {
 export function describeHostExit(exit: HostProcessExit): string {
   if (exit.watch?.type === 'memory') return `it used more than ${exit.watch.limitMiB} MiB of memory`
   if (exit.watch?.type === 'stalled')
-    return `its event loop was blocked for ${exit.watch.silentMs} ms ${formatRaiseTimeoutHint('stallMs')}`
+    return `its event loop was blocked for ${exit.watch.silentMs} ms ${formatHintToRaiseTimeout('stallMs')}`
   return describeProcessExit(exit)
 }
 

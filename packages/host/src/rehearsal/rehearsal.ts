@@ -5,9 +5,9 @@ import {
   listPlanModules,
   messageOf,
   omitUndefined,
+  rehearsalSummaryWithoutMeasurements,
   type ReplayResult,
-  stripFullStop,
-  unmeasuredRehearsalDefaults
+  stripFullStop
 } from '@instar/core'
 import { measureFolderBytes, type ScratchFolderManager } from '@instar/disk'
 import {
@@ -178,7 +178,7 @@ export function replaySampledEntries(init: StateRehearsalInit): Promise<StateReh
       }
     })
     return {
-      ...unmeasuredRehearsalDefaults,
+      ...rehearsalSummaryWithoutMeasurements,
       stateVersion: meta.current,
       entries,
       entriesAfter: entries,

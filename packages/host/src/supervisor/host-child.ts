@@ -35,7 +35,7 @@ export interface SharedHostInit extends Pick<
   /** Returns the absolute path of a verified module. If it throws an InstarError, the switch fails with that error. */
   readonly modulePath: (ref: CodeRef) => string | Promise<string>
   /**
-   * Returns the current list of members, encoded by `encodeMembers`. Call `membersChanged` when the list changes. Default: a list with only
+   * Returns the current list of members, encoded by `encodeNetworkMembers`. Call `membersChanged` when the list changes. Default: a list with only
    * this peer.
    */
   readonly members?: (() => string) | undefined

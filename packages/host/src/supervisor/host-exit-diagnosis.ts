@@ -1,4 +1,4 @@
-import { extractErrorLine, formatRaiseTimeoutHint, type HostPlan } from '@instar/core'
+import { extractErrorLine, formatHintToRaiseTimeout, type HostPlan } from '@instar/core'
 import type { FacadeDescription } from '@instar/simulator-runtime/host'
 import {
   didExitWithFullHeap,
@@ -259,7 +259,7 @@ function describeExitCause(exit: HostProcessExit, { limits }: HostPlan): [words:
   const { watch, code, signal } = exit
   if (watch?.type === 'stalled')
     return [
-      `its event loop was blocked for ${watch.silentMs} ms, so it was killed ${formatRaiseTimeoutHint('stallMs')}`
+      `its event loop was blocked for ${watch.silentMs} ms, so it was killed ${formatHintToRaiseTimeout('stallMs')}`
     ]
   if (watch?.type === 'memory')
     return [`it used ${watch.usedMiB} MiB of memory, more than its limit of ${watch.limitMiB} MiB, so it was killed`]

@@ -1,6 +1,6 @@
 import { InstarError, messageOf, omitUndefined, type HostPlan, type StateMeta, type SwitchStage } from '@instar/core'
 import { SwitchStageTimer, toDriverError, type SwitchOptions, type SwitchResult } from '@instar/driver'
-import { backgroundPauseFactorMax } from '@instar/simulator-runtime/host'
+import { pauseToWorkRatioMax } from '@instar/simulator-runtime/host'
 import type { Logger } from 'pino'
 import type { CallGate } from './call-gate.js'
 import type { HostProcess } from './host-process.js'
@@ -81,7 +81,7 @@ export async function runHostSwitch(init: HostSwitchInit): Promise<SwitchResult>
       if (serves === undefined || signal.aborted) return
       await serves.host.settle()
       const begun = now()
-      await init.checkTables(Math.max(0, backgroundPauseFactorMax - round))
+      await init.checkTables(Math.max(0, pauseToWorkRatioMax - round))
       if (now() - begun <= quickRoundMs) return
     }
   }
@@ -110,7 +110,7 @@ export async function runHostSwitch(init: HostSwitchInit): Promise<SwitchResult>
     reached('loaded')
     // Build the new state as late as possible, so that few changes remain to be applied while calls are paused (§8).
     if (plan.steps.some(each => each.transform === 'entries')) await prepare()
-    await init.checkTables(init.serving() === undefined ? 0 : backgroundPauseFactorMax)
+    await init.checkTables(init.serving() === undefined ? 0 : pauseToWorkRatioMax)
     await settle()
     if (signal.aborted) throw new InstarError('Stopped', 'The switch was cancelled before calls were held.')
 

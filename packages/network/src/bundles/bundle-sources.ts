@@ -1,7 +1,7 @@
 import {
   comparePhases,
-  extractUpdateProgress,
   findAnnouncedPhase,
+  getAnnouncedUpdateProgress,
   isAdmitted,
   listUpgradeBundles,
   listVersionBundles,
@@ -47,7 +47,7 @@ export function isBundleStillPropagating(
   const { version, instar } = user.descriptor
   const waiting = members.filter(({ announcement }) => {
     const phase = instar
-      ? extractUpdateProgress(announcement, { ...instar, version }).phase
+      ? getAnnouncedUpdateProgress(announcement, { ...instar, version }).phase
       : findAnnouncedPhase(announcement, version)
     return comparePhases(phase ?? 'known', 'fetching') <= 0
   })

@@ -1,13 +1,13 @@
 import {
-  type AnnouncedPeerRun,
+  type AnnouncedProcessInfo,
   CallError,
   type DuplicateDetectionState,
   type DuplicatePeerStatus,
   handleDuplicatePeerAnnouncement,
-  markAsChosenDuplicate,
+  isReadOnlyDuplicatePeer,
+  markAsChosenByOperator,
   messageOf,
-  omitUndefined,
-  refusesCommandsAsDuplicate
+  omitUndefined
 } from '@instar/core'
 import pLimit from 'p-limit'
 import type { Logger } from 'pino'
@@ -15,7 +15,7 @@ import type { PeerDatabase } from '../store/store.js'
 
 export interface DuplicatePeerGuardInit {
   readonly store: Pick<PeerDatabase, 'readValue' | 'writeValue'>
-  /** The start time of this process; see {@link AnnouncedPeerRun}. The value changes if the clock is corrected later. */
+  /** The start time of this process; see {@link AnnouncedProcessInfo}. The value changes if the clock is corrected later. */
   readonly startedMs: () => number
   /** 16 random hexadecimal digits, new at each start. */
   readonly id: string
@@ -58,20 +58,20 @@ export class DuplicatePeerGuard {
     return this.#own.standing
   }
 
-  describe(): AnnouncedPeerRun {
+  describe(): AnnouncedProcessInfo {
     const { id, chosen, other } = this.#own
     if (other !== undefined) this.#acknowledgedRuns.add(other)
     return {
       id,
       startedMs: this.#startedMs(),
       chosen,
-      refusesCommands: refusesCommandsAsDuplicate(this.#own),
+      refusesCommands: isReadOnlyDuplicatePeer(this.#own),
       ...omitUndefined({ other })
     }
   }
 
   /** Handles an announcement from a duplicate of this peer. @returns whether this process must reply with its own announcement */
-  handleDuplicate(run: AnnouncedPeerRun): boolean {
+  handleDuplicate(run: AnnouncedProcessInfo): boolean {
     const before = this.#own
     this.#own = handleDuplicatePeerAnnouncement(before, run, this.#startedMs())
     const { standing } = this.#own
@@ -93,7 +93,7 @@ export class DuplicatePeerGuard {
    */
   async chooseThisCopy(): Promise<boolean> {
     if (this.#own.standing === 'alone') return false
-    this.#own = markAsChosenDuplicate(this.#own)
+    this.#own = markAsChosenByOperator(this.#own)
     await this.#persist()
     this.#init.log.info({ chosen: this.#own.chosen }, 'the operator has chosen this copy of the peer')
     this.#init.onChange?.(this.describeProblem())
@@ -102,7 +102,7 @@ export class DuplicatePeerGuard {
 
   /** Returns the error with which this process refuses commands, or undefined if it accepts them. */
   findCommandRejection(): CallError | undefined {
-    if (!refusesCommandsAsDuplicate(this.#own)) return undefined
+    if (!isReadOnlyDuplicatePeer(this.#own)) return undefined
     const message =
       'this peer is a copy of another running peer, so it takes no commands until the operator chooses one of the two'
     return new CallError('Copied', { message, retryAfterMs })
@@ -123,7 +123,7 @@ export class DuplicatePeerGuard {
       const { chosen, standing } = this.#own
       // If a peer runs twice, only the copy that refuses commands must remember its status across a restart. The copy that accepts commands
       // stores the status `alone`, and looks for other copies again after a restart.
-      const kept: StoredRunStatus = { chosen, standing: refusesCommandsAsDuplicate(this.#own) ? standing : 'alone' }
+      const kept: StoredRunStatus = { chosen, standing: isReadOnlyDuplicatePeer(this.#own) ? standing : 'alone' }
       return this.#init.store.writeValue(storeKey, Buffer.from(JSON.stringify(kept)))
     })
   }

@@ -2,7 +2,7 @@
 // a newer format from damaged data (§16).
 
 import { readFile } from 'node:fs/promises'
-import { InstarError, instarVersion, isNewerInstar, type ErrorCode } from '@instar/core'
+import { InstarError, instarVersion, isNewerThanThisInstar, type ErrorCode } from '@instar/core'
 import { dataPaths, pathExists, replaceFileAtomically, withDiskErrors } from '@instar/disk'
 import * as z from 'zod'
 
@@ -47,7 +47,7 @@ export async function assertSupportedDataFormat(root: string, name = root): Prom
  */
 export async function writeReleaseMarker(root: string): Promise<void> {
   const { instar = '' } = (await readReleaseMarker(root)) ?? {}
-  if (instar === instarVersion || isNewerInstar(instar)) return
+  if (instar === instarVersion || isNewerThanThisInstar(instar)) return
   // Keep the old marker while an update of Instar is on trial, so that a rollback to the previous release stays possible.
   if (await pathExists(dataPaths(root).candidate)) return
   const path = dataPaths(root).release
@@ -69,7 +69,7 @@ const unreadableDataCodes: ReadonlySet<ErrorCode> = new Set([
 export async function toPeerStartError(root: string, thrown: unknown): Promise<unknown> {
   if (!(thrown instanceof InstarError) || !unreadableDataCodes.has(thrown.code)) return thrown
   const { instar = '' } = (await readReleaseMarker(root)) ?? {}
-  return isNewerInstar(instar) ? createUpdateRequiredError(root, instar, thrown) : thrown
+  return isNewerThanThisInstar(instar) ? createUpdateRequiredError(root, instar, thrown) : thrown
 }
 
 function createUpdateRequiredError(root: string, instar: string, cause?: InstarError): InstarError {

@@ -1,4 +1,4 @@
-import { blockingPeerShare, formatDuration, formatShortPeerIds } from '@instar/core'
+import { formatDuration, formatShortPeerIds, peerShareToBlockUpgrade } from '@instar/core'
 
 /** The difference between this peer's wall clock and the clocks of its neighbours. */
 export interface ClockDifference {
@@ -77,7 +77,7 @@ export class ClockSkewDetector {
    */
   shouldStopRenewal(countLivePeers: () => number): boolean {
     const disagreeing = this.findClockDifference()?.peers.length
-    return disagreeing !== undefined && disagreeing >= blockingPeerShare * countLivePeers()
+    return disagreeing !== undefined && disagreeing >= peerShareToBlockUpgrade * countLivePeers()
   }
 }
 

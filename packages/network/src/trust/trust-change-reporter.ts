@@ -1,5 +1,5 @@
 import { isDeepStrictEqual } from 'node:util'
-import { parseDescriptorOrOutline, type CoreEvent, type Descriptor, type DownLimitGroup } from '@instar/core'
+import { parseDescriptorOrOutline, type AvailabilityGroup, type CoreEvent, type Descriptor } from '@instar/core'
 import {
   effectiveAdmissionRules,
   effectiveHaltOrders,
@@ -31,7 +31,7 @@ export class TrustChangeReporter {
   readonly #init: TrustChangeReporterInit
   #reported: { readonly version: number; readonly chainId: string }[] = []
   #freshUntil = 0
-  #groups: readonly DownLimitGroup[] = []
+  #groups: readonly AvailabilityGroup[] = []
 
   constructor(init: TrustChangeReporterInit) {
     this.#init = init

@@ -6,7 +6,7 @@ import {
   InstarError,
   messageOf,
   parseDescriptorOrOutline,
-  satisfiesRuntime,
+  satisfiesInstarRequirement,
   type Verdict
 } from '@instar/core'
 import {
@@ -105,7 +105,7 @@ export class TrustService {
     const previous = this.#init.previousRelease?.()
     if (previous === undefined) return false
     const parsed = parseDescriptorOrOutline(document)
-    return parsed.verdict === 'accept' && !satisfiesRuntime(parsed.value.runtime, previous)
+    return parsed.verdict === 'accept' && !satisfiesInstarRequirement(parsed.value.runtime, previous)
   }
 
   /** Returns why the last valid documents could not be stored. The message is cleared when a later write succeeds. */

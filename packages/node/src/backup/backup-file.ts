@@ -39,7 +39,7 @@ import {
   resetSubscriptionHistory
 } from '@instar/simulator-runtime/host'
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'
-import { readStoredOperatorStops } from '../engine/stored-stops.js'
+import { readStoredOperatorRestrictions } from '../engine/stored-stops.js'
 import { packBackupArchive, unpackBackupArchive, type RunAsOwner } from './archive.js'
 import { backupMetadataFileName, type BackupMetadata } from './copy-peer.js'
 import { type BackupSettingDifferences, loadJsonObject, mergeRestoredSettings } from './restored-settings.js'
@@ -238,7 +238,7 @@ async function replaceFiles(
     if (store !== undefined) await symlink(store, join(aside, `${each.volume ?? 'data'}.snapshots`))
   }
   for (const each of volumes) await replaceVolume(each, paths, unpacked, dataPaths(aside))
-  const present = (await readStoredOperatorStops(paths)).journal.findLast(each => each.type === 'running')
+  const present = (await readStoredOperatorRestrictions(paths)).journal.findLast(each => each.type === 'running')
   // Volumes that are declared as `kept` are never copied, so the backup does not contain them. Their folders stay unchanged.
   await new FolderVolumes(paths, () => ({})).detachAll(present?.version ?? version, {
     version,

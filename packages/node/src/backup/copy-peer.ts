@@ -13,9 +13,9 @@ import {
   ignoreMissingFile,
   InstarError,
   listFolderVolumes,
+  markVolumesExcludedFromCopies,
   omitUndefined,
   toIsoTime,
-  withKeptVolumes,
   type PeerState,
   type Program
 } from '@instar/core'
@@ -78,7 +78,7 @@ export interface CopyPeerForBackupInit {
 /** Copies all files that a restore needs. Calls are paused only while the last changes are copied. @throws InstarError BadInput, DiskFull, Stopped */
 export async function copyPeerForBackup(init: CopyPeerForBackupInit, signal: AbortSignal): Promise<PeerCopy> {
   const { config, directory, engine, driver } = init
-  const present = () => withKeptVolumes(runningProgram(engine.state), init.serviceConfig.values)
+  const present = () => markVolumesExcludedFromCopies(runningProgram(engine.state), init.serviceConfig.values)
   const program = present()
   assertNotReplicated(program)
   const from = directory.paths

@@ -6,8 +6,8 @@ import { existsSync } from 'node:fs'
 import { copyFile, readFile } from 'node:fs/promises'
 import { isDeepStrictEqual } from 'node:util'
 import {
-  carryOverOperatorStops,
-  envSourceFileKeyPrefix,
+  carryOverOperatorRestrictions,
+  configKeyPrefixForEnvFilePath,
   ignoreMissingFile,
   maybeParseJson,
   toDatabaseBinding,
@@ -15,7 +15,7 @@ import {
 } from '@instar/core'
 import { replaceFileAtomically, type DataPaths } from '@instar/disk'
 import { toJournalRecord } from '../engine/engine.js'
-import { readStoredOperatorStops } from '../engine/stored-stops.js'
+import { readStoredOperatorRestrictions } from '../engine/stored-stops.js'
 import { Journal } from '../storage/journal.js'
 import type { BackupMetadata } from './copy-peer.js'
 
@@ -58,7 +58,7 @@ export async function mergeRestoredSettings(
       ? !volumes.some(each => name === `folder.${each.volume}`)
       : /^(endpoint|port|grant|mount|kept)\./.test(name)
   const { true: staying = [], false: returning = [] } = Object.groupBy(
-    new Set(listDifferences(values, old).map(name => name.replace(envSourceFileKeyPrefix, ''))),
+    new Set(listDifferences(values, old).map(name => name.replace(configKeyPrefixForEnvFilePath, ''))),
     name => `${stays(name)}`
   )
   const merged = { ...old, ...Object.fromEntries(staying.map(name => [name, values[name]])) }
@@ -85,8 +85,8 @@ function listOwnDatabases(values: Readonly<Record<string, unknown>>): string[] {
  * the policy rules that differ from the backup's rules.
  */
 async function carryOverPolicy(present: DataPaths, unpacked: DataPaths): Promise<string[]> {
-  const old = await readStoredOperatorStops(unpacked)
-  const entries = carryOverOperatorStops(await readStoredOperatorStops(present), old)
+  const old = await readStoredOperatorRestrictions(unpacked)
+  const entries = carryOverOperatorRestrictions(await readStoredOperatorRestrictions(present), old)
   if (entries.length > 0)
     await useAndClose(await Journal.open(unpacked.journal), journal => journal.append(entries.map(toJournalRecord)))
   const [before, after = before] = [old.journal, entries].map(list => list.findLast(each => each.type === 'policy'))

@@ -1,5 +1,11 @@
 import { readFile } from 'node:fs/promises'
-import { decodeJournal, ignoreMissingFile, maybeParseJson, omitUndefined, type StoredOperatorStops } from '@instar/core'
+import {
+  decodeJournal,
+  ignoreMissingFile,
+  maybeParseJson,
+  omitUndefined,
+  type StoredOperatorRestrictions
+} from '@instar/core'
 import type { DataPaths } from '@instar/disk'
 import { toJournalEntries } from './engine.js'
 import * as z from 'zod'
@@ -18,7 +24,10 @@ const stopsSchema = z
  * Reads the operator's local restrictions on upgrades, such as holds, from the journal and the configuration file of a peer that is not
  * running. Damaged parts are skipped, because a restore calls this function, and damage is a common reason for a restore.
  */
-export async function readStoredOperatorStops({ journal, config }: DataPaths): Promise<StoredOperatorStops> {
+export async function readStoredOperatorRestrictions({
+  journal,
+  config
+}: DataPaths): Promise<StoredOperatorRestrictions> {
   const bytes = (await readFile(journal).catch(ignoreMissingFile)) ?? new Uint8Array()
   const file = maybeParseJson((await readFile(config, 'utf8').catch(ignoreMissingFile)) ?? '') as
     | { policy?: unknown }

@@ -16,16 +16,16 @@ import {
 import { createTokenProof } from '@instar/rpc/token'
 import { contractMethodName, encodeValue } from '@instar/simulator-runtime/codec'
 import type { PeerFoundation } from './foundation.js'
-import type { ServiceParts } from './service-parts.js'
+import type { ServiceComponents } from './service-parts.js'
 
 /** The components of a peer that are needed to health-check its listeners. */
-export type ListenerCheckParts = PeerFoundation &
-  Pick<ServiceParts, 'access' | 'driver' | 'rpc'> & { readonly endpoints: EndpointListeners }
+export type ListenerCheckDependencies = PeerFoundation &
+  Pick<ServiceComponents, 'access' | 'driver' | 'rpc'> & { readonly endpoints: EndpointListeners }
 
 type CheckTarget = Omit<ListenerToCheck, 'secret'>
 
 /** Sends the service's health check through each of the peer's listeners. Returns a message about the first listener that fails, or undefined. */
-export async function findBrokenListener(parts: ListenerCheckParts): Promise<string | undefined> {
+export async function findBrokenListener(parts: ListenerCheckDependencies): Promise<string | undefined> {
   const { engine, access, config, driver, signal } = parts
   const { log, lineage, running } = engine.state
   if (lineage === undefined) return undefined
@@ -52,7 +52,7 @@ export async function findBrokenListener(parts: ListenerCheckParts): Promise<str
  * carries a token. If the peer is public, a second request carries none. Returns a message if a request is refused.
  */
 async function findRefusedClient(
-  parts: ListenerCheckParts,
+  parts: ListenerCheckDependencies,
   at: RunningClass,
   secret: string
 ): Promise<string | undefined> {
@@ -71,7 +71,7 @@ async function findRefusedClient(
   return undefined
 }
 
-function findFacade({ driver }: ListenerCheckParts, { revision }: RunningClass) {
+function findFacade({ driver }: ListenerCheckDependencies, { revision }: RunningClass) {
   return driver.lastServed()?.facades.find(each => each.revision === revision)
 }
 
@@ -82,7 +82,7 @@ type RunningClass = ReturnType<typeof classAtVersion>
  * service.
  */
 function listProgramTargets(
-  { endpoints, serviceConfig }: ListenerCheckParts,
+  { endpoints, serviceConfig }: ListenerCheckDependencies,
   { upgrade: { program } }: RunningClass
 ): CheckTarget[] {
   const declared = endpointsOf(program ?? {})
@@ -100,7 +100,7 @@ function listProgramTargets(
  * Lists the health checks for a class's listeners. Each check calls the class's probe (its health query) if possible. Otherwise it requests
  * the class's contract, which also tests the host process.
  */
-async function listClassTargets(parts: ListenerCheckParts, at: RunningClass): Promise<CheckTarget[]> {
+async function listClassTargets(parts: ListenerCheckDependencies, at: RunningClass): Promise<CheckTarget[]> {
   const { engine, endpoints, driver, signal } = parts
   const { className, revision } = at
   const { probe } = resolveHealthPolicy(at.upgrade)

@@ -93,7 +93,7 @@ export function createDrivers(foundation: PeerFoundation, { folderOf, members, .
  * Creates the sampler that records a class's recent queries, so that rehearsals can replay them. Returns undefined under `instar dev`,
  * where the author changes responses on purpose and should not have to wait for a replay.
  */
-export function createQuerySample({ config, input }: PeerFoundation): RecentQuerySampler | undefined {
+export function createQuerySampler({ config, input }: PeerFoundation): RecentQuerySampler | undefined {
   if (!config.replay || config.dev !== undefined) return undefined
   return new RecentQuerySampler(monoMs, () => input({ fact: 'querySampled' }))
 }

@@ -12,13 +12,13 @@ import {
   type CodeRef,
   type HostPlan
 } from '@instar/core'
-import type { PeerParts } from './parts.js'
+import type { PeerComponents } from './parts.js'
 
 /**
  * If the roster (the list of the other peers) has at most this many members, it is loaded before the service starts. Loading such a roster
  * takes less time than starting a host process.
  */
-export const smallRosterMembersMax = 200
+export const earlyStartRosterSizeThreshold = 200
 /**
  * While the service starts, the peer delays loading its list of known peers, so that the two tasks do not compete for the CPU. This is the
  * longest such delay. Without a limit, a slow program would keep the peer from connecting to the network.
@@ -37,10 +37,10 @@ const membersAccessPattern = /(?:\.\s*|\[\s*["'`])members\b|[{,]\s*members\s*(?:
  * Starts the service early, before the list of the other peers (the roster) is loaded. Two conditions must hold: the start needs no new
  * decision by the core, and the service does not read the list of members. Returns whether the start has begun.
  */
-export async function maybeServeBeforeRosterLoad({
+export async function maybeStartServiceBeforeLoadingRoster({
   engine,
   bundles
-}: Pick<PeerParts, 'engine' | 'bundles'>): Promise<boolean> {
+}: Pick<PeerComponents, 'engine' | 'bundles'>): Promise<boolean> {
   const plan = findEarlyStartPlan(engine.state)
   if (plan === undefined) return false
   const textOf = async (code: CodeRef): Promise<string> => readFile(await bundles.modulePath(code), 'latin1')
@@ -65,7 +65,7 @@ export async function mightUseMemberList(plan: HostPlan, textOf: (code: CodeRef)
 
 /** Resolves when the service has started or failed, after `waitMs` at the latest, or when the peer stops. */
 export async function awaitEarlyServiceStart(
-  { engine, events, signal }: Pick<PeerParts, 'engine' | 'events' | 'signal'>,
+  { engine, events, signal }: Pick<PeerComponents, 'engine' | 'events' | 'signal'>,
   waitMs = headStartMs
 ): Promise<void> {
   const { promise, resolve } = Promise.withResolvers<undefined>()

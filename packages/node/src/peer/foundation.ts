@@ -14,7 +14,7 @@ import type { PeerConfiguration, PeerOptions } from '../operator/settings/option
 import { PeerEvents } from '../engine/peer-events.js'
 import { withStablePort } from './stable-port.js'
 
-export interface PeerPartsInit extends SandboxAvailability {
+export interface PeerComponentsInit extends SandboxAvailability {
   /** The known folders with signing keys. */
   readonly keys: readonly string[]
   readonly options: PeerOptions
@@ -31,7 +31,7 @@ export interface PeerPartsInit extends SandboxAvailability {
 /** The components of a peer that all other components depend on, such as the engine, the overlay network and the event bus. */
 export type PeerFoundation = Readonly<Awaited<ReturnType<typeof createPeerFoundation>>>
 
-export async function createPeerFoundation(init: PeerPartsInit) {
+export async function createPeerFoundation(init: PeerComponentsInit) {
   const { config, seed, directory, journal, log, faults } = init
   const { identity, store, audit } = directory
   const serviceConfig = await ServiceConfigFile.open(directory.paths.serviceConfig)

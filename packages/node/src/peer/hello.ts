@@ -60,7 +60,7 @@ export function buildOwnRpcHello(
  * Removes all information about members from a hello, the first message on a connection. In a private network, a peer that accepts callers
  * without a credential sends them this reduced hello.
  */
-export function omitMembersFromHello({
+export function redactMembershipFromHello({
   addresses: _,
   strangers: __,
   revoked: ___,

@@ -14,12 +14,12 @@ import {
 import { debugCallTimeoutMs } from '@instar/host'
 import { monoMs } from '../clock.js'
 import type { PeerFoundation } from './foundation.js'
-import type { NetworkParts } from './network-parts.js'
-import type { ServiceParts } from './service-parts.js'
+import type { NetworkComponents } from './network-parts.js'
+import type { ServiceComponents } from './service-parts.js'
 
 type HttpParts = PeerFoundation &
-  NetworkParts &
-  ServiceParts &
+  NetworkComponents &
+  ServiceComponents &
   Required<Pick<HttpListenerInit, 'isProgram' | 'whyNoEndpoint'>>
 
 /** Connects the HTTP listener with the other parts of the peer, and starts it. @throws InstarError PortInUse, BadConfig */
@@ -73,7 +73,7 @@ export async function startEndpointListener(
  * Creates the handlers that serve or refuse HTTP and gRPC calls from other members' programs. The operator's rules for outside callers do
  * not apply to these calls.
  */
-export function createMemberHttpProtocol(parts: HttpParts, kind: 'http' | 'grpc'): MemberProtocolHandler {
+export function createHttpHandlerForMemberCalls(parts: HttpParts, kind: 'http' | 'grpc'): MemberProtocolHandler {
   return {
     serve: endpoint =>
       new HttpListener({

@@ -11,7 +11,7 @@ import { hasInstallationChanged } from '../installation.js'
 /** The operating system and processor of this machine, for example `linux-x64`. */
 export const thisPlatform = `${process.platform}-${process.arch}`
 
-export interface MeasureMachineInit {
+export interface MeasureMachineResourcesInit {
   /** The state directory. */
   readonly directory: string
   readonly stateSize: Pick<StateSizeMeter, 'measureNow'>
@@ -22,7 +22,11 @@ export interface MeasureMachineInit {
  * Measures the free disk space and memory, so that the peer can check whether an upgrade fits. A value that cannot be measured is left out.
  * Never rejects.
  */
-export async function measureMachine({ directory, stateSize, log }: MeasureMachineInit): Promise<MachineMeasurement> {
+export async function measureMachineResources({
+  directory,
+  stateSize,
+  log
+}: MeasureMachineResourcesInit): Promise<MachineMeasurement> {
   const tryMeasure = async (what: string, measure: () => Promise<number | undefined>): Promise<number | undefined> => {
     try {
       return await measure()

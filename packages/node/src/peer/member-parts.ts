@@ -11,15 +11,19 @@ import { sampleClocks } from '../clock.js'
 import type { PeerFoundation } from './foundation.js'
 
 /** For each kind of endpoint, a function that creates the protocol handlers when they are first needed. */
-export type MemberProtocols = Record<ProxiedEndpointKind, () => Promise<MemberProtocolHandler>>
+export type MemberProtocolHandlerFactories = Record<ProxiedEndpointKind, () => Promise<MemberProtocolHandler>>
 
 /**
  * Creates the proxy that carries calls between the programs of different members. The proxy is needed before the peer's listeners exist, so
  * the listeners add their protocol handlers later by calling `connectMembers`.
  */
-export function createMemberCallParts(foundation: PeerFoundation, watch: MemberListWatcher, health: CallHealthMonitor) {
+export function createProxyForMemberCalls(
+  foundation: PeerFoundation,
+  watch: MemberListWatcher,
+  health: CallHealthMonitor
+) {
   const { config, directory, overlay, engine, events, log } = foundation
-  let protocols: MemberProtocols | undefined
+  let protocols: MemberProtocolHandlerFactories | undefined
   const created = new Map<ProxiedEndpointKind, Promise<MemberProtocolHandler>>()
   const memberCalls = new MemberCallProxy({
     overlay,
@@ -44,7 +48,7 @@ export function createMemberCallParts(foundation: PeerFoundation, watch: MemberL
     },
     onChange: () => events.emit('statusChanged')
   })
-  return { memberCalls, connectMembers: (given: MemberProtocols) => void (protocols = given) }
+  return { memberCalls, connectMembers: (given: MemberProtocolHandlerFactories) => void (protocols = given) }
 }
 
 /**

@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto'
-import { isAdmittedPeer, isLive, omitUndefined, type RosterEntry, satisfiesRuntime } from '@instar/core'
+import { isAdmittedPeer, isLive, omitUndefined, type RosterEntry, satisfiesInstarRequirement } from '@instar/core'
 import {
   AdmissionService,
   AnnouncementService,
@@ -22,10 +22,10 @@ import { RollOutHistoryRecorder } from '../operator/roll-out/history.js'
 import { MemberDetailsFetcher } from '../operator/status/member-details.js'
 import type { PeerFoundation } from './foundation.js'
 
-export type NetworkParts = Awaited<ReturnType<typeof createNetworkParts>>
+export type NetworkComponents = Awaited<ReturnType<typeof createNetworkComponents>>
 
 /** Creates the components that track the network: trusted versions, admitted peers, and their announcements. */
-export async function createNetworkParts(foundation: PeerFoundation) {
+export async function createNetworkComponents(foundation: PeerFoundation) {
   const { config, seed, directory, log, signer, events, refusals, overlay, engine, input } = foundation
   const { identity, store, audit } = directory
   const { network } = config
@@ -239,7 +239,7 @@ function pickPageSource(announcements: AnnouncementService): string | undefined 
     .map(each => each.statement)
     .filter(
       ({ peer, instar }) =>
-        satisfiesRuntime(releasesSupportingAdmissionPages, instar) &&
+        satisfiesInstarRequirement(releasesSupportingAdmissionPages, instar) &&
         announcements.isAdmitted(peer) &&
         announcements.isLive(peer)
     )

@@ -10,12 +10,16 @@ import { StatusReporter } from '../operator/status/status-reporter.js'
 import { wallMs } from '../clock.js'
 import type { PeerFoundation } from './foundation.js'
 import { createMemberConnectionGate } from './member-parts.js'
-import type { NetworkParts } from './network-parts.js'
-import type { ServiceParts } from './service-parts.js'
+import type { NetworkComponents } from './network-parts.js'
+import type { ServiceComponents } from './service-parts.js'
 import { Notifier } from '../operator/notify/notifier.js'
 
 /** Creates the components for operators: the control API, the metrics and the listeners for callers. */
-export function createOperatorParts(foundation: PeerFoundation, network: NetworkParts, object: ServiceParts) {
+export function createOperatorComponents(
+  foundation: PeerFoundation,
+  network: NetworkComponents,
+  object: ServiceComponents
+) {
   const { config, directory, log, signer, events } = foundation
   const { paths, audit } = directory
   const { renewal } = network
@@ -76,7 +80,7 @@ export function createOperatorParts(foundation: PeerFoundation, network: Network
   return { reporter, notifier, server, metricsServer, ...listeners }
 }
 
-function createListeners(parts: PeerFoundation & NetworkParts & ServiceParts) {
+function createListeners(parts: PeerFoundation & NetworkComponents & ServiceComponents) {
   const { config, engine, events, driver, runner, ports, health, run, log } = parts
   const plan = () => (driver.lastServed() ?? engine.state.host).plan
   const isProgram = (): boolean => plan()?.object.program !== undefined
@@ -115,8 +119,8 @@ function createListeners(parts: PeerFoundation & NetworkParts & ServiceParts) {
   runner.onEndpoints = (program, bound) => endpoints.reconcile(program, bound)
   const portOf = (name: string | undefined) => endpoints.status()?.find(each => each.name === name)?.port
   parts.connectMembers({
-    http: async () => (await loadHttp()).createMemberHttpProtocol(httpParts, 'http'),
-    grpc: async () => (await loadHttp()).createMemberHttpProtocol(httpParts, 'grpc'),
+    http: async () => (await loadHttp()).createHttpHandlerForMemberCalls(httpParts, 'http'),
+    grpc: async () => (await loadHttp()).createHttpHandlerForMemberCalls(httpParts, 'grpc'),
     tcp: async () => ({
       serve: name => createTcp({ address: '' }, name, createMemberConnectionGate(parts, runner.gate, portOf)),
       refuse: socket => socket.resetAndDestroy()

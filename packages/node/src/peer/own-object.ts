@@ -4,7 +4,7 @@ import {
   InstarError,
   listVersionsWithContract,
   lowestRunnableVersion,
-  type CalledClass
+  type ClassNameAndVersion
 } from '@instar/core'
 import type { Driver } from '@instar/driver'
 import type { PeerRpcService } from '@instar/gateway'
@@ -44,7 +44,7 @@ export function createOwnServiceStub<C extends Contract>(
   // Resolve the contract's id only once. Otherwise a later contract with the same methods and types would make the lookup ambiguous, and
   // break an application that is already running.
   let contractId: string | undefined
-  const at = (): CalledClass => {
+  const at = (): ClassNameAndVersion => {
     if (engine.state.isWithoutService)
       throw new CallError('UnknownClass', {
         message: 'this peer has no service: call another peer with @instar/client'
@@ -115,10 +115,10 @@ function createNotYetError(message: string): CallError {
  * Chooses the version to call. Prefers the newest committed version, because a rollback cannot remove it. If the peer serves no version
  * with this contract, returns a version that is not served. The call then fails in the router, whose error explains the reason.
  */
-function chooseVersion(engine: OwnObjectInit['engine'], className: string, contractId: string): CalledClass {
+function chooseVersion(engine: OwnObjectInit['engine'], className: string, contractId: string): ClassNameAndVersion {
   const versions = listVersionsWithContract(engine.state.log, className, contractId)
   const { entries } = engine.routes()
-  const isServed = ({ version }: CalledClass): boolean =>
+  const isServed = ({ version }: ClassNameAndVersion): boolean =>
     entries.findLast(each => each.version === version)?.state === 'served'
   const floor = lowestRunnableVersion(engine.state)
   const chosen =

@@ -31,10 +31,14 @@ import { openLog } from '../operator/control/log.js'
 import { listSigningKeyFolders } from '../operator/settings/key-folders.js'
 import { resolvePeerConfig, type PeerOptions } from '../operator/settings/options.js'
 import { createOwnServiceStub, type OwnObjectOptions } from './own-object.js'
-import { createPeerParts, type PeerParts } from './parts.js'
+import { createPeerComponents, type PeerComponents } from './parts.js'
 import { PeerEventTarget } from './peer-event-target.js'
 import { assertPeerClassUnchanged } from './same-class.js'
-import { awaitEarlyServiceStart, maybeServeBeforeRosterLoad, smallRosterMembersMax } from './early-start.js'
+import {
+  awaitEarlyServiceStart,
+  earlyStartRosterSizeThreshold,
+  maybeStartServiceBeforeLoadingRoster
+} from './early-start.js'
 import { listSandboxWarnings } from '../operator/status/upgrade-warnings.js'
 
 /**
@@ -96,7 +100,19 @@ async function assemblePeer(options: PeerOptions): Promise<Peer> {
     const stopping = new AbortController()
     const { signal } = stopping
     return new Peer(
-      await createPeerParts({ ...found, keys, options, config, seed, directory, journal, faults, signer, log, signal }),
+      await createPeerComponents({
+        ...found,
+        keys,
+        options,
+        config,
+        seed,
+        directory,
+        journal,
+        faults,
+        signer,
+        log,
+        signal
+      }),
       stopping
     )
   } catch (thrown) {
@@ -108,7 +124,7 @@ async function assemblePeer(options: PeerOptions): Promise<Peer> {
 /** A peer of the network: a long-running process that supervises one service and keeps it at the network's version. */
 export class Peer extends PeerEventTarget {
   readonly peerId: string
-  readonly #parts: PeerParts
+  readonly #parts: PeerComponents
   readonly #stopping: AbortController
   readonly #stopped = Promise.withResolvers<undefined>()
   /** Resolves when the peer has stopped for any reason. Rejects if it stopped because of an error. */
@@ -120,7 +136,7 @@ export class Peer extends PeerEventTarget {
   #hasListeners = false
 
   /** @param stopping - the controller that aborts `parts.signal` when the peer stops */
-  constructor(parts: PeerParts, stopping: AbortController) {
+  constructor(parts: PeerComponents, stopping: AbortController) {
     super(parts)
     this.peerId = parts.overlay.peerId
     this.#parts = parts
@@ -207,7 +223,7 @@ export class Peer extends PeerEventTarget {
   /** Whether the peer knows many members and gets few calls, so that most of its work is processing their announcements. */
   isMostlyGossiping(): boolean {
     const { roster, callsPerSecond } = this.#parts.engine.state
-    return roster.size > smallRosterMembersMax && callsPerSecond < lowCallsPerSecond
+    return roster.size > earlyStartRosterSizeThreshold && callsPerSecond < lowCallsPerSecond
   }
 
   /**
@@ -308,14 +324,14 @@ export class Peer extends PeerEventTarget {
    */
   async #startCoreWithRoster(): Promise<void> {
     const parts = this.#parts
-    if (!(await parts.directory.store.hasMoreAnnouncementsThan(smallRosterMembersMax))) {
+    if (!(await parts.directory.store.hasMoreAnnouncementsThan(earlyStartRosterSizeThreshold))) {
       await this.#loadRoster()
       return this.#startCore({ isLoadingRoster: false })
     }
     await this.#startCore({ isLoadingRoster: true })
     // Open the control socket before the slow load. Otherwise an `instar` command would report that no peer is running.
     await parts.server.start(this.#starting)
-    if (await maybeServeBeforeRosterLoad(parts)) {
+    if (await maybeStartServiceBeforeLoadingRoster(parts)) {
       await this.#maybeStartListeners()
       await awaitEarlyServiceStart(parts)
     }

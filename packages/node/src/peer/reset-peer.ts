@@ -1,7 +1,7 @@
 import { copyFile, mkdir, rename, rm } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import {
-  carryOverOperatorStops,
+  carryOverOperatorRestrictions,
   errorCodeOf,
   InstarError,
   type JournalEntry,
@@ -16,7 +16,7 @@ import { findFolderBinding } from '@instar/program'
 import { toJournalRecord } from '../engine/engine.js'
 import { ServiceConfigFile } from '../operator/settings/config-file.js'
 import { disablePublicAccess } from '../operator/settings/options.js'
-import { readStoredOperatorStops } from '../engine/stored-stops.js'
+import { readStoredOperatorRestrictions } from '../engine/stored-stops.js'
 import { Journal } from '../storage/journal.js'
 
 export interface PeerResetResult {
@@ -64,13 +64,16 @@ export async function resetPeer({ dataDirectory, now = Date.now }: ResetPeerInit
     const aside = join(paths.aside, at.toISOString().replaceAll(':', '-'))
     const moved: string[] = []
     const joinsAsNewcomer = (await store.readKnownPeers()).length > 0
-    const present = await readStoredOperatorStops(paths)
+    const present = await readStoredOperatorRestrictions(paths)
     const reset: JournalEntry = {
       type: 'reset',
       atMs: at.getTime(),
       ...omitUndefined({ ran: findLastRunVersion(present.journal) })
     }
-    const kept = [...(joinsAsNewcomer ? [reset] : []), ...carryOverOperatorStops(present, { ...present, journal: [] })]
+    const kept = [
+      ...(joinsAsNewcomer ? [reset] : []),
+      ...carryOverOperatorRestrictions(present, { ...present, journal: [] })
+    ]
     await withDiskErrors(aside, async () => {
       await mkdir(aside, { recursive: true, mode: 0o700 })
       // Move the state away before the journal. A crash between the two moves leaves a journal without a state. That is safe, because the

@@ -27,7 +27,7 @@ import { Journal } from '../storage/journal.js'
 import { toCoreConfig } from './core-config.js'
 import { openLog } from '../operator/control/log.js'
 import { resolvePeerConfig } from '../operator/settings/options.js'
-import type { PeerPartsInit } from './foundation.js'
+import type { PeerComponentsInit } from './foundation.js'
 
 /** A preview of what a restore would change, for the operator to confirm. */
 export interface RestorePreview {
@@ -108,7 +108,7 @@ export async function restorePeer(
   )
 }
 
-interface SimulatedStartInit extends Pick<PeerPartsInit, 'config' | 'seed' | 'directory' | 'journal'> {
+interface SimulatedStartInit extends Pick<PeerComponentsInit, 'config' | 'seed' | 'directory' | 'journal'> {
   readonly peer: string
   readonly tables: TableVerifier
   readonly nowMs: number

@@ -33,31 +33,33 @@ import { ServiceExceptionLog } from '../operator/status/exceptions.js'
 import { GarbageCollector } from '../operator/control/collect-garbage.js'
 import { PeerMetrics } from '../operator/metrics/peer-metrics.js'
 import { monoMs, sampleClocks, wallMs } from '../clock.js'
-import { createDrivers, createQuerySample } from './drivers.js'
+import { createDrivers, createQuerySampler } from './drivers.js'
 import type { PeerFoundation } from './foundation.js'
-import { buildOwnRpcHello, listRevokedPeersForHello, omitMembersFromHello } from './hello.js'
-import { measureMachine } from './machine.js'
-import { createMemberCallParts } from './member-parts.js'
-import type { NetworkParts } from './network-parts.js'
+import { buildOwnRpcHello, listRevokedPeersForHello, redactMembershipFromHello } from './hello.js'
+import { measureMachineResources } from './machine.js'
+import { createProxyForMemberCalls } from './member-parts.js'
+import type { NetworkComponents } from './network-parts.js'
 import { EffectRunner } from '../engine/perform.js'
 import { isVersionForbidden, StateRehearsalCoordinator } from '../engine/state-rehearsals.js'
 
-export type ServiceParts = ReturnType<typeof createServiceParts>
+export type ServiceComponents = ReturnType<typeof createServiceComponents>
 
 /** Creates the components that run the service: its code, its state, the host process and the calls to it. */
-export function createServiceParts(foundation: PeerFoundation, network: NetworkParts) {
+export function createServiceComponents(foundation: PeerFoundation, network: NetworkComponents) {
   // `PeerRpcService` passes incoming calls to the host, so it is created after the host. No host process starts before both exist.
-  const hostParts: HostParts = createHostParts(foundation, network, call => callParts.rpc.call(call))
-  const callParts = createCallParts(foundation, network, hostParts)
-  const effectParts = createEffectParts(foundation, network, hostParts)
+  const hostParts: HostProcessComponents = createHostProcessComponents(foundation, network, call =>
+    callParts.rpc.call(call)
+  )
+  const callParts = createCallComponents(foundation, network, hostParts)
+  const effectParts = createEffectComponents(foundation, network, hostParts)
   return { ...hostParts, ...callParts, ...effectParts }
 }
 
-type HostParts = ReturnType<typeof createHostParts>
+type HostProcessComponents = ReturnType<typeof createHostProcessComponents>
 
-function createHostParts(
+function createHostProcessComponents(
   foundation: PeerFoundation,
-  { run, trust, admission }: NetworkParts,
+  { run, trust, admission }: NetworkComponents,
   outgoing: PeerRpcService['call']
 ) {
   const { config, serviceConfig, directory, log, faults, events, engine, input } = foundation
@@ -119,7 +121,7 @@ function createHostParts(
     memberCalls.membersChanged()
     events.emit('membersChanged')
   })
-  const { memberCalls, connectMembers } = createMemberCallParts(foundation, members, health)
+  const { memberCalls, connectMembers } = createProxyForMemberCalls(foundation, members, health)
   const host: ClassDriver = new ClassDriver({
     ...shared,
     checkTables: (signal, restFactor) => stateTables.checkNewTables(signal, restFactor),
@@ -139,7 +141,7 @@ function createHostParts(
     onException,
     onFault: fault => events.emit('fault', fault),
     dev: config.dev,
-    sample: createQuerySample(foundation),
+    sample: createQuerySampler(foundation),
     watch: config.timing,
     queue: config.queue,
     record: hostRecord,
@@ -220,7 +222,7 @@ function createHostParts(
 
 function watchMembers(
   { engine, events, signal }: PeerFoundation,
-  admission: NetworkParts['admission'],
+  admission: NetworkComponents['admission'],
   onChange: () => void
 ): MemberListWatcher {
   const members = new MemberListWatcher({
@@ -236,7 +238,7 @@ function watchMembers(
 
 function createBundleExchange(
   { options, config, log, events, refusals, overlay, engine }: PeerFoundation,
-  trust: NetworkParts['trust'],
+  trust: NetworkComponents['trust'],
   init: { readonly store: BundleStore; readonly isAdmitted: (peer: string) => boolean }
 ): BundleExchange {
   return new BundleExchange({
@@ -255,7 +257,11 @@ function createBundleExchange(
 }
 
 // The components that handle calls.
-function createCallParts(foundation: PeerFoundation, parts: NetworkParts, { host, hostStats, driver }: HostParts) {
+function createCallComponents(
+  foundation: PeerFoundation,
+  parts: NetworkComponents,
+  { host, hostStats, driver }: HostProcessComponents
+) {
   const { config, log, signal, events, refusals, overlay, engine, input } = foundation
   const { trust, admission, credentials, histories, pullInBackground, run } = parts
   const { network } = config
@@ -282,7 +288,7 @@ function createCallParts(foundation: PeerFoundation, parts: NetworkParts, { host
     // A new peer may make a call before it has the root document, so it may not know yet whether the network is private. It can still
     // safely send its unfiltered hello message, because the only peers that it could reveal are those in its ticket.
     if (!credentials.isPrivate() && credentials.selectOwnCredential(peer).certificate !== undefined) return own
-    return config.public ? omitMembersFromHello(own) : undefined
+    return config.public ? redactMembershipFromHello(own) : undefined
   }
   const rpc = new PeerRpcService({
     access,
@@ -347,7 +353,11 @@ function createCallParts(foundation: PeerFoundation, parts: NetworkParts, { host
 }
 
 // Creates the components that carry out the decisions of the core state machine.
-function createEffectParts(foundation: PeerFoundation, { announcements, history }: NetworkParts, hostParts: HostParts) {
+function createEffectComponents(
+  foundation: PeerFoundation,
+  { announcements, history }: NetworkComponents,
+  hostParts: HostProcessComponents
+) {
   const { directory, log, signal, events, overlay, engine, input } = foundation
   const { bundles, exchange, stateSize, scratch, runner, driver } = hostParts
   const { paths } = directory
@@ -410,7 +420,7 @@ function createEffectParts(foundation: PeerFoundation, { announcements, history 
       if (!isBundleStillPropagating(engine.state, [...overlay.neighbours()], bundle, sampleClocks()))
         overlay.dialMorePeers()
     },
-    measure: () => measureMachine({ directory: paths.state, stateSize, log }),
+    measure: () => measureMachineResources({ directory: paths.state, stateSize, log }),
     checkProgram: ({ check }) => runProgramCheck(runner, check),
     checkDatabases: program => hostParts.databaseWatch.check(program),
     async probe(probe) {

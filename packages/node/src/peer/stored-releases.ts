@@ -2,14 +2,14 @@ import { maybeParseJson } from '@instar/core'
 import { dataPaths } from '@instar/disk'
 import { loadTrustDocuments } from '@instar/network/store'
 import { restoreTrustState, type TrustState } from '@instar/signer'
-import { readStoredOperatorStops } from '../engine/stored-stops.js'
+import { readStoredOperatorRestrictions } from '../engine/stored-stops.js'
 import { assertDirectoryHasPeer } from '../operator/settings/stopped-peer.js'
 import type { StoredConfig } from '../operator/settings/stored-config.js'
 import { readGenesisSeed } from '../storage/genesis-seed.js'
 import { loadTextOrEmpty } from '../storage/launcher-files.js'
 
 /** The class, the channel and the versions of a peer. A field is undefined until the peer has chosen its value. */
-export interface PeerVersionPosition {
+export interface PeerClassAndVersions {
   readonly className?: string | undefined
   readonly channel?: string | undefined
   readonly running?: number | undefined
@@ -23,9 +23,9 @@ export interface PeerVersionPosition {
  *
  * @throws InstarError like `openDataDirectory`
  */
-export async function loadTrustStateAndVersionPosition(
+export async function loadTrustStateAndPeerVersions(
   dataDirectory: string
-): Promise<{ trusted: TrustState; position: PeerVersionPosition } | undefined> {
+): Promise<{ trusted: TrustState; position: PeerClassAndVersions } | undefined> {
   await assertDirectoryHasPeer(dataDirectory)
   const paths = dataPaths(dataDirectory)
   const stored = await loadTrustDocuments(dataDirectory)
@@ -35,7 +35,7 @@ export async function loadTrustStateAndVersionPosition(
   const network = config?.network ?? seed?.network
   if (network === undefined) return undefined
 
-  const { journal, policy } = await readStoredOperatorStops(paths)
+  const { journal, policy } = await readStoredOperatorRestrictions(paths)
   const joined = journal.findLast(each => each.type === 'joined')
   const running = journal.findLast(each => each.type === 'running' || each.type === 'joined')?.version
   const phases = journal.filter(each => each.type === 'phase')

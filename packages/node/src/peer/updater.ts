@@ -5,7 +5,7 @@ import { promisify } from 'node:util'
 import {
   createFailureReason,
   extractErrorLine,
-  formatRaiseTimeoutHint,
+  formatHintToRaiseTimeout,
   ignoreMissingFile,
   type InstarUpdateTask,
   instarVersion,
@@ -29,12 +29,12 @@ import { BundleStore, writeReleaseMarker } from '@instar/network/store'
 import { copyStoreAndAuditLog } from '../backup/copy-peer.js'
 import { findInstallationProblem } from '../installation.js'
 import { encodeDeliveredInstarRelease, loadDeliveredInstarRelease, loadTextOrEmpty } from '../storage/launcher-files.js'
-import { findBrokenListener, type ListenerCheckParts } from './check-listeners.js'
+import { findBrokenListener, type ListenerCheckDependencies } from './check-listeners.js'
 import { thisPlatform } from './machine.js'
-import type { ServiceParts } from './service-parts.js'
+import type { ServiceComponents } from './service-parts.js'
 import { summarisePeerData } from './summarise-data.js'
 
-type InstarUpdaterInit = ListenerCheckParts & Pick<ServiceParts, 'bundles' | 'health'>
+type InstarUpdaterInit = ListenerCheckDependencies & Pick<ServiceComponents, 'bundles' | 'health'>
 type CandidateTask = Extract<InstarUpdateTask, { readonly bundle: string }>
 
 const heartbeatMs = 1000
@@ -83,7 +83,7 @@ export class InstarUpdater {
     if (this.#init.options.runsAs === 'candidate') return { bundles, trial: candidate }
     const failures: Record<string, Reason> = {
       2: { code: 'notStarted', words: 'it did not start, or crashed twice' },
-      hung: { code: 'notStarted', words: `it hung ${formatRaiseTimeoutHint('updateSilenceMs')}` }
+      hung: { code: 'notStarted', words: `it hung ${formatHintToRaiseTimeout('updateSilenceMs')}` }
     }
     const unstarted = (await this.#isFallback()) ? current?.version : undefined
     return { bundles, unstarted, failure: candidate && failures[await loadTextOrEmpty(this.#paths.attempts)] }
@@ -196,7 +196,7 @@ export class InstarUpdater {
       if (syscall !== undefined || isDiskFull(copy.root)) throw thrown
       const line =
         killed === true
-          ? `it took too long ${formatRaiseTimeoutHint('limitFactor')}`
+          ? `it took too long ${formatHintToRaiseTimeout('limitFactor')}`
           : extractErrorLine(stderr) || 'it gave no answer'
       const words = "it does not start on a copy of the peer's data"
       return { code: 'notStarted', words, withOutput: `${words}: ${line}` }

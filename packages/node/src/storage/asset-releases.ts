@@ -25,7 +25,7 @@ import type { Logger } from 'pino'
 /** How long a peer serves the assets of a release after it has stopped running that release. */
 export const assetRetentionMs = 7 * 86_400_000
 /** The maximum number of earlier releases whose web assets a peer keeps for browser tabs that are still open. */
-export const retainedAssetReleasesMax = 20
+export const releasesWithRetainedAssetsMax = 20
 
 interface WebAssetTrackerInit {
   readonly state: () => Readonly<PeerState>
@@ -73,7 +73,7 @@ export class WebAssetTracker {
     if (isSameRelease(running, recorded)) return
     const earlier = this.#listRetainedReleases()
       .filter(each => !isSameRelease(each, running))
-      .slice(0, retainedAssetReleasesMax)
+      .slice(0, releasesWithRetainedAssetsMax)
       .map(each => ({ endedMs: wallMs(), ...each }))
     this.#releaseHistory = running === undefined ? earlier : [running, ...earlier]
     this.#cached = undefined

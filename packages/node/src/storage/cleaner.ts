@@ -185,7 +185,7 @@ export class DiskCleaner {
     return states
       .filter(each => !toKeep.includes(each.generation))
       .map(each => ({
-        ...oldStateToDiskItem(each),
+        ...convertOldStateToDiskItem(each),
         generation: each.generation,
         ...(each.isUnique && { bytes: 0, isSetAside: true })
       }))
@@ -258,7 +258,7 @@ export class DiskCleaner {
 }
 
 /** Converts an old state to a disk item whose name gives the version and the date. */
-export function oldStateToDiskItem({ version, sinceMs, bytes }: OldStateBackup): DiskItem {
+export function convertOldStateToDiskItem({ version, sinceMs, bytes }: OldStateBackup): DiskItem {
   return { kind: 'state', name: `version ${version}, left at ${new Date(sinceMs).toISOString()}`, bytes }
 }
 

@@ -3,7 +3,7 @@
 
 import { readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { errorCodeOf, isNewerInstar, maybeParseJson } from '@instar/core'
+import { errorCodeOf, isNewerThanThisInstar, maybeParseJson } from '@instar/core'
 import { dataPaths } from '@instar/disk'
 
 /** A release of Instar that an update has delivered to this peer, as recorded in the launcher's files `current`, `previous` and `candidate`. */
@@ -69,7 +69,7 @@ const environmentErrorCodes: ReadonlySet<unknown> = new Set([
  * Removes the `starting` marker file after a start error that the operator must fix, such as a port in use. If the marker stayed, the
  * launcher script would conclude that this release of Instar cannot start.
  */
-export async function maybeClearStartMarker(dataDirectory: string, thrown: unknown): Promise<void> {
+export async function clearStartMarkerOnEnvironmentError(dataDirectory: string, thrown: unknown): Promise<void> {
   if (!environmentErrorCodes.has(errorCodeOf(thrown))) return
   // Ignore a failure here, because the caller reports the start error, which is more important.
   await rm(join(dataPaths(dataDirectory).launcher, 'starting'), { force: true }).catch(() => undefined)
@@ -97,14 +97,14 @@ export async function isSelfUpdateEnabled({ dataDirectory, settings = [] }: Peer
  * Whether the launcher script must start a newer release of Instar, which an update has delivered, instead of this release. False if the
  * operator has disabled `selfUpdate`, or has manually installed a release that is at least as new.
  */
-export async function needsLauncher(start: PeerStartSettings): Promise<boolean> {
+export async function shouldLaunchNewerInstar(start: PeerStartSettings): Promise<boolean> {
   const { candidate, currentRelease } = dataPaths(start.dataDirectory)
   const newest = (await loadDeliveredInstarRelease(candidate)) ?? (await loadDeliveredInstarRelease(currentRelease))
   // Check that the delivered release is for this platform, because the data directory may have been restored from a backup of another kind
   // of machine.
   return (
     newest?.platform === `${process.platform}-${process.arch}` &&
-    isNewerInstar(newest.release) &&
+    isNewerThanThisInstar(newest.release) &&
     isSelfUpdateEnabled(start)
   )
 }

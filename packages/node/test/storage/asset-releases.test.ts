@@ -4,10 +4,10 @@ import { join } from 'node:path'
 import { classAtVersion, sha256Hex, type PeerState, type RoutingTable } from '@instar/core'
 import { expect, onTestFinished, test } from 'vitest'
 import { asPatch, classUpgrade, createLogOfUpgrades, patchOfCounter2 } from '../../../core/test/descriptors.js'
-import { assetRetentionMs, retainedAssetReleasesMax, WebAssetTracker } from '../../src/storage/asset-releases.js'
+import { assetRetentionMs, releasesWithRetainedAssetsMax, WebAssetTracker } from '../../src/storage/asset-releases.js'
 
 const toId = (version: number, length = 20) => `${version}`.padStart(length, '0')
-const numbers = Array.from({ length: retainedAssetReleasesMax + 4 }, (_, i) => i + 1)
+const numbers = Array.from({ length: releasesWithRetainedAssetsMax + 4 }, (_, i) => i + 1)
 /** Version 1 has no assets, version 4 changes the contract, and all others are patches. */
 const log = createLogOfUpgrades(
   ...numbers.map(version => {
@@ -116,7 +116,7 @@ test('a release stays for a week after its end, also across a restart', async ()
 test('only the latest releases stay', () => {
   const peer = createPeer()
   for (const version of numbers) peer.run(version)
-  expect(peer.pinned()).toEqual(numbers.slice(-1 - retainedAssetReleasesMax))
+  expect(peer.pinned()).toEqual(numbers.slice(-1 - releasesWithRetainedAssetsMax))
 })
 
 test('a halted release is served only while it runs, and a rejected one is not served', () => {

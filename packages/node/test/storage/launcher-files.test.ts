@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { instarVersion } from '@instar/core'
 import { expect, it, onTestFinished } from 'vitest'
-import { needsLauncher } from '../../src/storage/launcher-files.js'
+import { shouldLaunchNewerInstar } from '../../src/storage/launcher-files.js'
 
 const here = `${process.platform}-${process.arch}`
 
@@ -18,5 +18,5 @@ it.each([
   await mkdir(join(dataDirectory, 'launcher'))
   await writeFile(join(dataDirectory, 'config.json'), '{ "selfUpdate": true, "novelty": 1 }')
   await writeFile(join(dataDirectory, 'launcher/current'), `${'a'.repeat(64)} 120 ${delivered} 2 0.2.0\n`)
-  expect(await needsLauncher({ dataDirectory, settings })).toBe(expected)
+  expect(await shouldLaunchNewerInstar({ dataDirectory, settings })).toBe(expected)
 })

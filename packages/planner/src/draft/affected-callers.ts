@@ -13,31 +13,35 @@ import {
   listVersionsWithContract,
   lowestServableVersion,
   mainEndpointName,
-  matchesCertifiedClass,
+  matchesClassInCertificate,
   previousVersionOnUpgradePath,
   resolvePastSimulationCode,
   sourceVersionOf,
   validateProgramCallsToMembers,
   versionEntryOf,
-  type CalledClass,
   type ClassLineage,
+  type ClassNameAndVersion,
   type ClassUpgrade,
   type VersionLog
 } from '@instar/core'
 import type { PeerProgress } from '../roll-out/roll-out.js'
 import { createBadInputError, type SourceVersionOptions } from './inputs.js'
-import type { ReleaseQuestion } from './questions.js'
+import type { QuestionForAuthor } from './questions.js'
 
 // These functions determine how a new release affects callers. In each `log` argument, the new release is the last version.
 
 /** A member's class and the versions that it runs and serves, according to its last announcement. */
-export type ServingPeer = Pick<PeerProgress, 'peer' | 'class' | 'running' | 'served' | 'reachable'>
+export type PeerWithServedVersions = Pick<PeerProgress, 'peer' | 'class' | 'running' | 'served' | 'reachable'>
 
 /**
  * Returns the lowest version that any member of a class serves. Returns 1 if the class has no members, because a future member may serve
  * any version.
  */
-export function findLowestServedVersion(log: VersionLog, className: string, peers: readonly ServingPeer[]): number {
+export function findLowestServedVersion(
+  log: VersionLog,
+  className: string,
+  peers: readonly PeerWithServedVersions[]
+): number {
   const members = peersOfClass(log, className, peers)
   return members.length === 0 ? 1 : members.reduce((low, each) => Math.min(low, each.served?.[0] ?? 1), Infinity)
 }
@@ -47,7 +51,7 @@ export function findLowestServedVersion(log: VersionLog, className: string, peer
  * retired the contract, or they cannot serve it after the release. Also refuses a program that calls an endpoint without permission.
  * @throws InstarError BadInput
  */
-export function assertCalledContractsServed(log: VersionLog, peers: readonly ServingPeer[]): void {
+export function assertCalledContractsAreServed(log: VersionLog, peers: readonly PeerWithServedVersions[]): void {
   const problem = validateProgramCallsToMembers(log)
   if (problem !== undefined) throw createBadInputError(problem)
   for (const upgrade of versionEntryOf(log, log.length).descriptor.classes)
@@ -68,11 +72,11 @@ export function assertCalledContractsServed(log: VersionLog, peers: readonly Ser
  * which Instar derives cannot keep the twin of an older upgrade running (§7). The author may not expect this, because Instar has chosen
  * that kind of simulation object automatically.
  */
-export function listForcedRetirementQuestions(
+export function listAuthorQuestionsAboutRetiringVersions(
   log: VersionLog,
-  peers: readonly ServingPeer[],
+  peers: readonly PeerWithServedVersions[],
   { ends = 0 }: SourceVersionOptions
-): ReleaseQuestion[] {
+): QuestionForAuthor[] {
   const ended = versionEntryOf(log, log.length).descriptor.classes.flatMap(upgrade => {
     const found = findClassLineage(log, upgrade.newClass)
     if (found === undefined || !(isExtension(upgrade) || upgrade.uses?.includes('derivation'))) return []
@@ -92,7 +96,7 @@ export function listForcedRetirementQuestions(
 }
 
 /** Returns one warning for each group of callers whose calls will fail after the release, or will not reach its new code. */
-export function listCallerWarnings(log: VersionLog, peers: readonly ServingPeer[]): string[] {
+export function listCallerWarnings(log: VersionLog, peers: readonly PeerWithServedVersions[]): string[] {
   const warnings = versionEntryOf(log, log.length).descriptor.classes.flatMap(upgrade => [
     ...warnOfUndeclaredCalls(log, upgrade),
     ...warnOfMissingTranslators(log, upgrade),
@@ -110,7 +114,7 @@ export function listCallerWarnings(log: VersionLog, peers: readonly ServingPeer[
  * contract while any class declares calls to it. They stop anyway at the `--retire-by` date, or when no simulation object can serve the
  * contract any more.
  */
-function warnOfCutOffCalls(log: VersionLog, caller: ClassUpgrade, called: CalledClass): string[] {
+function warnOfCutOffCalls(log: VersionLog, caller: ClassUpgrade, called: ClassNameAndVersion): string[] {
   const lineage = findClassLineage(log, called.className, called.version)
   if (lineage === undefined) return []
   const last = findLastVersionWithContract(log, called)
@@ -131,8 +135,8 @@ function warnOfCutOffCalls(log: VersionLog, caller: ClassUpgrade, called: Called
 function warnOfPartlyRetiredContract(
   log: VersionLog,
   { newClass }: ClassUpgrade,
-  called: CalledClass,
-  peers: readonly ServingPeer[]
+  called: ClassNameAndVersion,
+  peers: readonly PeerWithServedVersions[]
 ): string[] {
   const last = findLastVersionWithContract(log, called)
   const retired = peersOfClass(log, called.className, peers).filter(each => (each.served?.[0] ?? 1) > last)
@@ -151,7 +155,7 @@ function warnOfUndeclaredCalls(log: VersionLog, upgrade: ClassUpgrade): string[]
   const before = classesAtVersion(log, sourceVersionOf(upgrade, log.length)).get(oldClass)?.calls ?? []
   return before.flatMap(called => {
     const old = `The old ${oldClass} calls ${describeCalledContract(called)}`
-    if (!calls.some(each => matchesCertifiedClass(log, { class: each.className, running: each }, called.className)))
+    if (!calls.some(each => matchesClassInCertificate(log, { class: each.className, running: each }, called.className)))
       return `${old}, but the new ${newClass} declares no contract of that class. If it still calls one, add it to \`calls\`.`
     if (
       past === 'twin' &&
@@ -190,7 +194,11 @@ function warnOfMissingTranslators(log: VersionLog, upgrade: ClassUpgrade): strin
  * Warns if a patch will not reach the callers of some old versions. This happens if a twin serves those callers, because a twin runs its
  * own, unpatched copy of the class. Other simulation objects are not affected, because they forward calls to the patched class.
  */
-function warnOfUnpatchedCallers(log: VersionLog, upgrade: ClassUpgrade, peers: readonly ServingPeer[]): string[] {
+function warnOfUnpatchedCallers(
+  log: VersionLog,
+  upgrade: ClassUpgrade,
+  peers: readonly PeerWithServedVersions[]
+): string[] {
   const found = findClassLineage(log, upgrade.newClass)
   if (found === undefined || !upgrade.compatible) return []
   const lineage: ClassLineage = { ...found, ran: [sourceVersionOf(upgrade, log.length)] }
@@ -216,10 +224,12 @@ function warnOfUnpatchedCallers(log: VersionLog, upgrade: ClassUpgrade, peers: r
 }
 
 function listCallingClasses(log: VersionLog, className: string, low: number, high: number): string[] {
-  const isInRange = (called: CalledClass): boolean => {
+  const isInRange = (called: ClassNameAndVersion): boolean => {
     const last = findLastVersionWithContract(log, called)
     return (
-      last >= low && last <= high && matchesCertifiedClass(log, { class: called.className, running: called }, className)
+      last >= low &&
+      last <= high &&
+      matchesClassInCertificate(log, { class: called.className, running: called }, className)
     )
   }
   return [...classesAtVersion(log, log.length)]
@@ -227,19 +237,23 @@ function listCallingClasses(log: VersionLog, className: string, low: number, hig
     .map(([name]) => name)
 }
 
-function peersOfClass(log: VersionLog, className: string, peers: readonly ServingPeer[]): readonly ServingPeer[] {
+function peersOfClass(
+  log: VersionLog,
+  className: string,
+  peers: readonly PeerWithServedVersions[]
+): readonly PeerWithServedVersions[] {
   return peers.filter(each =>
-    matchesCertifiedClass(log, { class: each.class, running: { version: each.running } }, className)
+    matchesClassInCertificate(log, { class: each.class, running: { version: each.running } }, className)
   )
 }
 
 /** Returns the newest version that has the called contract. */
-function findLastVersionWithContract(log: VersionLog, called: CalledClass): number {
+function findLastVersionWithContract(log: VersionLog, called: ClassNameAndVersion): number {
   return (
     listVersionsWithContract(log, called.className, findCalledContractId(log, called))[0]?.version ?? called.version
   )
 }
 
-function describeCalledContract({ className, version }: CalledClass): string {
+function describeCalledContract({ className, version }: ClassNameAndVersion): string {
   return `the contract of ${className} from version ${version}`
 }

@@ -1,12 +1,11 @@
 // Checks that each member has an upgrade path to a new release. If a wrong guess could run older code on newer data, these functions ask
 // the author instead of guessing (§4).
 import {
-  baseVersionInChannel,
   channelOf,
   channelsOf,
   classesAtVersion,
   findInstarUpdate,
-  findPromotedSourceRelease,
+  findReleasePromotedByVersion,
   findStateLayoutVersion,
   formatShortPeerIds,
   isSameJson,
@@ -15,6 +14,7 @@ import {
   listReleasedChannels,
   listVersionsWithAncestors,
   newestVersionInChannel,
+  previousVersionInChannel,
   shortenPeerId,
   stableChannel,
   takesPartInRollOut,
@@ -22,22 +22,22 @@ import {
   type VersionLog
 } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
-import { listReleaseParents, type ReleasePosition } from './release-position.js'
+import { listReleaseParents, type ReleaseAncestry } from './release-position.js'
 import {
   describeFailedOrInconclusiveResult,
-  describePeerInconclusiveResult,
+  describeInconclusiveResultAtPeer,
   describeVersionHalt,
-  findLastServiceVersion,
+  findLastServiceVersionUpTo,
   findNewestStableVersion,
-  hasNoUpgradeForPeer,
+  lacksUpgradeFromPeerVersion,
   listBadVersions,
   listLiveRollOutParticipants,
   listLiveServiceMembers,
   listServiceMembers
 } from '../roll-out/roll-out.js'
 import { createBadInputError, type SourceVersionOptions } from './inputs.js'
-import { OpenQuestionsError, type ReleaseQuestion } from './questions.js'
-import { classCodeIdentity, listMissingTransforms } from './superseding.js'
+import { type QuestionForAuthor, UnansweredQuestionsError } from './questions.js'
+import { listClassBundleIds, listVersionsWithUnappliedTransforms } from './superseding.js'
 
 /** Whether two versions have the same classes with the same contracts. */
 export function hasSameContracts(log: VersionLog, a: number, b: number): boolean {
@@ -47,17 +47,21 @@ export function hasSameContracts(log: VersionLog, a: number, b: number): boolean
 }
 
 /** Whether new code can use the state of `sourceVersion` without a transform. `parents` are the versions whose changes the new code contains. */
-export function canReuseState(log: VersionLog, parents: readonly number[], sourceVersion: number): boolean {
+export function canUseStateWithoutTransform(
+  log: VersionLog,
+  parents: readonly number[],
+  sourceVersion: number
+): boolean {
   const ancestry = listVersionsWithAncestors(log, parents)
   const unknown = parents
-    .flatMap(each => listMissingTransforms(log, each, [sourceVersion]))
+    .flatMap(each => listVersionsWithUnappliedTransforms(log, each, [sourceVersion]))
     .filter(each => !ancestry.includes(each))
-  if (unknown.length + listMissingTransforms(log, sourceVersion, parents).length > 0) return false
+  if (unknown.length + listVersionsWithUnappliedTransforms(log, sourceVersion, parents).length > 0) return false
   return [...classesAtVersion(log, sourceVersion)].every(([name, upgrade]) =>
     ancestry.some(
       each =>
         findStateLayoutVersion(log, name, each) === findStateLayoutVersion(log, name, sourceVersion) ||
-        isSameJson(classCodeIdentity(classesAtVersion(log, each).get(name)), classCodeIdentity(upgrade))
+        isSameJson(listClassBundleIds(classesAtVersion(log, each).get(name)), listClassBundleIds(upgrade))
     )
   )
 }
@@ -66,9 +70,9 @@ export function canReuseState(log: VersionLog, parents: readonly number[], sourc
  * Returns additional versions from which peers can upgrade to the new release, although the author has not named these versions. This lets
  * peers at these versions move to the release's channels. Versions that already have an upgrade path are left out.
  */
-export function findImpliedSourceVersions(
+export function inferExtraVersionsToUpgradeFrom(
   log: VersionLog,
-  place: ReleasePosition,
+  place: ReleaseAncestry,
   status: PeerStatus
 ): readonly number[] {
   const parents = listReleaseParents(place)
@@ -86,7 +90,7 @@ export function findImpliedSourceVersions(
       each =>
         findInstarUpdate(log, each) !== undefined &&
         listChannelUpgradePath(log, stableChannel).includes(each) &&
-        parents.includes(findLastServiceVersion(log, each))
+        parents.includes(findLastServiceVersionUpTo(log, each))
     )
   const others = [
     ...passed,
@@ -98,7 +102,7 @@ export function findImpliedSourceVersions(
       sourceVersion <= log.length &&
       ![...parents, ...place.supersedes].includes(sourceVersion) &&
       hasSameContracts(log, sourceVersion, place.mainBase) &&
-      canReuseState(log, parents, sourceVersion)
+      canUseStateWithoutTransform(log, parents, sourceVersion)
   )
 }
 
@@ -115,13 +119,13 @@ function hasPathToBase(log: VersionLog, channel: string, sourceVersion: number, 
 }
 
 /** Asks the author which version the new code is based on, if that is ambiguous. A release for the stable channel never raises this question. */
-export function listBaseVersionQuestions(
+export function listAuthorQuestionsAboutBaseVersion(
   log: VersionLog,
-  { channels = {}, supersedes }: ReleasePosition,
+  { channels = {}, supersedes }: ReleaseAncestry,
   status: PeerStatus
-): ReleaseQuestion[] {
+): QuestionForAuthor[] {
   const stable = findNewestStableVersion(log, status)
-  const ask = (cause: string, version: number, other: number): ReleaseQuestion => ({
+  const ask = (cause: string, version: number, other: number): QuestionForAuthor => ({
     text: `${cause}. Is your code built on version ${version}? If it is built on version ${other}, write --from ${other} instead.`,
     answer: { from: [{ version }] }
   })
@@ -131,7 +135,7 @@ export function listBaseVersionQuestions(
       const behind = listServiceMembers(status).find(
         each =>
           [channel, stableChannel].includes(channelOf(each)) &&
-          findLastServiceVersion(log, Math.min(each.floor, log.length)) < findLastServiceVersion(log, stable) &&
+          findLastServiceVersionUpTo(log, Math.min(each.floor, log.length)) < findLastServiceVersionUpTo(log, stable) &&
           listChannelUpgradePath(log, stableChannel).includes(each.floor)
       )
       const bad = listBadVersions(log, status).find(each => each.version <= stable)
@@ -149,8 +153,8 @@ export function listBaseVersionQuestions(
       )
     }
     const hasMovedOn = listVersionsWithAncestors(log, [stable]).includes(base)
-      ? !canReuseState(log, [base], stable)
-      : listMissingTransforms(log, base, [stable]).some(each => each > newest)
+      ? !canUseStateWithoutTransform(log, [base], stable)
+      : listVersionsWithUnappliedTransforms(log, base, [stable]).some(each => each > newest)
     return hasMovedOn && supersedes.length === 0
       ? ask(
           `The channel ${stableChannel} has had further changes since version ${base} of the channel ${channel}`,
@@ -165,7 +169,7 @@ export function listBaseVersionQuestions(
  * Asks the author whether the new release supersedes a bad version (halted, failed or inconclusive) that would otherwise block it. The new
  * release is the last version of the log.
  */
-export function listSupersedeQuestions(log: VersionLog, status: PeerStatus): ReleaseQuestion[] {
+export function listAuthorQuestionsAboutBadVersions(log: VersionLog, status: PeerStatus): QuestionForAuthor[] {
   const next = log.length
   const getting = listLiveRollOutParticipants(log, status, next)
   const bad = channelsOf(versionEntryOf(log, next).descriptor).flatMap(channel => listBadVersions(log, status, channel))
@@ -180,7 +184,7 @@ export function listSupersedeQuestions(log: VersionLog, status: PeerStatus): Rel
       (isResumed || (behind.length < peers.length && unhealthy.length === behind.length))
     )
       continue
-    const continueCommand = peers.some(each => describePeerInconclusiveResult(each, version) === cause)
+    const continueCommand = peers.some(each => describeInconclusiveResultAtPeer(each, version) === cause)
       ? 'peer approve'
       : 'resume'
     const text = `${cause}. Version ${next} would wait behind it. Does your code replace version ${version}? If not, first finish its roll-out with instar ${continueCommand} ${version}.`
@@ -201,7 +205,7 @@ export function checkUpgradePaths(
   log: VersionLog,
   status: PeerStatus,
   { from = [] }: SourceVersionOptions
-): { questions: ReleaseQuestion[]; hints: string[] } {
+): { questions: QuestionForAuthor[]; hints: string[] } {
   const { descriptor } = versionEntryOf(log, log.length)
   const { channels, supersedes, classes } = descriptor
   const before = log.slice(0, -1)
@@ -209,9 +213,10 @@ export function checkUpgradePaths(
     .filter(each => each.running < log.length && channelsOf(descriptor).includes(channelOf(each)))
     .filter(
       each =>
-        (channels !== undefined && lacksUpgradePathInChannel(log, each)) || hasNoUpgradeForPeer(log, each, log.length)
+        (channels !== undefined && lacksUpgradePathInChannel(log, each)) ||
+        lacksUpgradeFromPeerVersion(log, each, log.length)
     )
-  const found = { questions: new Array<ReleaseQuestion>(), hints: new Array<string>() }
+  const found = { questions: new Array<QuestionForAuthor>(), hints: new Array<string>() }
   for (const [version, peers] of Map.groupBy(left, each => each.running)) {
     const facts = `This release has no upgrade path from version ${version}, which runs at ${formatShortPeerIds(peers.map(each => each.peer))}.`
     const hadPath = peers.some(
@@ -220,7 +225,7 @@ export function checkUpgradePaths(
     const isLeft =
       !hadPath || (channels !== undefined && from.some(each => each.version === version && each.entry === 'none'))
     const mayRead =
-      [baseVersionInChannel(descriptor), log.length].some(each => hasSameContracts(log, each, version)) &&
+      [previousVersionInChannel(descriptor), log.length].some(each => hasSameContracts(log, each, version)) &&
       peers.every(peer => classes.some(each => [each.oldClass, each.newClass].includes(peer.class))) &&
       !classes.some(each => each.compatible && each.transform !== 'none')
     const others = `${supersedes.includes(version) ? '' : ` If it is built on that version, write --from ${version}.`}${channels === undefined ? '' : ` To leave those peers there, write --from ${version}=none.`}`
@@ -248,17 +253,17 @@ export function checkUpgradePaths(
  */
 export function assertReleaseNotBlocked(log: VersionLog, status: PeerStatus): void {
   const { reverts, channels } = versionEntryOf(log, log.length).descriptor
-  const halt = describeVersionHalt(status, findPromotedSourceRelease(log, log.length) ?? 0)
+  const halt = describeVersionHalt(status, findReleasePromotedByVersion(log, log.length) ?? 0)
   if (halt !== undefined)
     throw createBadInputError(`${halt}. Version ${log.length} has the same code: release a repair instead.`)
   // Skip the check of upgrade paths if the release is a revert. Also skip it in a network with channels, because there the author may leave
   // members on an old version.
   const [first] = [
-    ...listSupersedeQuestions(log, status),
+    ...listAuthorQuestionsAboutBadVersions(log, status),
     ...((reverts ?? channels) ? [] : checkUpgradePaths(log, status, {}).questions)
   ]
   if (first !== undefined)
     throw createBadInputError(
-      `${first.text} Otherwise build again with ${new OpenQuestionsError([first]).options.join(' ')}.`
+      `${first.text} Otherwise build again with ${new UnansweredQuestionsError([first]).options.join(' ')}.`
     )
 }

@@ -166,7 +166,10 @@ function formatQueryNames({ contract }: ModuleMetadata): string {
  * @param before the class that the upgrade replaces
  * @throws InstarError BadInput
  */
-export function assertNoRemovedFeature(source: string, ...upgrade: Parameters<typeof findRemovedFeature>): void {
+export function assertUsesOnlySupportedFeatures(
+  source: string,
+  ...upgrade: Parameters<typeof findRemovedFeature>
+): void {
   const removed = findRemovedFeature(...upgrade)
   if (removed !== undefined)
     throw createBadInputError(`${source} needs ${removed.what}, which Instar no longer supports: ${removed.instead}.`)

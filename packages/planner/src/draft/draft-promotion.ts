@@ -4,7 +4,7 @@ import {
   classesAtVersion,
   findClassLineage,
   findInstarUpdate,
-  findPromotedSourceRelease,
+  findReleasePromotedByVersion,
   findSupersedingVersion,
   listDeclaredDataLosses,
   listVersionsWithAncestors,
@@ -14,33 +14,33 @@ import {
   versionEntryOf,
   type VersionLog
 } from '@instar/core'
-import { canReuseState, findImpliedSourceVersions, hasSameContracts } from './channel-checks.js'
+import { canUseStateWithoutTransform, hasSameContracts, inferExtraVersionsToUpgradeFrom } from './channel-checks.js'
 import {
-  chooseReleasePosition,
-  listNamedBaseVersions,
+  chooseReleaseAncestry,
+  listExplicitBaseVersions,
   listReleaseParents,
-  type ReleasePosition
+  type ReleaseAncestry
 } from './release-position.js'
 import { draftUpgrade, type ReleaseDraft } from './draft-upgrade.js'
-import { findAmbiguousSourceVersions, type ModuleWithSourceVersion } from './superseding.js'
+import { findSkippedOrRepeatedTransforms, type ModuleWithSourceVersion } from './superseding.js'
 import {
   describeFailedOrInconclusiveResult,
   describeVersionHalt,
-  findLastServiceVersion,
+  findLastServiceVersionUpTo,
   listBadVersions,
   listServiceMembers
 } from '../roll-out/roll-out.js'
 import { createBadInputError, type PlannerContext, type ReleaseSettings, type SourceVersionOptions } from './inputs.js'
-import { finishDraft } from './draft-release.js'
-import { draftOrCollectQuestions, type ReleaseQuestion } from './questions.js'
-import { listMigrationStepQuestions, loadPublishedClassWithMigrationSteps } from './steps.js'
+import { runFinalDraftChecks } from './draft-release.js'
+import { draftOrThrowAllQuestions, type QuestionForAuthor } from './questions.js'
+import { listAuthorQuestionsAboutMigrationSteps, loadPublishedClassWithMigrationSteps } from './steps.js'
 
 /** The author's options for `instar promote`. */
 export type PromotionChoices = Omit<ReleaseSettings, 'title'> & SourceVersionOptions
 
 /**
  * Drafts a new version that releases the code of version `promoted` to the chosen channels.
- * @throws OpenQuestionsError, or InstarError BadInput
+ * @throws UnansweredQuestionsError, or InstarError BadInput
  */
 export async function draftPromotion(
   promoted: number,
@@ -53,38 +53,44 @@ export async function draftPromotion(
     throw createBadInputError(
       'A promotion has no modules of its own: give --from only a version, or use instar release.'
     )
-  return draftOrCollectQuestions(given, async choices => {
+  return draftOrThrowAllQuestions(given, async choices => {
     const { reads = [] } = choices
-    const { hints, ...place } = chooseReleasePosition(log, status, choices, promoted)
-    const bases = [promoted, ...listNamedBaseVersions(choices)]
+    const { hints, ...place } = chooseReleaseAncestry(log, status, choices, promoted)
+    const bases = [promoted, ...listExplicitBaseVersions(choices)]
     const lostChangeQuestions = listLostChangeQuestions(
       promoted,
       place,
-      [...listNamedBaseVersions(choices), ...reads],
+      [...listExplicitBaseVersions(choices), ...reads],
       log
     )
     const draft = await draftWithPromotedCode(promoted, bases, place, choices, context)
-    const transformQuestions = findAmbiguousSourceVersions(draft.log, bases, reads).map(({ sourceVersion, cause }) => ({
-      text: `${cause} Does the code of version ${promoted} read their data as it is? If not, use instar release with --from ${sourceVersion}=<module>.`,
-      answer: { reads: [sourceVersion] }
-    }))
+    const transformQuestions = findSkippedOrRepeatedTransforms(draft.log, bases, reads).map(
+      ({ sourceVersion, cause }) => ({
+        text: `${cause} Does the code of version ${promoted} read their data as it is? If not, use instar release with --from ${sourceVersion}=<module>.`,
+        answer: { reads: [sourceVersion] }
+      })
+    )
     const notes = [...hints, ...warnIfUntested(promoted, context), ...draft.hints]
-    const questions = [...lostChangeQuestions, ...transformQuestions, ...listMigrationStepQuestions(draft.log, choices)]
-    return finishDraft({ ...draft, hints: notes }, questions, choices, status)
+    const questions = [
+      ...lostChangeQuestions,
+      ...transformQuestions,
+      ...listAuthorQuestionsAboutMigrationSteps(draft.log, choices)
+    ]
+    return runFinalDraftChecks({ ...draft, hints: notes }, questions, choices, status)
   })
 }
 
 async function draftWithPromotedCode(
   promoted: number,
   bases: readonly number[],
-  place: ReleasePosition,
+  place: ReleaseAncestry,
   choices: PromotionChoices,
   context: PlannerContext
 ): Promise<ReleaseDraft> {
   const { log, status } = context
   const parents = listReleaseParents(place)
-  const further = [...findImpliedSourceVersions(log, place, status), ...place.supersedes].filter(each =>
-    canReuseState(log, bases, each)
+  const further = [...inferExtraVersionsToUpgradeFrom(log, place, status), ...place.supersedes].filter(each =>
+    canUseStateWithoutTransform(log, bases, each)
   )
   const sourceVersions = [...parents, ...further, ...(choices.reads ?? [])]
   const code = [...classesAtVersion(log, promoted)]
@@ -157,10 +163,10 @@ function warnIfUntested(version: number, { log, status }: PlannerContext): strin
  */
 function listLostChangeQuestions(
   promoted: number,
-  { channels, mainBase }: ReleasePosition,
+  { channels, mainBase }: ReleaseAncestry,
   answered: readonly number[],
   log: VersionLog
-): ReleaseQuestion[] {
+): QuestionForAuthor[] {
   const ancestry = listVersionsWithAncestors(log, [promoted])
   return Object.entries(channels ?? { [stableChannel]: mainBase }).flatMap(([channel, base]) => {
     if (newestVersionInChannel(log, channel) !== undefined && listVersionsWithAncestors(log, [base]).includes(promoted))
@@ -171,8 +177,8 @@ function listLostChangeQuestions(
       throw createBadInputError(
         `Version ${base} of the channel ${channel} has another contract than version ${promoted}. Release the upgrade for both channels, as in instar release <upgrade> --channel ${channel === stableChannel ? 'all' : `${stableChannel},${channel}`}.`
       )
-    const release = findLastServiceVersion(log, base)
-    const isContained = [release, findPromotedSourceRelease(log, release)].some(each => ancestry.includes(each ?? 0))
+    const release = findLastServiceVersionUpTo(log, base)
+    const isContained = [release, findReleasePromotedByVersion(log, release)].some(each => ancestry.includes(each ?? 0))
     if (answered.includes(base) || isContained) return []
     return {
       text: `Version ${promoted} was not built on version ${release} of the channel ${channel}, so the promotion REMOVES the changes of that release. Do you want that, and does version ${promoted} read its data? If the code has those changes, write --from ${base} instead. Otherwise release code that has both with --channel all.`,

@@ -20,28 +20,28 @@ import {
   type VersionLog
 } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
-import { listForcedRetirementQuestions } from './affected-callers.js'
+import { listAuthorQuestionsAboutRetiringVersions } from './affected-callers.js'
 import { draftUpgrade, type ReleaseDraft } from './draft-upgrade.js'
 import {
   assertNoTransformOutsideStableChannel,
-  findAmbiguousSourceVersions,
+  findSkippedOrRepeatedTransforms,
   type ModuleWithSourceVersion
 } from './superseding.js'
 import {
-  chooseReleasePosition,
-  listNamedBaseVersions,
+  chooseReleaseAncestry,
+  listExplicitBaseVersions,
   listReleaseParents,
-  type ReleasePosition
+  type ReleaseAncestry
 } from './release-position.js'
 import {
   checkUpgradePaths,
-  findImpliedSourceVersions,
-  listBaseVersionQuestions,
-  listSupersedeQuestions
+  inferExtraVersionsToUpgradeFrom,
+  listAuthorQuestionsAboutBadVersions,
+  listAuthorQuestionsAboutBaseVersion
 } from './channel-checks.js'
 import {
   describeFailedOrInconclusiveResult,
-  describePeerFailure,
+  describeVersionFailureAtPeer,
   isReverted,
   listBadVersions,
   listLiveServiceMembers
@@ -54,9 +54,9 @@ import {
   type ReleaseSettings,
   type SourceVersionOptions
 } from './inputs.js'
-import { assertNoOpenQuestions, draftOrCollectQuestions, type ReleaseQuestion } from './questions.js'
+import { assertNoUnansweredQuestions, draftOrThrowAllQuestions, type QuestionForAuthor } from './questions.js'
 import { canPeerSkipVersion } from '../roll-out/predictions.js'
-import { listMigrationStepQuestions } from './steps.js'
+import { listAuthorQuestionsAboutMigrationSteps } from './steps.js'
 
 // Decides what `instar release` publishes. The published release must be the one that was shown to the author (promise A in
 // docs/internals/rules.md). This module does no I/O itself: the caller passes in the functions that read code.
@@ -76,7 +76,7 @@ export type ReleaseChoices = ReleaseSettings & SourceVersionOptions
 /**
  * Drafts the next version. The new version inherits its settings from the channel's newest release, not counting reverted releases. By
  * default, the new version supersedes the bad versions that `listBadVersions` returns.
- * @throws OpenQuestionsError, or InstarError BadInput
+ * @throws UnansweredQuestionsError, or InstarError BadInput
  */
 export function draftRelease(
   sources: readonly ReleaseSource[],
@@ -88,10 +88,10 @@ export function draftRelease(
   // Cache the built code for each base version, because this callback runs again after each question and reading an image is slow. The base
   // version rarely changes between the runs.
   const codeByBase = new Map<number, readonly ModuleWithSourceVersion[]>()
-  return draftOrCollectQuestions(given, async choices => {
-    const { hints, ...place } = chooseReleasePosition(log, status, choices)
-    if (listNamedBaseVersions(choices).length === 0)
-      assertNoOpenQuestions(listBaseVersionQuestions(log, place, status).slice(0, 1))
+  return draftOrThrowAllQuestions(given, async choices => {
+    const { hints, ...place } = chooseReleaseAncestry(log, status, choices)
+    if (listExplicitBaseVersions(choices).length === 0)
+      assertNoUnansweredQuestions(listAuthorQuestionsAboutBaseVersion(log, place, status).slice(0, 1))
     const newestVersions = findNewestCodeVersions(place, context)
     const base = selectSettingsBase(log, newestVersions)
     const code = codeByBase.get(base) ?? (await buildSources(sources, base, place, context))
@@ -101,13 +101,13 @@ export function draftRelease(
     const decided = [...(choices.reads ?? []), ...named]
     // `bases` may contain superseded releases. With a plain `--from <version>`, the author states that the code is not based on those, so
     // leave `builtOn` at its default in that case.
-    const basis = { reads: decided, ...(listNamedBaseVersions(choices).length === 0 && { builtOn: bases }) }
+    const basis = { reads: decided, ...(listExplicitBaseVersions(choices).length === 0 && { builtOn: bases }) }
     const isOfVolume = ([name]: readonly string[]) =>
       name === 'data' || code.some(each => each.builtProgram?.program.volumes?.[name ?? ''])
     const had = Object.fromEntries(Object.entries(choices.had ?? {}).filter(each => !isOfVolume(each)))
     const draft = await draftUpgrade({ ...choices, ...context, ...basis, had, modules, place, base })
     assertNoTransformOutsideStableChannel(draft.log)
-    const transformQuestions = findAmbiguousSourceVersions(draft.log, bases, decided).map(
+    const transformQuestions = findSkippedOrRepeatedTransforms(draft.log, bases, decided).map(
       ({ sourceVersion, cause }) => ({
         text: `${cause} Which module upgrades from version ${sourceVersion}? If your code reads that data as it is, write --reads ${sourceVersion} instead.`,
         answer: { from: [{ version: sourceVersion, entry: '<module>' }] }
@@ -115,28 +115,28 @@ export function draftRelease(
     )
     const questions = [
       ...transformQuestions,
-      ...listForcedRetirementQuestions(draft.log, listLiveServiceMembers(status), choices),
+      ...listAuthorQuestionsAboutRetiringVersions(draft.log, listLiveServiceMembers(status), choices),
       ...listVolumeQuestions(draft, choices),
-      ...listMigrationStepQuestions(draft.log, choices, code[0]?.builtProgram?.shipped)
+      ...listAuthorQuestionsAboutMigrationSteps(draft.log, choices, code[0]?.builtProgram?.shipped)
     ]
-    return finishDraft({ ...draft, hints: [...hints, ...draft.hints] }, questions, choices, status)
+    return runFinalDraftChecks({ ...draft, hints: [...hints, ...draft.hints] }, questions, choices, status)
   })
 }
 
 /**
  * Runs the final checks that apply to both a release and a promotion, and adds the resulting hints to the draft.
- * @throws OpenQuestionsError if the author must still answer a question
+ * @throws UnansweredQuestionsError if the author must still answer a question
  */
-export function finishDraft(
+export function runFinalDraftChecks(
   draft: ReleaseDraft,
-  own: readonly ReleaseQuestion[],
+  own: readonly QuestionForAuthor[],
   choices: SourceVersionOptions,
   status: PeerStatus
 ): ReleaseDraft {
   // Ask first whether the release supersedes a bad version, because that answer changes all other questions.
-  assertNoOpenQuestions(listSupersedeQuestions(draft.log, status))
+  assertNoUnansweredQuestions(listAuthorQuestionsAboutBadVersions(draft.log, status))
   const { questions, hints } = checkUpgradePaths(draft.log, status, choices)
-  assertNoOpenQuestions([...questions, ...own])
+  assertNoUnansweredQuestions([...questions, ...own])
   const warnings = listProgramPairs(draft).flatMap(each => listProgramChangeWarnings(...each))
   const all = [
     ...draft.hints,
@@ -160,7 +160,7 @@ function listProgramPairs({ log, descriptor }: ReleaseDraft): Array<readonly [Pr
  * Asks the author to confirm if a release drops one volume and adds another. If the author has renamed the volume by accident, the service
  * would start with an empty volume, and the upgrade would still pass all checks and be committed.
  */
-function listVolumeQuestions(draft: ReleaseDraft, { had = {} }: SourceVersionOptions): ReleaseQuestion[] {
+function listVolumeQuestions(draft: ReleaseDraft, { had = {} }: SourceVersionOptions): QuestionForAuthor[] {
   const questions = listProgramPairs(draft).flatMap(([before, after]) => {
     const { dropped, empty } = compareVolumes(before, after)
     const open = empty.filter(name => had[name] !== 'none')
@@ -185,7 +185,7 @@ function listSubpathQuestions(
   before: Program,
   after: Program,
   had: NonNullable<SourceVersionOptions['had']>
-): ReleaseQuestion[] {
+): QuestionForAuthor[] {
   return listProgramProcesses(after).flatMap(({ name, isMain, image }) => {
     const earlier = listProgramProcesses(before).find(each => (before.name === undefined ? isMain : each.name === name))
     return Object.entries(image?.mounts ?? {}).flatMap(([path, mount]) => {
@@ -208,7 +208,7 @@ function listSubpathQuestions(
 async function buildSources(
   sources: readonly ReleaseSource[],
   base: number,
-  { mainBase }: ReleasePosition,
+  { mainBase }: ReleaseAncestry,
   context: PlannerContext
 ): Promise<ModuleWithSourceVersion[]> {
   const modules: ModuleWithSourceVersion[] = []
@@ -231,7 +231,7 @@ async function buildSources(
  */
 function withImpliedSourceVersions(
   code: readonly ModuleWithSourceVersion[],
-  place: ReleasePosition,
+  place: ReleaseAncestry,
   { from = [], reads = [] }: SourceVersionOptions,
   { log, status }: PlannerContext
 ): ModuleWithSourceVersion[] {
@@ -244,7 +244,7 @@ function withImpliedSourceVersions(
       `${converting.source} has a transform, and --reads does not say whether it runs on the data of version ${other}: write --from ${other}=<module> instead.`
     )
   const sourceVersions = [
-    ...new Set([...parents.slice(1), ...findImpliedSourceVersions(log, place, status), ...reads])
+    ...new Set([...parents.slice(1), ...inferExtraVersionsToUpgradeFrom(log, place, status), ...reads])
   ].filter(sourceVersion => !from.some(each => each.version === sourceVersion && each.entry === 'none'))
   return [
     ...code,
@@ -259,7 +259,7 @@ function withImpliedSourceVersions(
  * versions that the release includes from other channels are added.
  */
 function findNewestCodeVersions(
-  { channels, mainBase, includes }: ReleasePosition,
+  { channels, mainBase, includes }: ReleaseAncestry,
   { log, status }: PlannerContext
 ): readonly number[] {
   const newest = Object.entries(channels ?? { [stableChannel]: mainBase }).map(([channel, base]) => {
@@ -327,7 +327,8 @@ function warnOfBlockedPeers({ log, descriptor }: ReleaseDraft, status: PeerStatu
             describeFailedOrInconclusiveResult(each, version) !== undefined
         )
         .filter(
-          each => describePeerFailure(each, version) === undefined || !canPeerSkipVersion(log, status, each, version)
+          each =>
+            describeVersionFailureAtPeer(each, version) === undefined || !canPeerSkipVersion(log, status, each, version)
         )
       const names = peers.slice(0, 3).map(each => shortenPeerId(each.peer))
       return peers.length === 0

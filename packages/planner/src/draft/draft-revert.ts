@@ -1,4 +1,5 @@
 import {
+  canRevertAndKeepCurrentData,
   channelOf,
   classesAtVersion,
   findInstarUpdate,
@@ -6,7 +7,6 @@ import {
   formatCount,
   isRevertibleToSnapshot,
   isRevertibleToVersion,
-  isRevertibleWithCurrentData,
   isSameJson,
   isSwitchingPhase,
   listChannelUpgradePath,
@@ -18,10 +18,10 @@ import {
   type VersionLog
 } from '@instar/core'
 import { draftUpgrade, type ReleaseDraft } from './draft-upgrade.js'
-import { classCodeIdentity, type ModuleWithSourceVersion } from './superseding.js'
-import { computeReleasePosition, type ReleasePosition } from './release-position.js'
+import { listClassBundleIds, type ModuleWithSourceVersion } from './superseding.js'
+import { computeReleaseAncestry, type ReleaseAncestry } from './release-position.js'
 import {
-  findLastServiceVersion,
+  findLastServiceVersionUpTo,
   isPeerRollingBack,
   listBadVersions,
   listServiceMembers,
@@ -36,12 +36,12 @@ import { describePredictedMigrationSteps } from '../roll-out/predictions.js'
 // `draftRevert`.
 
 /** The values of `instar revert --on`, each with its description. They select the data on which the old release of a program runs. */
-export const revertDataDescriptions = {
+export const revertDataChoiceDescriptions = {
   current: 'runs the old release on the current data, which it may refuse or misread',
   snapshot:
     'returns to the data from before the upgrade and sets all newer writes aside, at each peer whose operator approves'
 }
-export type RevertDataChoice = keyof typeof revertDataDescriptions
+export type RevertDataChoice = keyof typeof revertDataChoiceDescriptions
 
 const acrossUpdateReason = 'no peer rolls its data back across an update of Instar'
 
@@ -54,7 +54,7 @@ export interface RevertChoices extends Omit<ReleaseSettings, 'title'> {
 export interface RevertTarget {
   readonly version: number
   readonly channel: string
-  readonly place: ReleasePosition
+  readonly place: ReleaseAncestry
 }
 
 /**
@@ -79,10 +79,10 @@ export function findRevertTarget(
   on: RevertDataChoice | undefined,
   channel = stableChannel
 ): RevertTarget {
-  const version = findLastServiceVersion(log, newestVersionInChannel(log, channel) ?? 1)
+  const version = findLastServiceVersionUpTo(log, newestVersionInChannel(log, channel) ?? 1)
   const first = listBadVersions(log, status, channel).find(each => !each.isResumed)?.version ?? version
   const mainBase = listChannelUpgradePath(log, channel).findLast(each => each < first) ?? 1
-  const place = computeReleasePosition(log, { [channel]: mainBase })
+  const place = computeReleaseAncestry(log, { [channel]: mainBase })
   const members = listChannelMembers(status, channel)
   // With `--on`, allow a second revert directly after a revert. One choice of `--on` (`current` or `snapshot`) can fail at a peer, and the
   // authors must then be able to try the other one.
@@ -129,9 +129,9 @@ export async function draftRevert(
       ? 'reverse transform and no twin that is still served'
       : 'reverse migration'
   const cause = findInstarUpdate(log, running) === undefined ? `it has no ${lacks}` : acrossUpdateReason
-  const error = `Version ${findLastServiceVersion(log, running)} stays at ${formatCount(kept.length, 'peer')}, such as ${shortenPeerId(peer)}: its state may have another layout, and ${cause}`
+  const error = `Version ${findLastServiceVersionUpTo(log, running)} stays at ${formatCount(kept.length, 'peer')}, such as ${shortenPeerId(peer)}: its state may have another layout, and ${cause}`
   const offers = listRevertDataChoices(log, first.class, running, place).map(
-    on => `instar revert --on ${on} ${revertDataDescriptions[on]}.`
+    on => `instar revert --on ${on} ${revertDataChoiceDescriptions[on]}.`
   )
   const next =
     offers.join(' ') ||
@@ -160,14 +160,14 @@ function hasCodeToRevert(
   log: VersionLog,
   name: string,
   version: number,
-  { mainBase, supersedes }: ReleasePosition
+  { mainBase, supersedes }: ReleaseAncestry
 ): boolean {
   if (!supersedes.includes(version)) return false
   const [good, now] = [mainBase, version].map(each => classesAtVersion(log, each).get(name))
-  const isOldCode = isSameJson(classCodeIdentity(now), classCodeIdentity(good))
+  const isOldCode = isSameJson(listClassBundleIds(now), listClassBundleIds(good))
   return (
     now !== good &&
-    !(versionEntryOf(log, findLastServiceVersion(log, version)).descriptor.reverts !== undefined && isOldCode)
+    !(versionEntryOf(log, findLastServiceVersionUpTo(log, version)).descriptor.reverts !== undefined && isOldCode)
   )
 }
 
@@ -176,7 +176,7 @@ function listRevertDataChoices(
   log: VersionLog,
   name: string,
   version: number,
-  place: ReleasePosition
+  place: ReleaseAncestry
 ): RevertDataChoice[] {
   const [good, now] = [place.mainBase, version].map(each => classesAtVersion(log, each).get(name))
   if (now?.program === undefined || !hasCodeToRevert(log, name, version, place)) return []
@@ -190,7 +190,7 @@ function listRevertDataChoices(
 function assertRevertChoicePossible(
   on: RevertDataChoice,
   log: VersionLog,
-  place: ReleasePosition,
+  place: ReleaseAncestry,
   members: readonly PeerProgress[]
 ): void {
   const upgraded = members.filter(each => each.reachable && each.running > place.mainBase)
@@ -225,7 +225,7 @@ function canRevertPeer(log: VersionLog, { class: name, running, served }: PeerPr
  */
 async function loadPreviousModules(
   context: PlannerContext,
-  place: ReleasePosition,
+  place: ReleaseAncestry,
   on: RevertDataChoice | undefined
 ): Promise<ModuleWithSourceVersion[]> {
   const [{ log }, { mainBase }] = [context, place]
@@ -248,7 +248,7 @@ async function loadPreviousModules(
 }
 
 async function draftPreviousCode(
-  place: ReleasePosition,
+  place: ReleaseAncestry,
   choices: RevertChoices,
   context: PlannerContext
 ): Promise<ReleaseDraft> {
@@ -272,7 +272,7 @@ async function draftPreviousCode(
   const hints = (built.descriptor.withoutUpgradeFrom ?? []).flatMap(version =>
     [...classesAtVersion(log, version).values()]
       .filter(
-        each => isRevertibleWithCurrentData(each) && versionEntryOf(log, version).descriptor.classes.includes(each)
+        each => canRevertAndKeepCurrentData(each) && versionEntryOf(log, version).descriptor.classes.includes(each)
       )
       .filter(each => on !== 'snapshot' || !isRevertibleToSnapshot(each))
       .map(({ adds, loses = 'the data that only this version can store.' }) =>
@@ -283,7 +283,7 @@ async function draftPreviousCode(
   )
   if (on !== undefined)
     hints.push(
-      `This revert ${revertDataDescriptions[on]}${on === 'snapshot' ? ` with instar peer approve ${built.descriptor.version}` : ''}.`
+      `This revert ${revertDataChoiceDescriptions[on]}${on === 'snapshot' ? ` with instar peer approve ${built.descriptor.version}` : ''}.`
     )
   return { ...built, hints: [...hints, ...describePredictedMigrationSteps(built.log, context.status)] }
 }

@@ -34,9 +34,9 @@ import {
   type MigrationSteps,
   type VersionLog
 } from '@instar/core'
-import { assertCalledContractsServed, findLowestServedVersion } from './affected-callers.js'
+import { assertCalledContractsAreServed, findLowestServedVersion } from './affected-callers.js'
 import {
-  assertNoRemovedFeature,
+  assertUsesOnlySupportedFeatures,
   deriveChangeFromPlainClass,
   deriveChangeFromUpgradeModule,
   mergeHealthPolicy,
@@ -48,11 +48,11 @@ import {
   assignSourceVersions,
   type BuiltClassUpgrade,
   hasExplicitSourceVersion,
-  listVersionsWithoutUpgrade,
+  listVersionsWithMissingClassUpgrades,
   type ModuleWithSourceVersion
 } from './superseding.js'
 import { listReleaseParents } from './release-position.js'
-import { isLocalPeerServing, listLiveServiceMembers, listServiceMembers } from '../roll-out/roll-out.js'
+import { isLocalPeerMemberWithService, listLiveServiceMembers, listServiceMembers } from '../roll-out/roll-out.js'
 import {
   createBadInputError,
   generatedProgramClassName,
@@ -101,7 +101,7 @@ export async function draftUpgrade(init: DraftUpgradeInit): Promise<ReleaseDraft
   assertSameTargetContract(init.modules)
   const built = dropIncompleteSourceVersions(assigned, init)
   const steps = draftReleaseSteps(built, init)
-  const missing = listVersionsWithoutUpgrade(built, log, mainBase, supersedes)
+  const missing = listVersionsWithMissingClassUpgrades(built, log, mainBase, supersedes)
   const draft: Descriptor = {
     format: 1,
     network: newest.descriptor.network,
@@ -130,7 +130,7 @@ export async function draftUpgrade(init: DraftUpgradeInit): Promise<ReleaseDraft
     )
   const descriptor = withMinimumInstarVersion(withCalledContracts(draft, built, init))
   const extended = appendVersion(log, descriptor)
-  assertCalledContractsServed(extended, listServiceMembers(status))
+  assertCalledContractsAreServed(extended, listServiceMembers(status))
   const code = [...built.map(each => each.module.built), ...init.schedule.bundles]
   const bundles = [...new Map(code.map(each => [each.bundle, each])).values()]
   const files = init.modules.flatMap(each => each.builtProgram?.bundles ?? [])
@@ -149,7 +149,7 @@ function collectDraftHints(
     .filter(each => channelsOf(descriptor).includes(channelOf(each)))
     .reduce(
       (low, each) => Math.min(low, each.served?.[0] ?? low),
-      isLocalPeerServing(status) ? status.running.version : log.length - 1
+      isLocalPeerMemberWithService(status) ? status.running.version : log.length - 1
     )
   const hints = [
     ...built.flatMap(({ change }) => change.hints),
@@ -183,7 +183,7 @@ function dropIncompleteSourceVersions(
   const others = [...listReleaseParents(place), ...built.map(each => each.sourceVersion)].filter(
     each => each !== mainBase && !supersedes.includes(each)
   )
-  const partial = listVersionsWithoutUpgrade(built, log, mainBase, others)
+  const partial = listVersionsWithMissingClassUpgrades(built, log, mainBase, others)
   const chosen = built.filter(each => each.module.from === each.sourceVersion && hasExplicitSourceVersion(each.module))
   const required = [...listReleaseParents(place), ...chosen.map(each => each.sourceVersion)]
   const needed = partial.find(each => required.includes(each))
@@ -348,7 +348,7 @@ function buildClassUpgrade(built: BuiltClassUpgrade, stated: DescriptorSteps, in
     init.reverts !== undefined && steps.length > 0 ? undefined : init.back,
     steps
   )
-  assertNoRemovedFeature(module.source, { ...change.fields, ...rollback }, before)
+  assertUsesOnlySupportedFeatures(module.source, { ...change.fields, ...rollback }, before)
   const drops = [...new Set([...(change.drops ?? []), ...(init.drops ?? [])])]
   return {
     ...change.fields,

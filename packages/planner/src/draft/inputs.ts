@@ -68,7 +68,7 @@ export interface AuthorRollOutSettings {
 }
 
 /** One value of `--from`, as in `--from 1=./from-one.ts`. */
-export interface NamedSourceVersion {
+export interface FromOptionValue {
   readonly version: number
   /**
    * The module that upgrades from `version`. The value `none` means that the peers at `version` get no upgrade. Absent for a plain `--from
@@ -80,7 +80,7 @@ export interface NamedSourceVersion {
 /** The command-line options that say on which versions a release is built, and which versions' data the release can read (§4). */
 export interface SourceVersionOptions {
   readonly supersedes?: number | 'none' | undefined
-  readonly from?: readonly NamedSourceVersion[]
+  readonly from?: readonly FromOptionValue[]
   readonly channel?: readonly string[]
   /** The versions whose data the new code can read as it is (`--reads`). */
   readonly reads?: readonly number[]
@@ -89,7 +89,7 @@ export interface SourceVersionOptions {
   /**
    * The values of `--had`, with which the author states that a migration step has already run under another name. Each key is a step file.
    * The value is the earlier step or the version number that made the same change, or `none` if the step is new. See
-   * {@link allOtherStepsKey}.
+   * {@link migrationStepWildcard}.
    */
   readonly had?: Readonly<Record<string, string>>
 }
@@ -98,7 +98,7 @@ export interface SourceVersionOptions {
  * The wildcard key in the `had` map. It represents `--had none` without a step name, with which the author declares that all migration
  * steps not listed in the map are new.
  */
-export const allOtherStepsKey = '*'
+export const migrationStepWildcard = '*'
 
 /** What the local peer knows about the versions and the members. */
 export interface PlannerContext {

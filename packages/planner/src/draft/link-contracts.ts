@@ -11,7 +11,7 @@ import {
   sha256Hex,
   sourceVersionOf,
   toCanonicalJson,
-  type CalledClass,
+  type ClassNameAndVersion,
   type ClassUpgrade,
   type InstarError,
   type Json,
@@ -102,7 +102,7 @@ export function createUnknownContractError(
   )
 }
 
-function findCalledClass(log: VersionLog, call: DeclaredCallSummary, source: string): CalledClass {
+function findCalledClass(log: VersionLog, call: DeclaredCallSummary, source: string): ClassNameAndVersion {
   const { name } = call.contract
   const found = findMatchingContractIds(log, call.contract).flatMap(id => {
     const versions = listVersionsWithContract(log, name, id)

@@ -2,7 +2,6 @@
 // called its base. It supersedes the channel's versions after that base. It can also include the changes of versions from other channels. A
 // network without channels is the simple case: the release has only one base.
 import {
-  baseVersionInChannel,
   channelOf,
   channelsOf,
   classesAtVersion,
@@ -17,6 +16,7 @@ import {
   listUpgradePathToVersion,
   listVersionsWithAncestors,
   newestVersionInChannel,
+  previousVersionInChannel,
   previousVersionOnUpgradePath,
   stableChannel,
   versionEntryOf,
@@ -35,7 +35,7 @@ import { createBadInputError, type SourceVersionOptions } from './inputs.js'
  * How a new release relates to earlier versions: which versions it follows, supersedes and includes. In each of its channels, the release
  * directly follows one version, which is called its *base*.
  */
-export interface ReleasePosition {
+export interface ReleaseAncestry {
   /** For each channel, the base version: the version that the release directly follows there. Absent in a network without channels. */
   readonly channels?: Readonly<Record<string, number>>
   /** The version that the release directly follows in its first channel. A module without `--from` upgrades from this version. */
@@ -58,11 +58,11 @@ export function resolveChannelNames(
 }
 
 /** Computes which versions a new release supersedes and includes. `bases` names, for each channel, the version that the release directly follows. */
-export function computeReleasePosition(
+export function computeReleaseAncestry(
   log: VersionLog,
   bases: Readonly<Record<string, number>>,
   included: readonly number[] = []
-): ReleasePosition {
+): ReleaseAncestry {
   const entries = Object.entries(bases)
   const mainBase = entries[0]?.[1] ?? log.length
   if (!hasChannels(log) && entries.every(([channel]) => channel === stableChannel)) {
@@ -78,7 +78,7 @@ export function computeReleasePosition(
   for (const [channel, base] of entries) {
     const first = listUpgradePathToVersion(log, { since: 1, className: '', channel }, base).find(each => all.has(each))
     if (first !== undefined)
-      return computeReleasePosition(
+      return computeReleaseAncestry(
         log,
         { ...bases, [channel]: previousVersionOnUpgradePath(log, { channel }, first) },
         included
@@ -95,7 +95,7 @@ export function computeReleasePosition(
  * Returns the parents of the new release: the versions whose changes it contains. These are its base in each channel, and the versions in
  * `includes`.
  */
-export function listReleaseParents({ channels = {}, mainBase, includes }: ReleasePosition): readonly number[] {
+export function listReleaseParents({ channels = {}, mainBase, includes }: ReleaseAncestry): readonly number[] {
   return [...new Set([mainBase, ...Object.values(channels), ...includes])]
 }
 
@@ -104,7 +104,7 @@ export function listReleaseParents({ channels = {}, mainBase, includes }: Releas
  * release contains come first, and the superseded versions last. Code written for one of the former could repeat a migration that a
  * superseded version has already run.
  */
-export function listDefaultSourceVersions(place: ReleasePosition): readonly number[] {
+export function listDefaultSourceVersions(place: ReleaseAncestry): readonly number[] {
   return [...listReleaseParents(place), ...place.supersedes]
 }
 
@@ -112,7 +112,7 @@ export function listDefaultSourceVersions(place: ReleasePosition): readonly numb
  * Returns the versions that the author has named with a plain `--from <version>`, without a module. With that option, the author states
  * that the new code is based on this version.
  */
-export function listNamedBaseVersions({ from = [] }: SourceVersionOptions): readonly number[] {
+export function listExplicitBaseVersions({ from = [] }: SourceVersionOptions): readonly number[] {
   return from.filter(each => each.entry === undefined).map(each => each.version)
 }
 
@@ -120,7 +120,7 @@ export function listNamedBaseVersions({ from = [] }: SourceVersionOptions): read
  * A release's relation to earlier versions, as chosen from the author's options and the known bad versions. If the release supersedes
  * versions that the author has not named, `hints` tell the author why.
  */
-export interface ChosenReleasePosition extends ReleasePosition {
+export interface ReleaseAncestryWithHints extends ReleaseAncestry {
   readonly hints: readonly string[]
 }
 
@@ -130,14 +130,14 @@ export interface ChosenReleasePosition extends ReleasePosition {
  * @param promoted for `instar promote`, the version whose code is released again. A new channel starts from that version
  * @throws InstarError BadInput
  */
-export function chooseReleasePosition(
+export function chooseReleaseAncestry(
   log: VersionLog,
   status: PeerStatus,
   options: SourceVersionOptions,
   promoted?: number
-): ChosenReleasePosition {
+): ReleaseAncestryWithHints {
   const { supersedes } = options
-  const named = listNamedBaseVersions(options)
+  const named = listExplicitBaseVersions(options)
   const channels = resolveChannelNames(options.channel, log, status)
   assertVersionsExist(log, options, channels)
   const hints = new Set<string>()
@@ -162,7 +162,7 @@ export function chooseReleasePosition(
     return before(bad.version)
   }
   const bases = Object.fromEntries(channels.map(channel => [channel, baseIn(channel)]))
-  const place = computeReleasePosition(log, bases, [...named, ...(promoted === undefined ? [] : [promoted])])
+  const place = computeReleaseAncestry(log, bases, [...named, ...(promoted === undefined ? [] : [promoted])])
   const unused = options.from?.find(each => !place.channels && each.entry && each.version < place.mainBase)
   if (unused === undefined) return { ...place, hints: [...hints] }
   throw createBadInputError(
@@ -227,7 +227,7 @@ export function planChannelUpgradePaths(log: VersionLog, members: readonly Membe
   return [...channels].flatMap(channel => {
     const own = members.filter(each => channelOf(each) === channel && each.running <= log.length)
     const start = channelsOf(descriptor).includes(channel)
-      ? baseVersionInChannel(descriptor, channel)
+      ? previousVersionInChannel(descriptor, channel)
       : (newestVersionInChannel(log, channel) ?? 1)
     const places = own.length === 0 ? [start] : [...new Set(own.map(each => each.running))].sort((a, b) => a - b)
     return places.map(running => ({

@@ -1,5 +1,5 @@
 import {
-  formatStepList,
+  formatMigrationStepNames,
   serviceTraitsOf,
   upgradeSharesState,
   validateReplicatedUpgrade,
@@ -30,7 +30,7 @@ export function chooseRollbackMode(
   const back = chosen ?? (steps.length > 0 ? 'copy' : reverse === undefined ? defaultRollbackMode(fields) : 'transform')
   const stepsProblem =
     steps.length > 0 && (back === 'exact' || back === 'transform')
-      ? `peers would run ${formatStepList(steps)}, which only a snapshot can undo, so leave --back out`
+      ? `peers would run ${formatMigrationStepNames(steps)}, which only a snapshot can undo, so leave --back out`
       : undefined
   const problem =
     stepsProblem ??

@@ -4,9 +4,8 @@
 
 import {
   findClassLineage,
-  formatStepList,
+  formatMigrationStepNames,
   isMigrationStepFileName,
-  legacyStepName,
   listBaselineMigrationSteps,
   listCompatibleMigrationSteps,
   listParentVersions,
@@ -14,7 +13,8 @@ import {
   listUnappliedMigrationSteps,
   migrationStepsAtVersion,
   recordedStepName,
-  sortSteps,
+  sortMigrationStepNames,
+  stepNameForLegacyMigration,
   versionEntryOf,
   type ClassLineage,
   type MigrationSteps,
@@ -22,20 +22,20 @@ import {
 } from '@instar/core'
 import { isReverted } from '../roll-out/roll-out.js'
 import {
-  allOtherStepsKey,
   createBadInputError,
+  migrationStepWildcard,
   type BuiltClass,
   type PlannerContext,
   type SourceVersionOptions
 } from './inputs.js'
-import { listNamedBaseVersions, listReleaseParents, type ReleasePosition } from './release-position.js'
-import type { ReleaseQuestion } from './questions.js'
+import { listExplicitBaseVersions, listReleaseParents, type ReleaseAncestry } from './release-position.js'
+import type { QuestionForAuthor } from './questions.js'
 import { assertMigrationStepOrder } from './step-order.js'
 
 /** The inputs, other than the step files, that determine the migration steps of a release. */
 export interface DraftMigrationStepsInit
   extends Pick<PlannerContext, 'log' | 'status'>, Pick<SourceVersionOptions, 'reads' | 'had'> {
-  readonly place: ReleasePosition
+  readonly place: ReleaseAncestry
   /** The versions on which the code is built. Default: the versions whose changes the release contains, as `listReleaseParents` returns them. */
   readonly builtOn?: readonly number[]
 }
@@ -55,7 +55,7 @@ export function draftMigrationSteps(
   assertMigrationStepOrder(files, earlier)
   if (lineage === undefined) return { files, gone: [], accepted: [], had: {} }
   const at = (version: number): MigrationSteps => migrationStepsAtVersion(log, lineage, version)
-  const { [allOtherStepsKey]: _, ...answers } = sources.had ?? {}
+  const { [migrationStepWildcard]: _, ...answers } = sources.had ?? {}
   const names = { had: resolveRecordedStepNames(files, earlier, answers) }
   // A release that merges channels is based on several versions, its parents. If `--reads` names a parent, the new code can only read that
   // parent's data, and does not contain that parent's changes.
@@ -66,7 +66,7 @@ export function draftMigrationSteps(
       // If this release supersedes `version`, the author may drop step files of `version` by leaving them out of the folder. Steps whose
       // files were already gone in `version` cannot be dropped in that way, so they stay required.
       const needed = place.supersedes.includes(version)
-        ? at(version).gone.filter(each => !place.supersedes.map(legacyStepName).includes(each))
+        ? at(version).gone.filter(each => !place.supersedes.map(stepNameForLegacyMigration).includes(each))
         : listRequiredMigrationSteps(at(version))
       const replaced = Object.keys(files)
         .filter(each => !needed.includes(each) || Object.hasOwn(answers, each))
@@ -76,10 +76,10 @@ export function draftMigrationSteps(
   const had = Object.entries(names.had).filter(
     ([file, name]) => file !== name && (Object.hasOwn(files, file) || gone.includes(file))
   )
-  const steps = { files, gone: sortSteps(gone), accepted: [], had: Object.fromEntries(had) }
+  const steps = { files, gone: sortMigrationStepNames(gone), accepted: [], had: Object.fromEntries(had) }
   const needed = new Set(listBaselineMigrationSteps(steps))
   const readable = [...parents, ...reads].map(at).flatMap(listCompatibleMigrationSteps)
-  return { ...steps, accepted: sortSteps(readable).filter(each => !needed.has(each)) }
+  return { ...steps, accepted: sortMigrationStepNames(readable).filter(each => !needed.has(each)) }
 }
 
 /**
@@ -94,9 +94,9 @@ function resolveRecordedStepNames(
   const known = new Map(
     earlier.flatMap(steps => Object.keys(steps.files).map(each => [each, recordedStepName(steps, each)]))
   )
-  known.set(legacyStepName(1), legacyStepName(1))
+  known.set(stepNameForLegacyMigration(1), stepNameForLegacyMigration(1))
   const answered = Object.entries(answers).map(([file, answer]) => {
-    const name = answer === 'none' ? file : (known.get(answer) ?? known.get(legacyStepName(Number(answer))))
+    const name = answer === 'none' ? file : (known.get(answer) ?? known.get(stepNameForLegacyMigration(Number(answer))))
     if (Object.hasOwn(files, file) && name !== undefined) return [file, name] as const
     throw createBadInputError(
       Object.hasOwn(files, file)
@@ -128,22 +128,22 @@ export async function loadPublishedClassWithMigrationSteps(
  * @param shipped the steps whose files the previous release already contained, but did not treat as steps, because it was released without
  *   `--migrations`
  */
-export function listMigrationStepQuestions(
+export function listAuthorQuestionsAboutMigrationSteps(
   log: VersionLog,
   choices: SourceVersionOptions,
   shipped: readonly string[] = []
-): ReleaseQuestion[] {
+): QuestionForAuthor[] {
   const { had = {} } = choices
   return (versionEntryOf(log, log.length).descriptor.steps ?? []).flatMap(steps => {
     const lineage = findClassLineage(log, steps.className)
     if (lineage === undefined) return []
     const earlier = log.slice(0, -1).map(each => migrationStepsAtVersion(log, lineage, each.version))
-    const open = Object.hasOwn(had, allOtherStepsKey)
+    const open = Object.hasOwn(had, migrationStepWildcard)
       ? []
-      : sortSteps(Object.keys(steps.files)).filter(each => !Object.hasOwn(had, each))
+      : sortMigrationStepNames(Object.keys(steps.files)).filter(each => !Object.hasOwn(had, each))
     const old = open.filter(name => shipped.includes(name) && !earlier.some(each => Object.hasOwn(each.files, name)))
     const shippedQuestion = {
-      text: `The previous release already had the files of ${formatStepList(old)}. Have they already run on all data? If they must run, write --had none.`,
+      text: `The previous release already had the files of ${formatMigrationStepNames(old)}. Have they already run on all data? If they must run, write --had none.`,
       answer: { had: Object.fromEntries(old.map(each => [each, '1'])) }
     }
     return (
@@ -162,7 +162,7 @@ function findRenamedStepQuestion(
   steps: MigrationSteps,
   open: readonly string[],
   earlier: readonly MigrationSteps[]
-): ReleaseQuestion | undefined {
+): QuestionForAuthor | undefined {
   const { descriptor } = versionEntryOf(log, log.length)
   // If an earlier version is a revert, also compare with the releases that it reverted. The author usually continues to work from their files.
   const previous = [...listParentVersions(descriptor), ...descriptor.supersedes].flatMap(version => {
@@ -175,9 +175,11 @@ function findRenamedStepQuestion(
     listBaselineMigrationSteps({ ...steps, gone: [] }),
     earlier.map(each => new Set(listCompatibleMigrationSteps(each)))
   ]
-  const pairs = sortSteps([...last, ...steps.gone, ...steps.accepted])
+  const pairs = sortMigrationStepNames([...last, ...steps.gone, ...steps.accepted])
     .filter(
-      old => ![legacyStepName(1), ...present].includes(recordedStepName(names, old)) && !Object.hasOwn(steps.files, old)
+      old =>
+        ![stepNameForLegacyMigration(1), ...present].includes(recordedStepName(names, old)) &&
+        !Object.hasOwn(steps.files, old)
     )
     .flatMap(old => {
       const beside = records.filter(each => each.has(recordedStepName(names, old)))
@@ -195,18 +197,18 @@ function findRenamedStepQuestion(
       answer: { had: { [same.name]: same.old } }
     }
   const [added, removed] = [
-    formatStepList(sortSteps(pairs.map(each => each.name))),
-    sortSteps(pairs.map(each => each.old))
+    formatMigrationStepNames(sortMigrationStepNames(pairs.map(each => each.name))),
+    sortMigrationStepNames(pairs.map(each => each.old))
   ]
-  const versions = log.map(each => each.version).filter(each => removed.includes(legacyStepName(each)))
+  const versions = log.map(each => each.version).filter(each => removed.includes(stepNameForLegacyMigration(each)))
   if (versions.length > 0)
     return {
       text: `Version ${versions.join(' and version ')} converted the data with --migrate, and this release brings ${added}. Have some of these files already run on the data? Give --had <file>=<version> for each of them, with the version 1 if the file has run on all data. If a version has no file, add --had none.`,
       answer: { had: Object.fromEntries(versions.map(each => [`<file-of-${each}>`, String(each)])) }
     }
   return {
-    text: `This release lacks ${formatStepList(removed)}, and has ${added}. Are these different changes, so that both may run on the same data? If you have renamed a step, write --had <new name>=<old name>.`,
-    answer: { had: { [allOtherStepsKey]: 'none' } }
+    text: `This release lacks ${formatMigrationStepNames(removed)}, and has ${added}. Are these different changes, so that both may run on the same data? If you have renamed a step, write --had <new name>=<old name>.`,
+    answer: { had: { [migrationStepWildcard]: 'none' } }
   }
 }
 
@@ -228,7 +230,7 @@ function listOtherChannelStepQuestions(
   { gone }: MigrationSteps,
   earlier: readonly MigrationSteps[],
   choices: SourceVersionOptions
-): ReleaseQuestion[] {
+): QuestionForAuthor[] {
   const bases = Object.values(versionEntryOf(log, log.length).descriptor.channels ?? {})
   const lackedBy = (steps: MigrationSteps): string[] =>
     bases
@@ -236,12 +238,12 @@ function listOtherChannelStepQuestions(
       .flatMap(each => listUnappliedMigrationSteps(steps, listBaselineMigrationSteps(each)))
   return [...new Set(bases)].flatMap(version => {
     const steps = earlier[version - 1]
-    if (steps === undefined || [...listNamedBaseVersions(choices), ...(choices.reads ?? [])].includes(version))
+    if (steps === undefined || [...listExplicitBaseVersions(choices), ...(choices.reads ?? [])].includes(version))
       return []
-    const foreign = sortSteps(lackedBy({ ...steps, gone: [] })).filter(
+    const foreign = sortMigrationStepNames(lackedBy({ ...steps, gone: [] })).filter(
       each => isMigrationStepFileName(each) && gone.includes(each)
     )
-    const text = `Version ${version} has ${formatStepList(foreign)}, but this release and another of its channels do not. Does your code read the data both with and without that change? If it needs the change, add the file, or write --from ${version}.`
+    const text = `Version ${version} has ${formatMigrationStepNames(foreign)}, but this release and another of its channels do not. Does your code read the data both with and without that change? If it needs the change, add the file, or write --from ${version}.`
     return foreign.length === 0 ? [] : { text, answer: { reads: [version] } }
   })
 }

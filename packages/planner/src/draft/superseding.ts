@@ -1,5 +1,4 @@
 import {
-  baseVersionInChannel,
   channelsOf,
   classesAtVersion,
   findClassLineage,
@@ -9,15 +8,16 @@ import {
   InstarError,
   isExtension,
   isSameJson,
-  legacyStepName,
   listBaselineMigrationSteps,
   listMissingMigrations,
   listProcessBundles,
   listUpgradePathToVersion,
   listVersionsWithAncestors,
   migrationStepsAtVersion,
+  previousVersionInChannel,
   sourceVersionOf,
   stableChannel,
+  stepNameForLegacyMigration,
   upgradeSharesState,
   versionEntryOf,
   type ClassLineage,
@@ -26,7 +26,7 @@ import {
   type VersionLog
 } from '@instar/core'
 import type { ClassChange } from './class-change.js'
-import { listDefaultSourceVersions, type ReleasePosition } from './release-position.js'
+import { listDefaultSourceVersions, type ReleaseAncestry } from './release-position.js'
 import { type BuiltClass, createBadInputError } from './inputs.js'
 
 // A release that supersedes bad versions must let peers upgrade from several versions. These are called its source versions (§4). The
@@ -61,7 +61,7 @@ export interface BuiltClassUpgrade {
 export async function assignSourceVersions(
   modules: readonly ModuleWithSourceVersion[],
   log: VersionLog,
-  place: ReleasePosition,
+  place: ReleaseAncestry,
   changeAt: (module: ModuleWithSourceVersion, sourceVersion: number) => Promise<ClassChange>
 ): Promise<readonly BuiltClassUpgrade[]> {
   const sourceVersions = [
@@ -143,7 +143,7 @@ function fitsSourceVersion(
 }
 
 /** Returns the versions in `sourceVersions` from which at least one class needs an upgrade but has none. */
-export function listVersionsWithoutUpgrade(
+export function listVersionsWithMissingClassUpgrades(
   built: readonly BuiltClassUpgrade[],
   log: VersionLog,
   mainBase: number,
@@ -184,7 +184,7 @@ export function assertNoOldCodeOnNewerState(
 }
 
 /** Returns the bundle ids of a class upgrade and of its program files. If two upgrades yield the same ids, they have the same code. */
-export function classCodeIdentity(upgrade: ClassUpgrade | undefined): unknown[] {
+export function listClassBundleIds(upgrade: ClassUpgrade | undefined): unknown[] {
   return [upgrade?.bundle, listProcessBundles(upgrade?.program)]
 }
 
@@ -192,7 +192,11 @@ export function classCodeIdentity(upgrade: ClassUpgrade | undefined): unknown[] 
 // never run. The author must decide what happens to such data.
 
 /** Returns the versions whose transform has not run on the state of `sourceVersion`, although the code of `versions` relies on that transform. */
-export function listMissingTransforms(log: VersionLog, sourceVersion: number, versions: readonly number[]): number[] {
+export function listVersionsWithUnappliedTransforms(
+  log: VersionLog,
+  sourceVersion: number,
+  versions: readonly number[]
+): number[] {
   return [...classesAtVersion(log, sourceVersion).keys()]
     .flatMap(name => findClassLineage(log, name, sourceVersion) ?? [])
     .flatMap(lineage =>
@@ -204,7 +208,9 @@ export function listMissingTransforms(log: VersionLog, sourceVersion: number, ve
 
 /** Whether the release `version` requires the data migration that version `migration` introduced, by listing it as a migration step. */
 function isMigrationListedAsStep(log: VersionLog, lineage: ClassLineage, migration: number, version: number): boolean {
-  return listBaselineMigrationSteps(migrationStepsAtVersion(log, lineage, version)).includes(legacyStepName(migration))
+  return listBaselineMigrationSteps(migrationStepsAtVersion(log, lineage, version)).includes(
+    stepNameForLegacyMigration(migration)
+  )
 }
 
 /**
@@ -215,7 +221,7 @@ function isMigrationListedAsStep(log: VersionLog, lineage: ClassLineage, migrati
 export function assertNoTransformOutsideStableChannel(log: VersionLog): void {
   const { descriptor } = versionEntryOf(log, log.length)
   const hasTransform = (version: number): boolean =>
-    listMissingTransforms(log, baseVersionInChannel(descriptor), [version]).includes(version)
+    listVersionsWithUnappliedTransforms(log, previousVersionInChannel(descriptor), [version]).includes(version)
   if (channelsOf(descriptor).includes(stableChannel)) return
   if (!hasTransform(log.length) || descriptor.supersedes.some(hasTransform)) return
   throw createBadInputError(
@@ -229,7 +235,7 @@ export function assertNoTransformOutsideStableChannel(log: VersionLog): void {
  * @param builtOn the versions on whose code the release is built
  * @param decided the source versions for which the author has named a module, or has said that the code reads their data
  */
-export function findAmbiguousSourceVersions(
+export function findSkippedOrRepeatedTransforms(
   log: VersionLog,
   builtOn: readonly number[],
   decided: readonly number[]
@@ -243,8 +249,8 @@ export function findAmbiguousSourceVersions(
     const lineage = findClassLineage(log, oldClass, sourceVersion)
     if (lineage === undefined || decided.includes(sourceVersion) || supersedes.includes(sourceVersion)) return []
     const isOldCode = isSameJson(
-      classCodeIdentity(upgrade),
-      classCodeIdentity(classesAtVersion(log, sourceVersion).get(oldClass))
+      listClassBundleIds(upgrade),
+      listClassBundleIds(classesAtVersion(log, sourceVersion).get(oldClass))
     )
     const lacked = listMissingMigrations(log, lineage, sourceVersion, builtOn).find(each => {
       const earlier = findMigrationIntroducedByVersion(log, lineage, each)
@@ -268,8 +274,8 @@ export function findAmbiguousSourceVersions(
     const reverted = before.map(each => sourceVersionOf(each, sourceVersion))
     const [had] =
       reverts === undefined
-        ? parents.flatMap(each => listMissingTransforms(log, each, [sourceVersion]))
-        : listMissingTransforms(log, sourceVersion, reverted)
+        ? parents.flatMap(each => listVersionsWithUnappliedTransforms(log, each, [sourceVersion]))
+        : listVersionsWithUnappliedTransforms(log, sourceVersion, reverted)
     if (had === undefined) return []
     const cause = `Peers with version ${sourceVersion} may already have run the transform of version ${had}, which this release could repeat.`
     return { sourceVersion, cause }

@@ -1,21 +1,20 @@
 // Predicts from the announcements what members will do with a release. These are only predictions, because each peer decides from its own records.
 
 import {
-  baseVersionInChannel,
-  canFollowSkippedVersions,
+  canApplyAfterSkippedVersions,
+  canSkipBadUpgrade,
   channelOf,
   channelsOf,
   findClassLineage,
   findClassUpgrade,
   findFirstUnsupportedVersion,
-  findPromotedSourceRelease,
+  findReleasePromotedByVersion,
   findSupersedingVersion,
+  formatMigrationStepNames,
   formatShortPeerIds,
-  formatStepList,
   InstarError,
   isLaterRelease,
   isMoreThanOneMinorVersionAhead,
-  isSkippableWhenBad,
   listBaselineMigrationSteps,
   listChannelUpgradePath,
   listPublishedUpdates,
@@ -23,7 +22,8 @@ import {
   listUnappliedMigrationSteps,
   migrationStepsAtVersion,
   planMigrationSteps,
-  satisfiesRuntime,
+  previousVersionInChannel,
+  satisfiesInstarRequirement,
   takesPartInRollOut,
   versionEntryOf,
   type MigrationStepPlan,
@@ -31,10 +31,10 @@ import {
 } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
 import {
-  describePeerFailure,
+  describeVersionFailureAtPeer,
   describeVersionHalt,
-  findLastServiceVersion,
-  hasNoUpgradeForPeer,
+  findLastServiceVersionUpTo,
+  lacksUpgradeFromPeerVersion,
   listAllMembers,
   listServiceMembers,
   type PeerProgress
@@ -65,15 +65,15 @@ export function canPeerSkipVersion(
     if (upgrade === undefined) continue
     if (describeVersionHalt(status, each) !== undefined) return false
     const blocker =
-      describePeerFailure(member, each) ?? planMigrationSteps(log, lineage, each, record, unusable).obstacle
+      describeVersionFailureAtPeer(member, each) ?? planMigrationSteps(log, lineage, each, record, unusable).obstacle
     if (each === version || blocker !== undefined) {
-      if (!isSkippableWhenBad(upgrade)) return false
+      if (!canSkipBadUpgrade(upgrade)) return false
       unusable.add(each)
-    } else if (each > version) return canFollowSkippedVersions(upgrade)
+    } else if (each > version) return canApplyAfterSkippedVersions(upgrade)
   }
   // There is no later version to skip to yet. If `version` is the newest and has failed at this peer, assume that a future release will let
   // the peer skip it.
-  return version === log.length && describePeerFailure(member, version) !== undefined
+  return version === log.length && describeVersionFailureAtPeer(member, version) !== undefined
 }
 
 /** The migration steps that the last version of a log will run on the data of one member. */
@@ -96,7 +96,7 @@ export function predictMigrationStepsPerMember(log: VersionLog, status: PeerStat
     if (
       lineage === undefined ||
       path.at(-1) !== log.length ||
-      path.some(each => hasNoUpgradeForPeer(log, member, each))
+      path.some(each => lacksUpgradeFromPeerVersion(log, member, each))
     )
       return []
     let record: readonly string[] = [
@@ -114,7 +114,7 @@ export function predictMigrationStepsPerMember(log: VersionLog, status: PeerStat
     const unusable = new Set(status.trust.halts.map(each => each.version))
     for (const version of path.slice(0, -1)) {
       const passed = planMigrationSteps(log, lineage, version, record, unusable)
-      if ((passed.obstacle ?? describePeerFailure(member, version)) === undefined) record = passed.record
+      if ((passed.obstacle ?? describeVersionFailureAtPeer(member, version)) === undefined) record = passed.record
       else unusable.add(version)
     }
     return { peer, plan: planMigrationSteps(log, lineage, log.length, record, unusable), changed }
@@ -131,12 +131,12 @@ export function describePredictedMigrationSteps(log: VersionLog, status: PeerSta
       ...(obstacle === undefined ? [] : [`this release will WAIT, because ${obstacle}`]),
       ...[...Map.groupBy(run, each => each.version)].map(
         ([version, steps]) =>
-          `this release runs ${formatStepList(steps.map(each => each.name))}${version < log.length ? ` with the files of version ${version}` : ''}`
+          `this release runs ${formatMigrationStepNames(steps.map(each => each.name))}${version < log.length ? ` with the files of version ${version}` : ''}`
       ),
       ...(changed.length === 0
         ? []
         : [
-            `${formatStepList(changed)} has already run on the data, so your changes to that code do NOT run. To repair that data, add a step`
+            `${formatMigrationStepNames(changed)} has already run on the data, so your changes to that code do NOT run. To repair that data, add a step`
           ])
     ].map(words => ({ peer, words }))
   )
@@ -165,13 +165,13 @@ export function findVersionsToHaltTogether(
       return isOpen && (members.length === 0 || members.some(member => member.floor < each))
     })
   const isCopy = (each: number | undefined): boolean =>
-    each !== undefined && (each === version || isCopy(findPromotedSourceRelease(log, each)))
+    each !== undefined && (each === version || isCopy(findReleasePromotedByVersion(log, each)))
   const stepsOf = (each: number): string[] =>
     (log[each - 1]?.descriptor.steps ?? []).flatMap(listRequiredMigrationSteps)
   const { descriptor } = versionEntryOf(log, version)
   const added = stepsOf(version).filter(name =>
     channelsOf(descriptor).some(
-      each => !stepsOf(findLastServiceVersion(log, baseVersionInChannel(descriptor, each))).includes(name)
+      each => !stepsOf(findLastServiceVersionUpTo(log, previousVersionInChannel(descriptor, each))).includes(name)
     )
   )
   const others = pending
@@ -219,7 +219,8 @@ function describeNeededUpdate(
       isLaterRelease(release, instar) && !halted.includes(version) && !findSupersedingVersion(log, version)
   )
   const next = updates.findLast(({ release }) => !isMoreThanOneMinorVersionAhead(release, instar))
-  return next !== undefined && updates.some(({ release }) => satisfiesRuntime(stop.descriptor.runtime, release))
+  return next !== undefined &&
+    updates.some(({ release }) => satisfiesInstarRequirement(stop.descriptor.runtime, release))
     ? `${cause} The update in version ${next.version} is being rolled out there.`
     : `${cause} Publish it with instar release --instar <archive>.`
 }
@@ -240,12 +241,16 @@ export function assertPublishable(
   const members = listAllMembers(status)
   // A temporary peer deletes its copy of the code when the command ends, so at least one member must fetch the code before then. A member
   // whose Instar is too old cannot read the whole descriptor, and so fetches no code.
-  if (isVisitor && members.length > 0 && !members.some(each => satisfiesRuntime(descriptor.runtime, each.instar)))
+  if (
+    isVisitor &&
+    members.length > 0 &&
+    !members.some(each => satisfiesInstarRequirement(descriptor.runtime, each.instar))
+  )
     throw new InstarError(
       'OtherRelease',
       `Nothing was published, because version ${descriptor.version} needs Instar ${descriptor.runtime}, which no member runs: update one first.`
     )
-  if (status.previousInstar !== undefined && !satisfiesRuntime(descriptor.runtime, status.previousInstar))
+  if (status.previousInstar !== undefined && !satisfiesInstarRequirement(descriptor.runtime, status.previousInstar))
     throw new InstarError(
       'OtherRelease',
       `Nothing was published, because version ${descriptor.version} needs Instar ${descriptor.runtime}, which is still on trial at this peer: try again when the peer has committed that update, or publish at another peer.`

@@ -1,8 +1,8 @@
 // Decides when `instar release` stops following a roll-out and reports a blocker (promises B and C in docs/internals/rules.md). The
 // suggested remedies come from `buildProblemAdvice` in `@instar/core`.
 import {
+  buildAdviceToSkipVersion,
   buildProblemAdvice,
-  buildSkipAdvice,
   channelOf,
   channelsOf,
   describeRemoteProblem,
@@ -23,14 +23,14 @@ import {
 } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
 import {
-  describePeerFailure,
+  describeVersionFailureAtPeer,
   describeVersionHalt,
-  hasNoUpgradeForPeer,
   isAwaitingOperatorApproval,
   isPeerRollingBack,
+  lacksUpgradeFromPeerVersion,
   listAllMembers,
   listLiveRollOutParticipants,
-  listPeerVersionProblems,
+  listVersionProblemsAtPeer,
   type PeerProgress
 } from './roll-out.js'
 import { canPeerSkipVersion } from './predictions.js'
@@ -61,7 +61,7 @@ export interface RollOutBlocker {
  */
 export function listPendingPeers(log: VersionLog, status: PeerStatus, version: number): readonly PeerProgress[] {
   return listLiveRollOutParticipants(log, status, version).filter(
-    each => each.floor < version || describePeerFailure(each, version) !== undefined
+    each => each.floor < version || describeVersionFailureAtPeer(each, version) !== undefined
   )
 }
 
@@ -77,7 +77,9 @@ function listUpdatingPeers(status: PeerStatus, version: number): readonly PeerPr
       .map(member => ({ ...member, versions: member.versions.filter(each => each.phase !== 'committed') }))
       .filter(
         member =>
-          member.reachable || isInstalling(member, version) || describePeerFailure(member, version) !== undefined
+          member.reachable ||
+          isInstalling(member, version) ||
+          describeVersionFailureAtPeer(member, version) !== undefined
       )
   )
 }
@@ -148,9 +150,9 @@ function findPeerBlocker(log: VersionLog, status: PeerStatus, member: PeerProgre
     const progress = versions.find(each => each.version === version)
     if (halt === undefined && progress?.code === 'skipped') continue
     const [problem] =
-      halt === undefined ? listPeerVersionProblems(member, version) : [{ code: 'halted', version } as const]
+      halt === undefined ? listVersionProblemsAtPeer(member, version) : [{ code: 'halted', version } as const]
     if (problem === undefined || isWaitCode(problem.code)) {
-      if (hasNoUpgradeForPeer(log, member, version))
+      if (lacksUpgradeFromPeerVersion(log, member, version))
         return isPeerRollingBack(member) ? undefined : findLeftBehindBlocker(log, member, version)
       if (problem === undefined) continue
     }
@@ -167,7 +169,7 @@ function findPeerBlocker(log: VersionLog, status: PeerStatus, member: PeerProgre
     // Add advice on how to skip the version if the next release would not supersede it by default. That is the case if the authors have
     // resumed the version, or if the author's own peer has already upgraded beyond it.
     if (version === log.length && (halt !== undefined || progress?.isExcused !== true)) return found
-    return { ...found, ...buildSkipAdvice(problem, toAdviceContext(log, member), skips), isLocal: true }
+    return { ...found, ...buildAdviceToSkipVersion(problem, toAdviceContext(log, member), skips), isLocal: true }
   }
   return undefined
 }
@@ -207,7 +209,7 @@ function mayResolveSoon({ versions, running }: PeerProgress, { code, version }: 
 
 /** Like {@link findPeerBlocker}, but for an update of Instar, which does not wait for earlier versions. */
 function findPeerUpdateBlocker(log: VersionLog, member: PeerProgress): RollOutBlocker | undefined {
-  const [problem] = listPeerVersionProblems(member, log.length)
+  const [problem] = listVersionProblemsAtPeer(member, log.length)
   const found =
     member.reachable || problem?.code === 'failed'
       ? problem && toBlocker(log, member, problem)

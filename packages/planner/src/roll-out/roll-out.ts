@@ -29,7 +29,7 @@ export type PeerProgress = Omit<NeighbourStatus, 'lastHeardMs' | 'connected' | '
  * Whether the local peer is a member that runs a service. This is not always so, because an author may publish through a temporary peer or
  * through a member without a service.
  */
-export function isLocalPeerServing(status: PeerStatus): boolean {
+export function isLocalPeerMemberWithService(status: PeerStatus): boolean {
   return status.joined && hasService(status)
 }
 
@@ -81,19 +81,19 @@ export function listLiveRollOutParticipants(
 }
 
 /** Returns the problems that a peer announces for a version. */
-export function listPeerVersionProblems({ versions }: PeerProgress, version: number): Problem[] {
+export function listVersionProblemsAtPeer({ versions }: PeerProgress, version: number): Problem[] {
   return versions.filter(each => each.version === version).flatMap(listAnnouncedProblems)
 }
 
 /** Describes how a version has failed at a peer, or returns undefined. */
-export function describePeerFailure(at: PeerProgress, version: number): string | undefined {
-  const failure = listPeerVersionProblems(at, version).find(each => each.code === 'failed')
+export function describeVersionFailureAtPeer(at: PeerProgress, version: number): string | undefined {
+  const failure = listVersionProblemsAtPeer(at, version).find(each => each.code === 'failed')
   return failure && describeRemoteProblem(failure, at.peer)
 }
 
 /** Describes why a version is inconclusive at a peer, or returns undefined. */
-export function describePeerInconclusiveResult(at: PeerProgress, version: number): string | undefined {
-  const inconclusive = listPeerVersionProblems(at, version).find(each => isInconclusiveCode(each.code))
+export function describeInconclusiveResultAtPeer(at: PeerProgress, version: number): string | undefined {
+  const inconclusive = listVersionProblemsAtPeer(at, version).find(each => isInconclusiveCode(each.code))
   return inconclusive && describeRemoteProblem(inconclusive, at.peer)
 }
 
@@ -124,8 +124,8 @@ export function describeVersionHalt({ trust }: PeerStatus, version: number): str
 }
 
 /** Returns the newest version of the service that is not above `version`. Versions that only update Instar itself are skipped. */
-export function findLastServiceVersion(log: VersionLog, version: number): number {
-  return findInstarUpdate(log, version) === undefined ? version : findLastServiceVersion(log, version - 1)
+export function findLastServiceVersionUpTo(log: VersionLog, version: number): number {
+  return findInstarUpdate(log, version) === undefined ? version : findLastServiceVersionUpTo(log, version - 1)
 }
 
 /** Whether `instar revert` has halted a version. */
@@ -135,7 +135,7 @@ export function isReverted({ trust }: PeerStatus, version: number): boolean {
 
 /** Describes how a version has failed or is inconclusive at a peer, or returns undefined. */
 export function describeFailedOrInconclusiveResult(peer: PeerProgress, version: number): string | undefined {
-  return describePeerFailure(peer, version) ?? describePeerInconclusiveResult(peer, version)
+  return describeVersionFailureAtPeer(peer, version) ?? describeInconclusiveResultAtPeer(peer, version)
 }
 
 /** A version that is halted, has failed or is inconclusive. `cause` is a sentence without a full stop. */
@@ -163,7 +163,7 @@ export function listBadVersions(log: VersionLog, status: PeerStatus, channel = s
   // A peer may report a start failure for an older, committed version, although a later version is the cause. Ignore such a failure if all
   // live peers have committed the older version.
   const isPassed = (version: number): boolean =>
-    version < findLastServiceVersion(log, newest) && live.every(each => each.floor >= version)
+    version < findLastServiceVersionUpTo(log, newest) && live.every(each => each.floor >= version)
   // Count the failures of unreachable peers too, because the version may be the reason why they are unreachable. Do not count calls that
   // fail after the commit, because any caller can provoke such failures.
   const peers = members.map(peer => ({
@@ -177,10 +177,10 @@ export function listBadVersions(log: VersionLog, status: PeerStatus, channel = s
   )
   const floor = members.find(each => each.peer === status.peer)?.floor ?? highest
   return listChannelUpgradePath(log, channel).flatMap(version => {
-    if (version < Math.max(2, findLastServiceVersion(log, floor)) || findInstarUpdate(log, version) !== undefined)
+    if (version < Math.max(2, findLastServiceVersionUpTo(log, floor)) || findInstarUpdate(log, version) !== undefined)
       return []
     const findProblemAmong = (some: readonly PeerProgress[]) =>
-      [describePeerFailure, describePeerInconclusiveResult]
+      [describeVersionFailureAtPeer, describeInconclusiveResultAtPeer]
         .flatMap(at => some.map(each => at(each, version)))
         .find(Boolean)
     const open = describeVersionHalt(status, version) ?? findProblemAmong(unresumed)
@@ -196,7 +196,7 @@ export function findNewestStableVersion(log: VersionLog, status: PeerStatus): nu
 }
 
 /** Whether a peer cannot install `version`, because that version has no upgrade from the class and version that the peer runs. */
-export function hasNoUpgradeForPeer(log: VersionLog, peer: PeerProgress, version: number): boolean {
+export function lacksUpgradeFromPeerVersion(log: VersionLog, peer: PeerProgress, version: number): boolean {
   const lineage = findClassLineage(log, peer.class, peer.running)
   return lineage !== undefined && lacksUpgradeToRepairVersion(log, lineage, peer.running, version)
 }

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import {
-  assertCalledContractsServed,
+  assertCalledContractsAreServed,
   findLowestServedVersion,
   listCallerWarnings
 } from '../../src/draft/affected-callers.js'
@@ -33,23 +33,23 @@ it('finds the lowest version that a member of the class serves, or else version 
 describe('a release is refused', () => {
   it('if all reachable receivers have retired a called contract', () => {
     const log = createLog(genesis, twin('b'), calling(1))
-    expect(() => assertCalledContractsServed(log, [serving(2), silent(serving(1))])).toThrow(
+    expect(() => assertCalledContractsAreServed(log, [serving(2), silent(serving(1))])).toThrow(
       'Mail calls the contract of Shop from version 1, which is retired'
     )
     for (const peers of [[], [serving(1), serving(2)]])
-      expect(() => assertCalledContractsServed(log, peers)).not.toThrow()
-    expect(() => assertCalledContractsServed(createLog(genesis, patch, calling(1)), [serving(2)])).not.toThrow()
+      expect(() => assertCalledContractsAreServed(log, peers)).not.toThrow()
+    expect(() => assertCalledContractsAreServed(createLog(genesis, patch, calling(1)), [serving(2)])).not.toThrow()
   })
 
   it('if no simulation object serves a called contract', () => {
     expect(() =>
-      assertCalledContractsServed(createLog(genesis, { classes: [{ contract: 'b' }, calling(1)] }), [])
+      assertCalledContractsAreServed(createLog(genesis, { classes: [{ contract: 'b' }, calling(1)] }), [])
     ).toThrow('peers cannot serve at version 2')
   })
 
   it('if a program cannot reach the members that it calls', () => {
     expect(() =>
-      assertCalledContractsServed(createLog(firstVersion, { ...programRelease, ...calling(1) }), [])
+      assertCalledContractsAreServed(createLog(firstVersion, { ...programRelease, ...calling(1) }), [])
     ).toThrow('The program Mail declares `calls`, but gets no addresses')
   })
 })

@@ -1,15 +1,15 @@
 import { describe, expect, it } from 'vitest'
 import {
   assertReleaseNotBlocked,
-  canReuseState,
+  canUseStateWithoutTransform,
   checkUpgradePaths,
-  findImpliedSourceVersions,
   hasSameContracts,
-  listBaseVersionQuestions,
-  listSupersedeQuestions
+  inferExtraVersionsToUpgradeFrom,
+  listAuthorQuestionsAboutBadVersions,
+  listAuthorQuestionsAboutBaseVersion
 } from '../../src/draft/channel-checks.js'
 import type { SourceVersionOptions } from '../../src/draft/inputs.js'
-import { computeReleasePosition } from '../../src/draft/release-position.js'
+import { computeReleaseAncestry } from '../../src/draft/release-position.js'
 import {
   beta,
   betaPeerAt,
@@ -37,7 +37,7 @@ type Bases = Record<string, number>
 
 function placing(versions: VersionSpec[], bases: Bases, situation?: StatusOptions) {
   const { log, status } = createPlannerContext(versions, situation)
-  return [log, computeReleasePosition(log, bases), status] as const
+  return [log, computeReleaseAncestry(log, bases), status] as const
 }
 
 /** A repair that has no upgrade from the version that it supersedes. */
@@ -56,7 +56,7 @@ it.each<[string, boolean, VersionSpec[]]>([
   ['the same release of a program', true, [programRelease, beta(1), stable(1, { code: 'v2' })]],
   ['an earlier release of a program', true, [programRelease, programRelease, programRelease]]
 ])('code can take over the state of %s: %s', (_, can, versions) => {
-  expect(canReuseState(createLog(...versions), [3], 2)).toBe(can)
+  expect(canUseStateWithoutTransform(createLog(...versions), [3], 2)).toBe(can)
 })
 
 describe('a release also upgrades from', () => {
@@ -101,7 +101,7 @@ describe('a release also upgrades from', () => {
       [2]
     ]
   ])('%s', (_, versions, bases, situation, further) => {
-    expect(findImpliedSourceVersions(...placing(versions, bases, situation))).toEqual(further)
+    expect(inferExtraVersionsToUpgradeFrom(...placing(versions, bases, situation))).toEqual(further)
   })
 })
 
@@ -128,7 +128,7 @@ describe('a release for another channel', () => {
       3
     ]
   ])('asks for its base: %s', (cause, versions, base, situation, version, other) => {
-    expect(listBaseVersionQuestions(...placing(versions, { beta: base }, situation))).toEqual([
+    expect(listAuthorQuestionsAboutBaseVersion(...placing(versions, { beta: base }, situation))).toEqual([
       {
         text: `${cause}. Is your code built on version ${version}? If it is built on version ${other}, write --from ${other} instead.`,
         answer: { from: [{ version }] }
@@ -146,13 +146,13 @@ describe('a release for another channel', () => {
     ['a peer lacks only an update of Instar', [firstVersion, update()], { beta: 2 }, { peers: [peerAt(1)] }],
     ['the bad version is reverted', [firstVersion, patch], { beta: 1 }, { reverted: [2] }]
   ])('does not ask for its base if %s', (_, versions, bases, situation) => {
-    expect(listBaseVersionQuestions(...placing(versions, bases, situation))).toEqual([])
+    expect(listAuthorQuestionsAboutBaseVersion(...placing(versions, bases, situation))).toEqual([])
   })
 })
 
 describe('a release behind a bad version', () => {
   const ask = (situation: StatusOptions) =>
-    listSupersedeQuestions(createLog(firstVersion, patch, patch), createStatus(situation))
+    listAuthorQuestionsAboutBadVersions(createLog(firstVersion, patch, patch), createStatus(situation))
   const resumed = failedAt(2, { isExcused: true })
 
   it.each<[string, StatusOptions, string]>([
@@ -178,9 +178,9 @@ describe('a release behind a bad version', () => {
 
   it('counts the peers of each channel separately', () => {
     const log = createLog(firstVersion, patch, { channels: { stable: 2, beta: 2 } })
-    expect(listSupersedeQuestions(log, createStatus({ peers: [failedAt(2), betaPeerAt(2)] }))).toMatchObject([
-      { answer: { supersedes: 2 } }
-    ])
+    expect(
+      listAuthorQuestionsAboutBadVersions(log, createStatus({ peers: [failedAt(2), betaPeerAt(2)] }))
+    ).toMatchObject([{ answer: { supersedes: 2 } }])
   })
 })
 

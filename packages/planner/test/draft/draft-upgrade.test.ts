@@ -3,7 +3,7 @@ import { defaultModuleBundleId, defaultRuntimeRequirement, InstarError } from '@
 import { describe, expect, it } from 'vitest'
 import { draftUpgrade, type DraftUpgradeInit, listTwinWarnings } from '../../src/draft/draft-upgrade.js'
 import { stripUpgradeCode } from '../../src/draft/inputs.js'
-import { computeReleasePosition } from '../../src/draft/release-position.js'
+import { computeReleaseAncestry } from '../../src/draft/release-position.js'
 import type { ModuleWithSourceVersion } from '../../src/draft/superseding.js'
 import {
   beta,
@@ -40,7 +40,7 @@ type Options = Partial<DraftUpgradeInit> & StatusOptions & { bases?: Record<stri
 
 function draft(versions: VersionSpec[], modules: ModuleWithSourceVersion[] = [classModule()], options: Options = {}) {
   const knowledge = createPlannerContext(versions, options)
-  const place = computeReleasePosition(knowledge.log, options.bases ?? { stable: versions.length })
+  const place = computeReleaseAncestry(knowledge.log, options.bases ?? { stable: versions.length })
   return draftUpgrade({ ...releaseSettings, ...knowledge, modules, place, ...options })
 }
 

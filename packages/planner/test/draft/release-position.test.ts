@@ -1,10 +1,10 @@
 import { describe, expect, it } from 'vitest'
 import type { SourceVersionOptions } from '../../src/draft/inputs.js'
 import {
-  chooseReleasePosition,
+  chooseReleaseAncestry,
   planChannelUpgradePaths,
   resolveChannelNames,
-  type ChosenReleasePosition
+  type ReleaseAncestryWithHints
 } from '../../src/draft/release-position.js'
 import {
   beta,
@@ -24,7 +24,7 @@ import {
 } from '../builders.js'
 
 const choose = (versions: VersionSpec[], options: SourceVersionOptions, situation?: StatusOptions) =>
-  chooseReleasePosition(createLog(...versions), createStatus(situation), options)
+  chooseReleaseAncestry(createLog(...versions), createStatus(situation), options)
 const from = (...versions: number[]) => ({ from: versions.map(version => ({ version })) })
 const three = [firstVersion, patch, patch]
 const parted = [firstVersion, beta(1), stable(1)]
@@ -80,7 +80,7 @@ describe('without channels, a release', () => {
 describe('with channels, a release', () => {
   const [toBeta, toAll] = [{ channel: ['beta'] }, { channel: ['stable', 'beta'] }]
 
-  it.each<[string, VersionSpec[], SourceVersionOptions, Partial<ChosenReleasePosition>]>([
+  it.each<[string, VersionSpec[], SourceVersionOptions, Partial<ReleaseAncestryWithHints>]>([
     ['follows the newest version of each channel', parted, toAll, { channels: { stable: 3, beta: 2 }, mainBase: 3 }],
     ['starts a channel at the newest stable version', three, toBeta, { channels: { beta: 3 } }],
     ['starts a channel at --from', three, { ...toBeta, ...from(2) }, { channels: { beta: 2 } }],

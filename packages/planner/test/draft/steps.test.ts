@@ -1,11 +1,11 @@
 import type { MigrationSteps } from '@instar/core'
 import { describe, expect, it } from 'vitest'
-import { allOtherStepsKey, type SourceVersionOptions } from '../../src/draft/inputs.js'
-import { computeReleasePosition } from '../../src/draft/release-position.js'
+import { migrationStepWildcard, type SourceVersionOptions } from '../../src/draft/inputs.js'
+import { computeReleaseAncestry } from '../../src/draft/release-position.js'
 import {
   draftMigrationSteps,
   type DraftMigrationStepsInit,
-  listMigrationStepQuestions,
+  listAuthorQuestionsAboutMigrationSteps,
   loadPublishedClassWithMigrationSteps
 } from '../../src/draft/steps.js'
 import {
@@ -33,7 +33,7 @@ describe('a release', () => {
 
   function draft(later: VersionSpec[], names: string[], options: Options) {
     const { log, status } = createPlannerContext([programRelease, ...later], options)
-    const place = computeReleasePosition(log, options.bases ?? { stable: log.length })
+    const place = computeReleaseAncestry(log, options.bases ?? { stable: log.length })
     return draftMigrationSteps(stepFiles(...names), { since: 1, className: 'Shop' }, { log, status, place, ...options })
   }
 
@@ -93,7 +93,7 @@ describe('a release', () => {
       'can add a step that all data has had',
       [],
       ['1-a'],
-      { had: { '1-a': '1', [allOtherStepsKey]: 'none' } },
+      { had: { '1-a': '1', [migrationStepWildcard]: 'none' } },
       { had: { '1-a': 'version 1' } }
     ],
     [
@@ -131,8 +131,8 @@ it('returns published code with its steps, but without a --migrate', async () =>
 
 describe('the command', () => {
   const ask = (later: VersionSpec[], choices: SourceVersionOptions = {}, shipped?: string[]) =>
-    listMigrationStepQuestions(createLog(programRelease, ...later), choices, shipped)
-  const allNew = { had: { [allOtherStepsKey]: 'none' } }
+    listAuthorQuestionsAboutMigrationSteps(createLog(programRelease, ...later), choices, shipped)
+  const allNew = { had: { [migrationStepWildcard]: 'none' } }
   const joined = [...stepInBeta, { ...tidied(), channels: both }]
 
   it.each<[string, VersionSpec[], string, SourceVersionOptions]>([

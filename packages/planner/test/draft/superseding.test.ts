@@ -1,12 +1,12 @@
 import { describe, expect, it } from 'vitest'
 import type { ClassChange } from '../../src/draft/class-change.js'
-import { computeReleasePosition } from '../../src/draft/release-position.js'
+import { computeReleaseAncestry } from '../../src/draft/release-position.js'
 import {
   assertNoOldCodeOnNewerState,
   assertNoTransformOutsideStableChannel,
   assignSourceVersions,
-  findAmbiguousSourceVersions,
-  listVersionsWithoutUpgrade,
+  findSkippedOrRepeatedTransforms,
+  listVersionsWithMissingClassUpgrades,
   type ModuleWithSourceVersion
 } from '../../src/draft/superseding.js'
 import {
@@ -33,13 +33,13 @@ describe('a repair', () => {
   /** Assigns the modules of a release that supersedes all `bad` versions, which follow version 1. */
   async function assign(modules: ModuleWithSourceVersion[], bad: VersionSpec[] = [transform]) {
     const log = createLog(shopAndMail, ...bad)
-    const place = computeReleasePosition(log, { stable: 1 })
+    const place = computeReleaseAncestry(log, { stable: 1 })
     const change = async ({ facts: { newClass } }: ModuleWithSourceVersion) =>
       ({ fields: { oldClass: newClass, newClass } }) as ClassChange
     const built = await assignSourceVersions(modules, log, place, change)
     return {
       upgrades: built.map(each => `${each.sourceVersion} ${each.module.source}`),
-      missing: listVersionsWithoutUpgrade(built, log, 1, place.supersedes)
+      missing: listVersionsWithMissingClassUpgrades(built, log, 1, place.supersedes)
     }
   }
 
@@ -159,9 +159,9 @@ describe('a transform', () => {
     ]
   ])('needs a decision if %s', (_, versions, builtOn, undecided) => {
     const log = createLog(...versions)
-    expect(findAmbiguousSourceVersions(log, builtOn, [])).toEqual(undecided)
+    expect(findSkippedOrRepeatedTransforms(log, builtOn, [])).toEqual(undecided)
     expect(
-      findAmbiguousSourceVersions(
+      findSkippedOrRepeatedTransforms(
         log,
         builtOn,
         undecided.map(each => each.sourceVersion)
@@ -185,6 +185,6 @@ describe('a transform', () => {
       [3, 2]
     ]
   ])('needs no decision if %s', (_, versions, builtOn) => {
-    expect(findAmbiguousSourceVersions(createLog(...versions), builtOn, [])).toEqual([])
+    expect(findSkippedOrRepeatedTransforms(createLog(...versions), builtOn, [])).toEqual([])
   })
 })

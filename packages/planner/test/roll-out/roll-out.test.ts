@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest'
 import {
   findNewestStableVersion,
   isAwaitingOperatorApproval,
-  isLocalPeerServing,
+  isLocalPeerMemberWithService,
   listAllMembers,
   listBadVersions,
   listLiveServiceMembers,
@@ -42,7 +42,7 @@ it('counts only admitted peers, and for a roll-out only those with a service', (
 describe('the local peer', () => {
   it('runs the service only if it has joined with a class', () => {
     const situations = [{ localVersion: 1 }, {}, { localVersion: 1, local: { class: noServiceClassName } }]
-    expect(situations.map(createStatus).map(isLocalPeerServing)).toEqual([true, false, false])
+    expect(situations.map(createStatus).map(isLocalPeerMemberWithService)).toEqual([true, false, false])
   })
 
   const [one, two] = [

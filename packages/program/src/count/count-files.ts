@@ -4,7 +4,7 @@
 
 import { lstatSync, readdirSync } from 'node:fs'
 import type { DatabaseSync } from 'node:sqlite'
-import { isTransientDataName } from '@instar/core'
+import { nameSuggestsTemporaryData } from '@instar/core'
 import type { CounterOutputLine } from './counter-output.js'
 import { classifyDatabaseFolder, countNonDatabaseFiles, isGitRepository, isSqliteFile } from './database-files.js'
 import { countSqliteCells, countSqliteRows, withSqliteDatabase } from './sqlite-tables.js'
@@ -43,7 +43,7 @@ export function countFilesAndRows(request: CounterRequest, report: Report): void
       withSqliteDatabase(file.path, database => {
         const tables = countSqliteRows(database)
         report({ kind: 'rows', name: file.name, tables })
-        for (const { name: table, rows } of tables.filter(each => !isTransientDataName(each.name)))
+        for (const { name: table, rows } of tables.filter(each => !nameSuggestsTemporaryData(each.name)))
           if (rows > largeTableRows) large.push({ file, table, rows })
           else reportCells(database, file, table)
       })
@@ -75,7 +75,7 @@ function searchFolders({ folders, searchMs, foldersMax }: CounterRequest, report
       const entry = { name: name + own.toString(), path: Buffer.concat([path, own]) }
       const stats = lstatSync(entry.path)
       const isDatabase = stats.isFile() && isSqliteFile(entry.path, stats.size)
-      if (isTransientDataName(entry.name)) {
+      if (nameSuggestsTemporaryData(entry.name)) {
         // Files with temporary-looking names are skipped. If such a file is a database, report it as a gap (uncounted data), because a file
         // such as `index.db` can be the program's only database.
         if (isDatabase) report({ kind: 'transient', name: entry.name })

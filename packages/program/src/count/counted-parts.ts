@@ -3,9 +3,9 @@
 
 import { existsSync } from 'node:fs'
 import {
-  isTransientDataName,
   listFolderVolumes,
   listProgramProcesses,
+  nameSuggestsTemporaryData,
   type DataCount,
   type DataLoss,
   type ProgramPlan
@@ -39,7 +39,7 @@ export async function listFoldersToCount(upgrade: UpgradeCountContext, moment: '
   const { old, next, stateDirectory, volumes, overlays } = upgrade
   const [parts, gaps] = [new Array<CountedFolder>(), new Array<InventoryGap>()]
   for (const name of new Set((moment === 'before' ? [old, next] : [next]).flatMap(listVisibleVolumes))) {
-    if (isTransientDataName(name)) continue
+    if (nameSuggestsTemporaryData(name)) continue
     const directory = name === 'data' ? stateDirectory : volumes?.copyDirectoryOf(name)
     if (directory === undefined || !existsSync(directory)) gaps.push({ name, cause: 'a kept volume has no copy' })
     else parts.push({ name, folder: dataFolderOf(directory), overlay: overlays?.get(name) })

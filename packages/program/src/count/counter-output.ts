@@ -1,7 +1,7 @@
 // The counter process opens files that the service has written, so the peer does not trust its output. All messages for the user are
 // defined in this file, and never taken from that output (R23).
 
-import { isTransientDataName } from '@instar/core'
+import { nameSuggestsTemporaryData } from '@instar/core'
 import * as z from 'zod'
 import type { ColumnInventory, DataInventory, InventoryGap, TableInventory } from './inventory.js'
 
@@ -67,7 +67,7 @@ export function toDataInventory(
   const withColumns = (database: string, table: Omit<TableInventory, 'columns'>): TableInventory => {
     const name = `${database}/${table.name}`
     // If the cells were not counted, mark only the table's columns as a gap (uncounted data), so that the table's rows are still compared.
-    if (!cells.has(name) && !isTransientDataName(table.name))
+    if (!cells.has(name) && !nameSuggestsTemporaryData(table.name))
       gaps.push({ name: `${name}.*`, cause: failure ?? 'SQLite cannot read these columns' })
     return { ...table, columns: cells.get(name) ?? [] }
   }

@@ -11,7 +11,7 @@ import { posix } from 'node:path'
 import {
   dataLossKinds,
   isDeclaredLoss,
-  isTransientDataName,
+  nameSuggestsTemporaryData,
   toOneLine,
   type DataCount,
   type DataCountRequest,
@@ -67,7 +67,7 @@ export function compareInventories(
 function listTables({ databases }: DataInventory, gaps: readonly InventoryGap[]): Table[] {
   return databases
     .flatMap(({ name, tables }) => tables.map(table => ({ ...table, database: name })))
-    .filter(table => !isTransientDataName(table.name) && !isInGap(toPath(table), gaps))
+    .filter(table => !nameSuggestsTemporaryData(table.name) && !isInGap(toPath(table), gaps))
 }
 
 function listFolders({ folders }: DataInventory, gaps: readonly InventoryGap[]): Folders {

@@ -3,7 +3,7 @@
 
 import { createHash } from 'node:crypto'
 import { createReadStream, lstatSync } from 'node:fs'
-import { isTransientDataName } from '@instar/core'
+import { nameSuggestsTemporaryData } from '@instar/core'
 import { fileHelper } from '@instar/disk'
 import { resolvePathInRoot } from '@instar/sandbox'
 import { listFilesWrittenToRootVolume } from '../files/roots.js'
@@ -38,7 +38,7 @@ export async function findRootDatabases(root: string, findImage: () => Promise<s
   const [files, found] = [await listFilesWrittenToRootVolume(root), new Array<RootDatabase>()]
   let image: string | undefined
   for (const { path, bytes } of files) {
-    if (isTransientDataName(path) || systemDatabasePaths.some(each => each.test(path))) continue
+    if (nameSuggestsTemporaryData(path) || systemDatabasePaths.some(each => each.test(path))) continue
     const isSqlite = isSqliteFile(root + path, bytes)
     if (!isSqlite && !databasePathPattern.test(path)) continue
     const logBytes = files.find(each => each.path === `${path}-wal`)?.bytes ?? 0

@@ -7,7 +7,7 @@
 
 import { addAbortSignal } from 'node:stream'
 import { setTimeout as delay } from 'node:timers/promises'
-import { hasContainers, isTransientDataName } from '@instar/core'
+import { hasContainers, nameSuggestsTemporaryData } from '@instar/core'
 import { computeDiskReserveBytes, measureFreeDiskBytes } from '@instar/disk'
 import { isServerListening, type RunningCommand, type ServerProcess } from '@instar/sandbox'
 import type { ProgramEnvironment } from '../launch/environment.js'
@@ -131,7 +131,7 @@ export async function countDatabase(
   const { dialect, measureRoomBytes, signal } = access
   const count = async (): Promise<DatabaseCountResult[]> => {
     const catalog = assertParsed(parseTableCatalog(await runStatements(access, dialect.catalog, database)))
-    const wanted = catalog.filter(each => !isTransientDataName(toTableName(each)))
+    const wanted = catalog.filter(each => !nameSuggestsTemporaryData(toTableName(each)))
     const tables = wanted.filter(each => each.isUnreadable !== true)
     const gaps = wanted
       .filter(each => each.isUnreadable)

@@ -15,7 +15,14 @@
 
 import { accessSync, constants, existsSync, realpathSync, statSync } from 'node:fs'
 import { dirname, isAbsolute, join } from 'node:path'
-import { errorCodeOf, formatSize, InstarError, listFolderVolumes, withKeptVolumes, type Program } from '@instar/core'
+import {
+  errorCodeOf,
+  formatSize,
+  InstarError,
+  listFolderVolumes,
+  markVolumesExcludedFromCopies,
+  type Program
+} from '@instar/core'
 import { isInsideFolder, scratchSuffix, symlinkSafeFs, type DataPaths } from '@instar/disk'
 import { findContainerMountConflict, isSubordinateId } from '@instar/sandbox'
 import type { ConfigValues } from '@instar/simulator-runtime'
@@ -129,7 +136,7 @@ export class FolderVolumes {
    * marked as kept (never copied).
    */
   listRolledBackVolumes(program: VolumeDeclarations): string[] {
-    return listVolumesAndRoots(withKeptVolumes(program, this.config()), 'rolled back')
+    return listVolumesAndRoots(markVolumesExcludedFromCopies(program, this.config()), 'rolled back')
   }
 
   /** Lists the volumes that the operator has marked as kept, although the authors have not. */

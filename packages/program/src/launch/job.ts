@@ -1,7 +1,7 @@
 // Helpers that all commands of a job share: timeouts, preparing volumes, flushing files, and reporting failures.
 
 import {
-  formatRaiseTimeoutHint,
+  formatHintToRaiseTimeout,
   InstarError,
   listProcessesInStartOrder,
   listProgramProcesses,
@@ -50,7 +50,7 @@ export async function withTransformTimeout<T>(job: ProgramJob, work: (limited: P
     return await work({ ...job, signal: AbortSignal.any([job.signal, late.signal]) })
   } catch (cause) {
     if (!late.signal.aborted) throw toStateDatabaseError(cause, job.stateDirectory)
-    const what = `Preparing the data for version ${job.version} took longer than ${transformMs} ms ${formatRaiseTimeoutHint('transformMs')}. The old state is unchanged.`
+    const what = `Preparing the data for version ${job.version} took longer than ${transformMs} ms ${formatHintToRaiseTimeout('transformMs')}. The old state is unchanged.`
     throw new InstarError('TransformTimeout', what, { cause })
   } finally {
     clearTimeout(timer)

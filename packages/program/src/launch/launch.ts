@@ -3,7 +3,7 @@
 import { dirname } from 'node:path'
 import {
   defaultStopTimeoutMs,
-  formatConfigCommand,
+  formatCommandToSetConfig,
   InstarError,
   listProgramProcesses,
   listRequiredConfigNames,
@@ -81,7 +81,7 @@ function assertConfigured({ program, values, version }: ProgramJob): void {
   if (missing !== undefined)
     throw new InstarError(
       'ConfigNeeded',
-      `${missing} is not set for version ${version}: use \`${formatConfigCommand(missing)}\`.`
+      `${missing} is not set for version ${version}: use \`${formatCommandToSetConfig(missing)}\`.`
     )
 }
 

@@ -8,7 +8,7 @@
 import { existsSync, lstatSync, readlinkSync, realpathSync, statSync } from 'node:fs'
 import { basename, dirname, join, resolve } from 'node:path'
 import {
-  envSourceFileKeyPrefix,
+  configKeyPrefixForEnvFilePath,
   InstarError,
   isComposeProgram,
   listProgramProcesses,
@@ -56,7 +56,7 @@ export function collectOperatorVariables({
 }: ProcessConfigContext): Record<string, string> {
   const declared = [...program.config, ...(declaredNames?.() ?? []).filter(name => process.env?.[name] === undefined)]
   const isPassed = (name: string): boolean => {
-    const file = values[envSourceFileKeyPrefix + name]
+    const file = values[configKeyPrefixForEnvFilePath + name]
     if (file === undefined || !isComposeProgram(program)) return !declared.includes(name)
     return !program.config.includes(name) && receivesImportedEnvValue(program, process, name, file)
   }

@@ -4,11 +4,11 @@ import { once as onceEmitted } from 'node:events'
 import { setTimeout as delay } from 'node:timers/promises'
 import {
   defaultReadyTimeoutMs,
-  formatRaiseTimeoutHint,
+  formatHintToRaiseTimeout,
   InstarError,
   isComposeProgram,
-  mayBeUndeclaredWorker,
-  omitUndefined
+  omitUndefined,
+  seemsToUseNoPort
 } from '@instar/core'
 import { describeProcessExit, type ProcessExit, type RunningCommand } from '@instar/sandbox'
 import type { ProgramJob } from '../launch/environment.js'
@@ -115,7 +115,7 @@ export function describeJobProcess(job: ProgramJob): string {
 export function createProcessStartError(job: ProgramJob, exit: ProcessExit, late?: ReadinessFailure): InstarError {
   const { once = false, readyMs = defaultReadyTimeoutMs, isMain } = job.process
   const how = describeProcessExit(exit)
-  const advice = late?.isSilent && isMain && mayBeUndeclaredWorker(job.program) ? `. ${workerAdvice}` : ''
+  const advice = late?.isSilent && isMain && seemsToUseNoPort(job.program) ? `. ${workerAdvice}` : ''
   const [what, detail] =
     late === undefined
       ? [
@@ -123,7 +123,7 @@ export function createProcessStartError(job: ProgramJob, exit: ProcessExit, late
           { how, reason: 'programEnded' }
         ]
       : [
-          `was not ${once ? 'done' : 'ready'} within ${readyMs} ms ${formatRaiseTimeoutHint('limitFactor', isMain || isComposeProgram(job.program) ? '--start-timeout' : 'its `readyMs`')}: ${late.words}${advice}`,
+          `was not ${once ? 'done' : 'ready'} within ${readyMs} ms ${formatHintToRaiseTimeout('limitFactor', isMain || isComposeProgram(job.program) ? '--start-timeout' : 'its `readyMs`')}: ${late.words}${advice}`,
           { timeoutMs: readyMs, reason: 'programLate' }
         ]
   return new InstarError(

@@ -1,5 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises'
-import { computeBackoffMs, formatDuration, formatRaiseTimeoutHint } from '@instar/core'
+import { computeBackoffMs, formatDuration, formatHintToRaiseTimeout } from '@instar/core'
 import type { ReadinessFailure } from './readiness.js'
 
 /** A running process of a program, as the watchdog sees it. */
@@ -79,7 +79,7 @@ export class ProgramWatchdog {
       if (program.isReplicated || performance.now() - answeredMs < allowedMs) continue
       this.#restarts.set(process, restart)
       program.restart(
-        `the ${describeVersionProcess(program)} gave no answer for ${formatDuration(allowedMs)} ${formatRaiseTimeoutHint('programSilenceMs')}`
+        `the ${describeVersionProcess(program)} gave no answer for ${formatDuration(allowedMs)} ${formatHintToRaiseTimeout('programSilenceMs')}`
       )
       return
     }

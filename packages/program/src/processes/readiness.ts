@@ -7,7 +7,7 @@ import { connect, type Socket } from 'node:net'
 import { setTimeout as delay } from 'node:timers/promises'
 import {
   errorCodeOf,
-  formatRaiseTimeoutHint,
+  formatHintToRaiseTimeout,
   InstarError,
   mainEndpointName,
   messageOf,
@@ -82,7 +82,7 @@ export async function checkReady(
       const unready = await step(over.signal)
       if (unready === undefined) continue
       if (!unready.isSilent || over.signal.reason !== 'late') return unready
-      return { ...unready, words: `${unready.words} within ${limitMs} ms ${formatRaiseTimeoutHint('limitFactor')}` }
+      return { ...unready, words: `${unready.words} within ${limitMs} ms ${formatHintToRaiseTimeout('limitFactor')}` }
     } finally {
       clearTimeout(timer)
       following[Symbol.dispose]()

@@ -1,7 +1,7 @@
 // Runs the old release on a rehearsal's copy, before the migration. This records its responses as the baseline for the replay, and counts
 // the rows in its databases.
 
-import { noReplayReasons, type ReplayResult, type RouteOmissionCause } from '@instar/core'
+import { reasonsForSkippingReplay, type ReplayResult, type RouteOmissionCause } from '@instar/core'
 import {
   addOmittedRoutesToResult,
   createSkippedReplay,
@@ -65,8 +65,8 @@ async function recordResponses(init: RehearsalContext): Promise<OldReleaseBaseli
   const { serving, signal } = init
   const plan = { ...serving.plan, future: [], steps: [], rollBack: undefined }
   const all = init.sample?.()
-  if (all === undefined) return withoutReplay(noReplayReasons.setting)
-  if (all.length === 0) return withoutReplay(noReplayReasons.noSample)
+  if (all === undefined) return withoutReplay(reasonsForSkippingReplay.setting)
+  if (all.length === 0) return withoutReplay(reasonsForSkippingReplay.noSample)
   // Leave out reads that went to a future translator (a simulation object for a newer version), because the rehearsal's copy lacks that
   // translator's state.
   const sample = all.filter(each => each.revision <= plan.object.revision)

@@ -5,7 +5,7 @@ import { type ScratchFolderManager, symlinkSafeFs } from '@instar/disk'
 import { RehearsalNotRunError, type SampledRead, type ServedHostPlan, type StateRehearsalRequest } from '@instar/driver'
 import type { OverlayLayers } from '@instar/sandbox'
 import type { ConfigValues } from '@instar/simulator-runtime'
-import { keepOnlyCurrentState } from '@instar/simulator-runtime/host'
+import { pickMetaOfCurrentState } from '@instar/simulator-runtime/host'
 import type { Logger } from 'pino'
 import { ProgramRunner } from '../processes/program-runner.js'
 import { StateRecord } from '../switch/state-record.js'
@@ -62,7 +62,7 @@ async function copyFolders(init: RehearsalContext) {
     if (running?.job.version !== serving.meta.current) throw createProgramDownError()
     const signal = AbortSignal.any([init.signal, running.over])
     onProgress({ stage: 'copying' })
-    const first = { className: serving.plan.className, meta: keepOnlyCurrentState(serving.meta) }
+    const first = { className: serving.plan.className, meta: pickMetaOfCurrentState(serving.meta) }
     await useAndClose(await StateRecord.open(init, first), () => Promise.resolve())
     return await copyFilesForRehearsal(init, running, signal)
   } catch (thrown) {

@@ -8,7 +8,7 @@ import {
   defaultReadyTimeoutMs,
   endpointsOf,
   hasContainers,
-  hasCustomReadyCheck,
+  hasCustomReadinessCheck,
   isDirectEndpoint,
   listensAtEndpoint,
   listProcessesInStartOrder,
@@ -110,7 +110,7 @@ function buildProcessSpec(facts: ProcessSpecsInit, process: ProcessPlan, all: re
   const kind: ProcessTraits = {
     isMain,
     isContainer: container !== undefined,
-    hasCheck: hasCustomReadyCheck(process),
+    hasCheck: hasCustomReadinessCheck(process),
     hasEndpoint: endpoints.length > 0,
     listens: (previous ?? own)?.listens ?? container?.exposes === true
   }

@@ -13,8 +13,8 @@ import {
   listFolderVolumes,
   listProgramProcesses,
   listRequiredGrants,
+  markVolumesExcludedFromCopies,
   toDatabaseBinding,
-  withKeptVolumes,
   type HostPlan,
   type StateMeta
 } from '@instar/core'
@@ -107,7 +107,7 @@ export function canWriteOutsideSnapshot(job: JobAccess): boolean {
 }
 
 function listKeptVolumes({ program, values }: JobAccess): string[] {
-  const covered = listFolderVolumes(withKeptVolumes(program, values), 'rolled back')
+  const covered = listFolderVolumes(markVolumesExcludedFromCopies(program, values), 'rolled back')
   return listFolderVolumes(program).filter(name => !covered.includes(name))
 }
 

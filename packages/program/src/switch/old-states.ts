@@ -6,7 +6,7 @@ import type { OldStateBackup, StateMeta } from '@instar/core'
 import {
   clearUniqueWritesMark,
   collectReferencedKeySpaces,
-  exportStateToAsideFolder,
+  exportStateForOperator,
   listOldStatesWithSizes,
   listStatesToSetAside
 } from '@instar/simulator-runtime/host'
@@ -50,7 +50,7 @@ export async function pruneOldStates(
   await record.replace({ ...record.meta, kept: selectRetainedStates(record.meta, stay) })
   await setAsideStatesWithUniqueWrites(environment, record.meta, signal)
   for (const [space, version] of listStatesToSetAside(record.meta)) {
-    await exportStateToAsideFolder({ db, directory: snapshotStoreOf(directory) }, space, version, signal)
+    await exportStateForOperator({ db, directory: snapshotStoreOf(directory) }, space, version, signal)
     await record.replace(clearUniqueWritesMark(record.meta, space))
   }
 }

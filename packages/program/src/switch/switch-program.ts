@@ -7,7 +7,7 @@
 import { randomBytes } from 'node:crypto'
 import { invariant, type StateMeta } from '@instar/core'
 import {
-  addFailedStepToError,
+  addFailedVersionToError,
   selectRetainedStateAsRollbackTarget,
   toStateDatabaseError
 } from '@instar/simulator-runtime/host'
@@ -137,7 +137,7 @@ async function startBeside(init: ProgramSwitchContext): Promise<boolean> {
   try {
     await runner.startBeside(job, { current, next }, plan.rollBack === undefined && !plan.steps.at(-1)?.isRevert)
   } catch (error) {
-    if (plan.rollBack === undefined) throw addFailedStepToError(job.version, error)
+    if (plan.rollBack === undefined) throw addFailedVersionToError(job.version, error)
     signal.throwIfAborted()
     // Fall back to stopping the running program before starting the other one. The bad release may hold a resource that the good release
     // needs, such as a lock, memory or all database connections.

@@ -14,7 +14,7 @@ import {
 import type { SwitchStageTimer } from '@instar/driver'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import {
-  addFailedStepToError,
+  addFailedVersionToError,
   collectReferencedKeySpaces,
   planStateVersionChanges,
   selectRetainedStateAsRollbackTarget,
@@ -273,7 +273,7 @@ export async function applyVersionChanges(
       await apply(change, next)
     } catch (error) {
       await restoreRecordedFiles(init, record.meta)
-      throw plan.rollBack === undefined ? addFailedStepToError(to.current, error) : error
+      throw plan.rollBack === undefined ? addFailedVersionToError(to.current, error) : error
     }
     await record.write(change, traces)
     if (step !== undefined) clock.reached('transformed', { transform: { to: to.current } })

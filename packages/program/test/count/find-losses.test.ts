@@ -1,4 +1,4 @@
-import { describeDataLoss, isTransientDataName } from '@instar/core'
+import { describeDataLoss, nameSuggestsTemporaryData } from '@instar/core'
 import { describe, expect, it } from 'vitest'
 import { compareInventories } from '../../src/count/find-losses.js'
 import type { DataInventory, TableInventory } from '../../src/count/inventory.js'
@@ -175,6 +175,6 @@ describe('the count (R28)', () => {
   it('skips short words only as whole words', () => {
     const transient = ['objectcache', 'mw_job', 'ActivityLogs', 'data/tmp/a', 'search_indexes', 'log2']
     const lasting = ['blog_posts', 'catalog', 'logins', 'blocks', 'templates', 'data/logos']
-    expect([...transient, ...lasting].filter(isTransientDataName)).toEqual(transient)
+    expect([...transient, ...lasting].filter(nameSuggestsTemporaryData)).toEqual(transient)
   })
 })

@@ -19,7 +19,7 @@ import {
   prepareSnapshot,
   takeSnapshot
 } from '../../src/files/data-folder.js'
-import { exportStateToAsideFolder, listSetAsideData, openStateDatabase } from '@instar/simulator-runtime/host'
+import { exportStateForOperator, listSetAsideData, openStateDatabase } from '@instar/simulator-runtime/host'
 
 const { signal } = new AbortController()
 const secret = 'the key of the peer'
@@ -187,7 +187,7 @@ it('sets a state aside only in its own folder, whatever a host has planted or re
   subject.replace('aside/version-2.old.jsonl.partial', path => fs.symlinkSync(join(outside, 'key'), path))
   const db = await openStateDatabase(state)
   await db.put(Buffer.from('d!old!key'), Buffer.from('value'))
-  await exportStateToAsideFolder({ db, directory: state }, 'old', 2, signal).finally(() => db.close())
+  await exportStateForOperator({ db, directory: state }, 'old', 2, signal).finally(() => db.close())
   expect(listSetAsideData(state)).toMatchObject([{ version: 2, isComplete: true }])
   subject.assertHarmless('setting aside')
 })

@@ -44,7 +44,7 @@ export interface CallHeader {
   readonly kind?: CallKind
   /** Number of peers that the call has passed through, at least 1. Absent if a client made the call. */
   readonly hops?: number
-  /** The chain of methods that led to this call, for error messages; at most 200 bytes. See `extendCallTrail` in the core. */
+  /** The chain of methods that led to this call, for error messages; at most 200 bytes. See `appendHopToCallTrail` in the core. */
   readonly trail?: string
   /** A W3C trace context (format version 00). A peer that runs a release before 0.5.0 rejects a header with this field. */
   readonly traceparent?: string | undefined

@@ -13,7 +13,7 @@ import {
   CallError,
   computeBackoffMs,
   isRetryable,
-  satisfiesRuntime,
+  satisfiesInstarRequirement,
   toCallError,
   type CallErrorCode
 } from '@instar/core'
@@ -101,7 +101,7 @@ export class RpcCaller {
     const { method, signal, hops = 0, trail = '' } = call
     const { channel, hello } = await this.#init.reach(peer, { signal, withinMs: remainingMs })
     const isTraced =
-      call.traceparent !== undefined && (hello === undefined || satisfiesRuntime('>=0.5.0', hello.instar))
+      call.traceparent !== undefined && (hello === undefined || satisfiesInstarRequirement('>=0.5.0', hello.instar))
     // List every header field explicitly, because object spreads would cost 10 % of the caller's processor time.
     const header = {
       version,

@@ -1,5 +1,5 @@
 import type { RemotePeerAttributes, RollOutStage, WaveOrder, WavePeer, WaveStatus } from '@instar/core'
-import { computeWaveWait, toWavePeer, unreadyPeerGraceMs } from '@instar/core/for-schedules'
+import { findReasonToWaitForWave, toWavePeer, unreadyPeerGraceMs } from '@instar/core/for-schedules'
 import { go } from '../decision.js'
 import type { ScheduleFacts, ScheduleFunction } from '../facts.js'
 import { standingOf } from '../upgrade-status.js'
@@ -9,7 +9,7 @@ export function inWaves(order: WaveOrder): ScheduleFunction {
   return facts => {
     const { self, now } = facts
     const leftMs = (self.freeSinceMs ?? now) + unreadyPeerGraceMs - now
-    const wait = computeWaveWait(order, self, listOtherWavePeers(facts, leftMs > 0))
+    const wait = findReasonToWaitForWave(order, self, listOtherWavePeers(facts, leftMs > 0))
     if (wait === undefined) return go('the wave of this peer has begun')
     return { decision: 'wait', ...wait, blockedBy: wait.waitsFor, ...(leftMs > 0 && { lookAgainMs: leftMs }) }
   }

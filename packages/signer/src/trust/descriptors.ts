@@ -4,7 +4,7 @@ import {
   instarVersion,
   parseDescriptorOrOutline,
   reject,
-  satisfiesRuntime,
+  satisfiesInstarRequirement,
   sha256Hex,
   type Verdict
 } from '@instar/core'
@@ -23,7 +23,7 @@ export function verifyDescriptor(state: TrustState, bytes: Uint8Array, shape: Js
   if (parsed.verdict !== 'accept') return classifyUnreadableDescriptor(state, bytes, shape) ?? parsed
   const { network, version, previous, runtime, outlineOf } = parsed.value
   // If this release can read only part of a descriptor, the descriptor must declare that it requires a newer release of Instar. Otherwise refuse it.
-  if (outlineOf !== undefined && satisfiesRuntime(runtime, instarVersion))
+  if (outlineOf !== undefined && satisfiesInstarRequirement(runtime, instarVersion))
     return (
       classifyUnreadableDescriptor(state, bytes, shape) ??
       reject('NotADescriptor', 'the descriptor has an unknown form')

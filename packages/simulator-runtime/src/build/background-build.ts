@@ -1,5 +1,5 @@
 import { setImmediate as nextTurn } from 'node:timers/promises'
-import { formatRaiseTimeoutHint, InstarError, messageOf, useAndClose } from '@instar/core'
+import { formatHintToRaiseTimeout, InstarError, messageOf, useAndClose } from '@instar/core'
 import { keepDatabaseFilesOpen, syncLevelLogs } from '@instar/disk/level'
 import type { DeadlineScheduler } from '../deadlines.js'
 import type { SerialCommandQueue } from '../state/command-queue.js'
@@ -7,10 +7,10 @@ import type { HostRuntimeLimits, StateBuildProgress } from '../host-types.js'
 import type { ByteKey, WriteLayer } from '../state/write-layer.js'
 import { isCompactionLagging } from '../state/database.js'
 import { iterateStoredEntries } from '../state/merged-entries.js'
-import { backgroundPauseFactorMax, BackgroundThrottle } from '../state/background-throttle.js'
+import { BackgroundThrottle, pauseToWorkRatioMax } from '../state/background-throttle.js'
 import { writeBatchUnsynced, type StateStore } from '../state/store.js'
 import { toPrefixKeyRange } from '../state/view.js'
-import { TransformTargetAccess } from './transform-access.js'
+import { NewStateAccessForTransform } from './transform-access.js'
 import { BuildProgressEstimator } from './build-progress-estimator.js'
 import { ConversionCursor } from './cursor.js'
 import type { StateMapping } from './state-mapping.js'
@@ -50,7 +50,7 @@ type Entry = readonly [key: ByteKey, value: Buffer]
 export class BackgroundStateBuild {
   readonly #init: BackgroundStateBuildInit
   readonly #run: EntryConverter
-  readonly #built: TransformTargetAccess
+  readonly #built: NewStateAccessForTransform
   readonly #dirty = new Set<ByteKey>()
   /** The position up to which the first pass over the state has converted the entries. */
   readonly #cursor: ConversionCursor
@@ -63,7 +63,7 @@ export class BackgroundStateBuild {
   #missed: ByteKey[] | undefined
   readonly #pace: BackgroundThrottle
   /** The maximum pause after a time slice, as a multiple of the slice's duration. */
-  #pauseFactorMax = backgroundPauseFactorMax
+  #pauseFactorMax = pauseToWorkRatioMax
   readonly #stopThrottling = new AbortController()
   readonly #progressEstimator: BuildProgressEstimator
   #entries = 0
@@ -85,7 +85,7 @@ export class BackgroundStateBuild {
       if (this.#endError !== undefined) throw this.#endError
     }
     // Do not fsync these writes, because commands would have to wait for it. `catchUp` syncs them all when it ends.
-    this.#built = new TransformTargetAccess(store.db, assertOpen, layer =>
+    this.#built = new NewStateAccessForTransform(store.db, assertOpen, layer =>
       store.runBackgroundWrite(() => writeBatchUnsynced(store.db, layer))
     )
     this.#run = new EntryConverter({ stateMapping, read: key => this.#read(key), built: this.#built })
@@ -137,7 +137,7 @@ export class BackgroundStateBuild {
   }
 
   async #runRounds(): Promise<void> {
-    this.#pauseFactorMax = backgroundPauseFactorMax
+    this.#pauseFactorMax = pauseToWorkRatioMax
     while (this.#cursor.source !== undefined) await this.#convertNextChunk(this.#cursor.source)
     for (let round = 0; this.#hasManyChanges && round < roundsMax; round++) {
       const keys = this.#takeDirtyKeys()
@@ -309,7 +309,7 @@ export class BackgroundStateBuild {
     return deadlines.withLoadTolerantTimeout(work, limits.simulationMsMax, () => {
       this.#endError = new InstarError(
         'TransformTimeout',
-        `its mapping took longer than ${limits.simulationMsMax} ms ${formatRaiseTimeoutHint('limitFactor')}`
+        `its mapping took longer than ${limits.simulationMsMax} ms ${formatHintToRaiseTimeout('limitFactor')}`
       )
       return this.#endError
     })

@@ -4,14 +4,14 @@ import type { StateAccess } from '../state/access.js'
 import { byteKeyToBuffer, type ByteKey } from '../state/write-layer.js'
 import { iterateEntryChunks, iterateStoredEntries } from '../state/merged-entries.js'
 import { toPrefixKeyRange } from '../state/view.js'
-import type { TransformTargetAccess } from './transform-access.js'
+import type { NewStateAccessForTransform } from './transform-access.js'
 import { splitSublevelKey, type StateMapping } from './state-mapping.js'
 
 export interface EntryConverterInit {
   readonly stateMapping: StateMapping
   /** Returns the current value of a key in the old states. */
   readonly read: (key: ByteKey) => Buffer | undefined
-  readonly built: TransformTargetAccess
+  readonly built: NewStateAccessForTransform
 }
 
 /** Thrown if two old entries map to the same key of the new state. The stored value would otherwise depend on the conversion order. */

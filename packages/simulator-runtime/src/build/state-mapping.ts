@@ -8,7 +8,7 @@ import type { Mapping, MappedEntry } from '../definition/twin.js'
 import type { StateAccess } from '../state/access.js'
 import { buildInitialState } from '../state/initial-state.js'
 import type { ByteKey, WriteLayer } from '../state/write-layer.js'
-import { stripKeySpacePrefix, toBuildBookkeepingPrefix, toKeySpacePrefix } from '../state/key-spaces.js'
+import { stripKeySpacePrefix, toConversionRecordsPrefix, toKeySpacePrefix } from '../state/key-spaces.js'
 import { PrefixedStateView, toDecodedStateKey, toDecodedStateValue } from '../state/view.js'
 
 /** Defines how to build a new state from an old one, entry by entry (§8). All keys are full database keys, including the prefix. */
@@ -122,7 +122,7 @@ export async function createUpgradeStateMapping(
     future: toKeySpacePrefix(spaces.future[step.toRevision] ?? `${made.object}.none`),
     new: toKeySpacePrefix(made.object),
     past: toKeySpacePrefix(made.past),
-    notes: toBuildBookkeepingPrefix(made.object)
+    notes: toConversionRecordsPrefix(made.object)
   }
   const { entries, futureEntries, startsEmpty } = code.entries
   const initial = await buildInitialState(db, startsEmpty === true ? undefined : code.initialize, prefixes.new)

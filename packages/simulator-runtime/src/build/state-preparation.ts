@@ -3,7 +3,7 @@ import type { ServedVersionRegistry } from '../code/served-version-registry.js'
 import type { HostLog, HostRuntimeInit, TwinBuildProgress } from '../host-types.js'
 import type { UpgradeStepCode } from '../code/load-code.js'
 import { putMetaRecord } from '../state/meta.js'
-import { createKeySpaceNamer } from '../state/key-spaces.js'
+import { createKeySpaceNameGenerator } from '../state/key-spaces.js'
 import { createUpgradeStateMapping } from './state-mapping.js'
 import { BackgroundStateBuild, type BackgroundStateBuildInit } from './background-build.js'
 
@@ -55,7 +55,7 @@ export class UpgradeStatePreparation {
 
   constructor(init: UpgradeStatePreparationInit) {
     const { simulations, step, random } = init
-    const name = createKeySpaceNamer(simulations.meta.generation + 1, random)
+    const name = createKeySpaceNameGenerator(simulations.meta.generation + 1, random)
     this.#init = init
     this.#newSpaces = { object: name('object', step.toRevision), past: name('past', step.fromRevision) }
     this.#spaces = simulations.meta.spaces

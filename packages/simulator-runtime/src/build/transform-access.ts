@@ -8,7 +8,7 @@ import { writeBatchSynced } from '../state/store.js'
 const batchBytesMax = 1024 * 1024
 
 /** Lets a transform read the old state, which never changes while the transform runs (R13). */
-export class TransformSourceAccess implements StateAccess {
+export class OldStateAccessForTransform implements StateAccess {
   readonly #db: BinaryLevelDatabase
   readonly #assertOpen: () => void
   readonly #onRead: (entries: number) => void
@@ -75,7 +75,7 @@ export class TransformSourceAccess implements StateAccess {
 }
 
 /** Lets a transform read and write the new state that it builds. Writes are buffered, and flushed in batches. */
-export class TransformTargetAccess implements StateAccess {
+export class NewStateAccessForTransform implements StateAccess {
   readonly #db: BinaryLevelDatabase
   readonly #assertOpen: () => void
   readonly #write: (layer: WriteLayer) => Promise<void>

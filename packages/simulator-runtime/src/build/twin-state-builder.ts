@@ -8,7 +8,7 @@ import type { SimulationObjectFailure } from '../host-types.js'
 import { findDiskOrSystemError, toStateBuildError } from '../state/database.js'
 import { buildInitialState } from '../state/initial-state.js'
 import { putMetaRecord } from '../state/meta.js'
-import { createKeySpaceNamer, toBuildBookkeepingPrefix, toKeySpacePrefix } from '../state/key-spaces.js'
+import { createKeySpaceNameGenerator, toConversionRecordsPrefix, toKeySpacePrefix } from '../state/key-spaces.js'
 import type { WriteLayer } from '../state/write-layer.js'
 
 export interface TwinStateBuilderInit extends Omit<UpgradeStatePreparationInit, 'log' | 'step' | 'code'> {
@@ -107,8 +107,8 @@ export class TwinStateBuilder {
     const mapping = simulations.code.mappings.get(revision)
     const old = this.#findDelegatePrefix(revision)
     if (mapping === undefined || old === undefined) throw new Error('its delegate is not served')
-    const space = createKeySpaceNamer(simulations.meta.generation + 1, random)('future', revision)
-    const prefixes = { old, new: toKeySpacePrefix(space), notes: toBuildBookkeepingPrefix(space) }
+    const space = createKeySpaceNameGenerator(simulations.meta.generation + 1, random)('future', revision)
+    const prefixes = { old, new: toKeySpacePrefix(space), notes: toConversionRecordsPrefix(space) }
     this.#spaces = [space, `${space}.notes`]
     const build = new BackgroundStateBuild({
       ...this.#init,

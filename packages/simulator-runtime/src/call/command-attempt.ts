@@ -32,7 +32,7 @@ export type CommandNextStep =
   | { readonly step: 'handBack'; readonly error: CallError; readonly failures: readonly SimulationFailure[] }
 
 /** Returns the changes to store for a failed command: only its error. Its writes, outgoing calls and timers are discarded. */
-export function createFailedCommandChanges(
+export function createChangesForFailedCommand(
   error: CallError,
   failures: readonly SimulationFailure[] = []
 ): CommandChanges {
@@ -113,7 +113,7 @@ export class CommandAttempt {
     // The command has failed and changes nothing, so it does not matter if a simulation object failed to mirror it. Disable only the
     // simulation objects whose failure interrupted the command itself.
     const interrupting = failures.filter(each => each.needsRerun)
-    return { step: 'commit', changes: createFailedCommandChanges(outcome, interrupting) }
+    return { step: 'commit', changes: createChangesForFailedCommand(outcome, interrupting) }
   }
 
   /** Ends the attempt. Any later use of the method's `ctx` throws. */

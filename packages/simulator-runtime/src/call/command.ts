@@ -1,4 +1,4 @@
-import { CallError, formatRaiseTimeoutHint } from '@instar/core'
+import { CallError, formatHintToRaiseTimeout } from '@instar/core'
 import { createDeadlineExceededError, createUpgradingError } from '../code/call-errors.js'
 import type { SimulationFailure } from '../code/served-version-registry.js'
 import type { DeadlineHandle } from '../deadlines.js'
@@ -7,7 +7,7 @@ import type { CommandQueueJob } from '../state/command-queue.js'
 import { WriteLayer } from '../state/write-layer.js'
 import {
   CommandAttempt,
-  createFailedCommandChanges,
+  createChangesForFailedCommand,
   markAsPossiblyExecuted,
   type CommandChanges
 } from './command-attempt.js'
@@ -163,7 +163,7 @@ export class CommandExecution implements CommandQueueJob {
     const late = this.#state === 'running' ? 'did not answer in time' : 'waited too long in the queue'
     const executed = this.#mayHaveChangedFiles ? 'unknown' : 'no'
     this.#commit(
-      createFailedCommandChanges(
+      createChangesForFailedCommand(
         createDeadlineExceededError(`${facade.className}.${method.name} ${late}${advice}`, executed)
       )
     )
@@ -181,7 +181,7 @@ export class CommandExecution implements CommandQueueJob {
     const { facade, serving, scope, futureCommandMsMax } = this.#init
     const isFuture = facade.role === 'future' && findCurrentFacade(serving.simulations.chain, facade)?.role === 'future'
     return isFuture
-      ? scope.deadlines.add(futureCommandMsMax, () => this.timeOut(` ${formatRaiseTimeoutHint('limitFactor')}`))
+      ? scope.deadlines.add(futureCommandMsMax, () => this.timeOut(` ${formatHintToRaiseTimeout('limitFactor')}`))
       : undefined
   }
 

@@ -1,4 +1,4 @@
-import { isTimerCaller, toVisibleCallerName } from '@instar/core'
+import { isTimerCaller, toCallerNameSeenByService } from '@instar/core'
 import { timerCaller, type TimerOptions } from '../definition/timer.js'
 import type { AtomicOf, Contract, SendsOf, StubOf, TimersOf } from '../contract/contract.js'
 import type { GrpcDefinition } from '../contract/grpc.js'
@@ -68,7 +68,7 @@ export class FacadeContext implements SimulationContext<Contract>, ProgramContex
   }
 
   get caller(): string {
-    return isTimerCaller(this.#scope.caller) ? timerCaller : toVisibleCallerName(this.#scope.caller)
+    return isTimerCaller(this.#scope.caller) ? timerCaller : toCallerNameSeenByService(this.#scope.caller)
   }
 
   get id(): string {

@@ -11,16 +11,16 @@ import { type PendingFlowCalls, suppressUnhandledCallRejection } from './pending
 import {
   assertMayCallPeer,
   callPeer,
+  type CallScopeKind,
   createQueuedCall,
   createSendOutsideCommandError,
   createStubForMethodKinds,
   type PeerCall,
-  type PeerCallInit,
-  type ScopeKind
+  type PeerCallInit
 } from './peer-calls.js'
 
 export interface ExternalCallManagerInit extends PeerCallInit {
-  readonly kind: ScopeKind
+  readonly kind: CallScopeKind
   readonly access: unknown
   /** Queues the calls that are sent to other peers after the commit. Present only for a command. */
   readonly outbox?: Outbox

@@ -2,7 +2,7 @@ import { CallError, isRetryable, isTimerCaller } from '@instar/core'
 import { decodeValue, encodeValue } from '../codec/codec.js'
 import type { EncodedCallResult, HostCallRequest } from '../host-types.js'
 import { timerLimits, type StoredTimer } from '../timers/timer.js'
-import { LateFlowCalls, PendingFlowCalls } from './pending-flow-calls.js'
+import { PendingCallsOfEndedFlows, PendingFlowCalls } from './pending-flow-calls.js'
 import type { CommandRunner } from './command-runner.js'
 import {
   bypassInterceptor,
@@ -27,7 +27,7 @@ import {
 import type { HostQueryRunner } from './query.js'
 import type { FlowStepContext } from './external-calls.js'
 import { StagedResponseHeaders } from './headers.js'
-import { AlwaysThrowingStateAccess } from '../state/request-access.js'
+import { DeniedStateAccess } from '../state/request-access.js'
 import { WriteLayer } from '../state/write-layer.js'
 import { encodeMethodResult, validateMethodResult } from '../code/validate.js'
 import { CallScope } from './scope.js'
@@ -47,12 +47,12 @@ export class FlowRunner {
   readonly #requests: RequestEnvironment
   readonly #runners: StepRunners
   readonly #inFlight = new Set<FlowExecution>()
-  readonly #lateCalls: LateFlowCalls
+  readonly #lateCalls: PendingCallsOfEndedFlows
 
   constructor(requests: RequestEnvironment, own: StepRunners) {
     this.#requests = requests
     this.#runners = own
-    this.#lateCalls = new LateFlowCalls(requests.limits.lateCallBytesMax)
+    this.#lateCalls = new PendingCallsOfEndedFlows(requests.limits.lateCallBytesMax)
   }
 
   get running(): number {
@@ -214,7 +214,7 @@ function createFlowScope(scope: RequestExecutionInit['scope'], calls: PendingFlo
 }
 
 interface FlowExecutionInit extends RequestExecutionInit {
-  readonly lateCalls: LateFlowCalls
+  readonly lateCalls: PendingCallsOfEndedFlows
   readonly permit: SessionRequestPermit | undefined
   readonly steps: Omit<FlowStepContext, 'begin'>
 }
@@ -240,7 +240,7 @@ class FlowExecution {
     this.answer.catch(() => undefined)
     init.permit?.setPendingResponse(this.answer)
     const steps = { ...init.steps, begin: () => (this.#begun ??= this.#begin()) }
-    this.#scope = new CallScope(init.scope, { kind: 'flow', access: new AlwaysThrowingStateAccess(), steps })
+    this.#scope = new CallScope(init.scope, { kind: 'flow', access: new DeniedStateAccess(), steps })
     void this.#run()
   }
 

@@ -3,11 +3,11 @@ import type { Duplex } from 'node:stream'
 import { callPayloadBytesMax } from '../codec/codec.js'
 import {
   extractGrpcStatus,
+  frameGrpcMessage,
+  grpcFrameHeaderBytes,
   grpcHealthPath,
-  grpcPrefixBytes,
   loadHttp2Module,
-  readGrpcMessage,
-  toGrpcBody
+  readGrpcMessage
 } from '../codec/grpc-wire.js'
 import type { GrpcStatus } from '../contract/grpc.js'
 
@@ -52,7 +52,7 @@ export function callGrpcUnary(
     stream.on('trailers', (received: IncomingHttpHeaders) => (last = received))
     stream.on('data', (part: Buffer) => {
       bytes += part.byteLength
-      if (bytes <= callPayloadBytesMax + grpcPrefixBytes) parts.push(part)
+      if (bytes <= callPayloadBytesMax + grpcFrameHeaderBytes) parts.push(part)
     })
     let failure = new Error('it sent no gRPC status')
     stream.on('error', (error: Error) => (failure = error))
@@ -68,7 +68,7 @@ export function callGrpcUnary(
         message: answer
       })
     })
-    stream.end(toGrpcBody(message))
+    stream.end(frameGrpcMessage(message))
   })
 }
 

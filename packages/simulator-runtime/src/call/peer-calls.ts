@@ -1,4 +1,4 @@
-import { CallError, extendCallTrail, omitUndefined } from '@instar/core'
+import { appendHopToCallTrail, CallError, omitUndefined } from '@instar/core'
 import { callPayloadBytesMax, decodeValue, encodeValue } from '../codec/codec.js'
 import type { Contract, Method, MethodKind, StubOf } from '../contract/contract.js'
 import type { HostCallRequest, HostRuntimeInit, OutgoingCall } from '../host-types.js'
@@ -12,7 +12,7 @@ import { createOutOfContractError, resolveCalledContract } from '../code/call-er
  * The kind of code that is running. Besides the kinds of methods, there are two more. A `shadow` applies another version's command to its
  * own version's state. A `view` is a read-only query with which a shadow reads that other version.
  */
-export type ScopeKind = MethodKind | 'shadow' | 'view'
+export type CallScopeKind = MethodKind | 'shadow' | 'view'
 
 /** A call from this peer to another peer. The call is routed to a version that serves the called contract (R2). */
 export interface PeerCall {
@@ -51,7 +51,7 @@ export function createContractStub<C extends Contract>(
  * Checks that a request is allowed to call another peer (§9). A flow can call all methods, and a query can call queries. A command cannot
  * call other peers. @throws CallError
  */
-export function assertMayCallPeer(kind: ScopeKind, { facade, peer, contract, name, method }: PeerCall): void {
+export function assertMayCallPeer(kind: CallScopeKind, { facade, peer, contract, name, method }: PeerCall): void {
   if (kind === 'flow') return
   const what = `${contract.name}.${name} of peer ${peer}`
   if (kind !== 'query') {
@@ -139,7 +139,7 @@ function encodeArguments({ facade, name, args }: Pick<PeerCall, 'facade' | 'name
 }
 
 /** Returns the error for using `ctx.after` outside a command. */
-export function createSendOutsideCommandError(kind: ScopeKind, facade: Facade): CallError {
+export function createSendOutsideCommandError(kind: CallScopeKind, facade: Facade): CallError {
   const why =
     kind === 'shadow'
       ? 'a shadow cannot send calls; the command that it follows has sent them already'
@@ -181,5 +181,9 @@ function buildHopFields(
   className: string
 ): Pick<OutgoingCall, 'hops' | 'trail' | 'traceparent'> {
   const { method, hops = 0, trail = '', traceparent } = request
-  return { hops: hops + 1, trail: extendCallTrail(trail, `${request.className ?? className}.${method}`), traceparent }
+  return {
+    hops: hops + 1,
+    trail: appendHopToCallTrail(trail, `${request.className ?? className}.${method}`),
+    traceparent
+  }
 }

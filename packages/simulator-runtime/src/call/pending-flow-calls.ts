@@ -41,7 +41,7 @@ export class PendingFlowCalls {
  * The calls that are still pending after their flow has ended. If these calls exceed a memory limit, the oldest are cancelled, because they
  * are most likely waiting for a peer that is down. Otherwise their memory use could make this host refuse new flows.
  */
-export class LateFlowCalls {
+export class PendingCallsOfEndedFlows {
   readonly #bytesMax: number
   /** The estimated memory of each ended flow's pending calls, oldest flow first. */
   readonly #flows = new Map<PendingFlowCalls, number>()

@@ -14,7 +14,7 @@ import type { HostComponents, RequestEnvironment, RequestExecutionInit } from '.
 import { QueryStateAccess } from '../state/request-access.js'
 import { encodeMethodResult, validateMethodResult } from '../code/validate.js'
 import { CallScope } from './scope.js'
-import { resolveRevisionToWithdraw, type SimulationFailure } from '../code/served-version-registry.js'
+import { findContractVersionToStopServing, type SimulationFailure } from '../code/served-version-registry.js'
 import { WriteLayer } from '../state/write-layer.js'
 
 /** Runs all queries of a host, up to a concurrency limit. Each query ends at its deadline, or when its caller stops waiting. */
@@ -193,7 +193,9 @@ async function withdrawFailedSimulations(
   { store, simulations }: HostComponents,
   failures: readonly SimulationFailure[]
 ): Promise<void> {
-  const newFailures = failures.filter(each => !simulations.chain.withdrawn.has(resolveRevisionToWithdraw(each.facade)))
+  const newFailures = failures.filter(
+    each => !simulations.chain.withdrawn.has(findContractVersionToStopServing(each.facade))
+  )
   const staying = newFailures.filter(each => simulations.staysInService(each))
   const rest = newFailures.filter(each => !staying.includes(each))
   simulations.reportFailures(staying)

@@ -1,4 +1,4 @@
-import { formatRaiseTimeoutHint } from '@instar/core'
+import { formatHintToRaiseTimeout } from '@instar/core'
 import type { GrpcDefinition } from '../contract/grpc.js'
 import type { HttpRoute } from '../contract/route-url.js'
 import type { ConfigResolver } from '../code/config-resolver.js'
@@ -7,8 +7,8 @@ import { toStagedCallPrefix, type StagedOutboxCalls } from '../outbox/outbox-cal
 import type { ProgramClient } from './program-client.js'
 import type { StateAccess } from '../state/access.js'
 import type {
-  AlwaysThrowingStateAccess,
   CommandStateAccess,
+  DeniedStateAccess,
   QueryStateAccess,
   ReadOnlyStateAccess,
   ShadowMethodStateAccess
@@ -54,7 +54,7 @@ type RequestAccess =
   | CommandStateAccess
   | ShadowMethodStateAccess
   | ReadOnlyStateAccess
-  | AlwaysThrowingStateAccess
+  | DeniedStateAccess
 
 /** The lower bound of a simulation object's time limit. If the caller's deadline is even shorter, the call times out first and has no effect. */
 const simulationMsMin = 100
@@ -282,7 +282,7 @@ export class CallScope implements RequestScope {
     }
     const allowedMs = Math.min(simulationMsMax, Math.max(simulationMsMin, remainingMs() / 2))
     return deadlines.withLoadTolerantTimeout(promise, allowedMs, () => {
-      const advice = allowedMs === simulationMsMax ? ` ${formatRaiseTimeoutHint('limitFactor')}` : ''
+      const advice = allowedMs === simulationMsMax ? ` ${formatHintToRaiseTimeout('limitFactor')}` : ''
       return new Error(`it took longer than ${Math.round(allowedMs)} ms${advice}`)
     })
   }

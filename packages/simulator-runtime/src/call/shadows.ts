@@ -1,9 +1,9 @@
 import { type CommandStateAccess, ReadOnlyStateAccess, ShadowMethodStateAccess } from '../state/request-access.js'
-import type { DelegateCallRunner, Facade, FacadeMethod, ShadowListener, ShadowMethodTable } from '../code/facade.js'
+import type { DelegateCallRunner, Facade, FacadeMethod, ShadowingVersion, ShadowMethodTable } from '../code/facade.js'
 import {
   AttemptFailed,
-  createNoEquivalentCallFailure,
   createSimulationFailure,
+  createUnmirrorableCommandFailure,
   type SimulationFailure
 } from '../code/served-version-registry.js'
 import { validateWithSchema } from '../code/validate.js'
@@ -36,11 +36,11 @@ interface SharedRandomState {
 
 /** One run of a shadow method, which mirrors a command in the state of another version. */
 export interface ShadowMethodRun {
-  readonly listener: ShadowListener
+  readonly listener: ShadowingVersion
   readonly draws: SharedRandomState
 }
 
-export interface ShadowScope extends DelegateCallRunner {
+export interface ShadowMethodScope extends DelegateCallRunner {
   readonly access: unknown
   /** True if the author's method has returned, but an operation that it started is still running. */
   readonly underWay: boolean
@@ -50,14 +50,14 @@ export interface ShadowScope extends DelegateCallRunner {
     kind: 'shadow' | 'view',
     access: ShadowMethodStateAccess | ReadOnlyStateAccess,
     shadow?: ShadowMethodRun
-  ): ShadowScope
+  ): ShadowMethodScope
   /**
    * Returns the instance of the author's class that serves a version in this request.
    *
    * @param code the class to create an instance of. Default: the class of the given version.
    */
   instance(facade: Facade, code?: ShadowMethodTable): object
-  withTimeLimit<T>(answer: Promise<T>, blamed: ShadowListener['blamed']): Promise<T>
+  withTimeLimit<T>(answer: Promise<T>, blamed: ShadowingVersion['blamed']): Promise<T>
   end(why: string): void
 }
 
@@ -73,7 +73,7 @@ export interface ShadowScope extends DelegateCallRunner {
  * cannot be mirrored in a version that is closer to the running one (§8).
  */
 export async function runShadowMethods(
-  scope: ShadowScope,
+  scope: ShadowMethodScope,
   call: CommandToMirror,
   maker: Facade | undefined
 ): Promise<void> {
@@ -86,7 +86,7 @@ export async function runShadowMethods(
     if (answer === 'opaque') {
       for (const each of next) {
         if (!scope.hasFailed(each.blamed))
-          recordShadowFailure(scope, each, createNoEquivalentCallFailure(each.blamed, facade, call.method.name))
+          recordShadowFailure(scope, each, createUnmirrorableCommandFailure(each.blamed, facade, call.method.name))
       }
       continue
     }
@@ -96,7 +96,11 @@ export async function runShadowMethods(
   }
 }
 
-function recordShadowFailure(scope: ShadowScope, { facade, blamed }: ShadowListener, failure: SimulationFailure): void {
+function recordShadowFailure(
+  scope: ShadowMethodScope,
+  { facade, blamed }: ShadowingVersion,
+  failure: SimulationFailure
+): void {
   const isMissed = facade !== blamed
   scope.addFailure(isMissed ? { ...failure, needsRerun: true } : failure)
   if (isMissed) throw new AttemptFailed(failure)
@@ -108,8 +112,8 @@ type ShadowResult = 'opaque' | readonly Equivalent[]
 
 /** Runs the method with which one version mirrors a command of another version. Returns `undefined` if that method fails. */
 async function runShadowMethod(
-  scope: ShadowScope,
-  listener: ShadowListener,
+  scope: ShadowMethodScope,
+  listener: ShadowingVersion,
   call: CommandToMirror
 ): Promise<ShadowResult | undefined> {
   const { facade, blamed } = listener
@@ -149,13 +153,13 @@ async function runShadowMethod(
 class ShadowedCommand {
   readonly args: readonly unknown[]
   readonly result: unknown
-  readonly #scope: ShadowScope
+  readonly #scope: ShadowMethodScope
   readonly #call: CommandToMirror
-  #before: ShadowScope | undefined
-  #after: ShadowScope | undefined
+  #before: ShadowMethodScope | undefined
+  #after: ShadowMethodScope | undefined
   #ended = false
 
-  constructor(scope: ShadowScope, call: CommandToMirror) {
+  constructor(scope: ShadowMethodScope, call: CommandToMirror) {
     this.args = createDefensiveCopy(call.args)
     this.result = createDefensiveCopy(call.result)
     this.#scope = scope
@@ -182,7 +186,7 @@ class ShadowedCommand {
     this.#after?.end(shadowEndedReason)
   }
 
-  #view(mark?: number): ShadowScope {
+  #view(mark?: number): ShadowMethodScope {
     const made = this.#scope.createChildScope(
       'view',
       new ReadOnlyStateAccess(this.#scope.access as CommandStateAccess, mark)

@@ -113,11 +113,11 @@ export interface Facade extends FacadeCode {
   /** The key prefix of this version's state, plus the key prefixes of all simulation objects that forward their calls through this version. */
   readonly ownAndOuterPrefixes: readonly ByteKey[]
   /** The neighbouring versions that mirror each command of this version in their own state (§7). */
-  readonly shadowedBy: readonly ShadowListener[]
+  readonly shadowedBy: readonly ShadowingVersion[]
 }
 
 /** The shadow methods of one version. They update that version's own state after each command of a neighbouring version. */
-export interface ShadowListener extends ShadowMethodTable {
+export interface ShadowingVersion extends ShadowMethodTable {
   readonly facade: Facade
   /**
    * The simulation object that the host stops using if the shadow method fails. Usually this is `facade`, whose state the method updates.
@@ -149,10 +149,10 @@ export function createFacade(code: FacadeCode, id: number, space: string, delega
   }
   if (delegate !== undefined) {
     if (code.delegateShadows !== undefined)
-      (delegate.shadowedBy as ShadowListener[]).push({ ...code.delegateShadows, facade, blamed: facade })
+      (delegate.shadowedBy as ShadowingVersion[]).push({ ...code.delegateShadows, facade, blamed: facade })
     if (code.reverseShadows !== undefined) {
       const listener = { ...code.reverseShadows, facade: delegate, blamed: facade }
-      ;(facade.shadowedBy as ShadowListener[]).push(listener)
+      ;(facade.shadowedBy as ShadowingVersion[]).push(listener)
     }
   }
   for (let inner = delegate; inner !== undefined; inner = inner.delegate)

@@ -3,7 +3,7 @@ import {
   compareContractTypes,
   deriveExtension,
   serialiseContractTypes,
-  type Derivation
+  type DerivedUpgradeMetadata
 } from '../definition/derive/derive.js'
 import type { FacadeCode } from './facade.js'
 
@@ -11,7 +11,7 @@ import type { FacadeCode } from './facade.js'
  * A cache for {@link findInheritedCallConverters}, keyed by the code's own contract and then the called contract. Comparing two contracts is too slow
  * to do on each call.
  */
-const derivationCache = new WeakMap<Contract, WeakMap<Contract, Derivation | undefined>>()
+const derivationCache = new WeakMap<Contract, WeakMap<Contract, DerivedUpgradeMetadata | undefined>>()
 
 /**
  * Returns the converters for a call that inherited code makes with an earlier contract (`named`) of its own class.
@@ -24,7 +24,7 @@ const derivationCache = new WeakMap<Contract, WeakMap<Contract, Derivation | und
 export function findInheritedCallConverters(
   { contract, calls, isExtension }: FacadeCode,
   named: Contract
-): Derivation | undefined {
+): DerivedUpgradeMetadata | undefined {
   if (isExtension !== true || named.name !== contract.name || calls.has(named)) return undefined
   let known = derivationCache.get(contract)
   if (known === undefined) derivationCache.set(contract, (known = new WeakMap()))

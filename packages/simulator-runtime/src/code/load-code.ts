@@ -11,7 +11,7 @@ import type { Transform, Verify } from '../definition/define-upgrade.js'
 import type { EntriesTransform } from '../definition/entries.js'
 import type { ReverseDefinition } from '../definition/reverse.js'
 import type { Mapping } from '../definition/twin.js'
-import type { CallDowngrader } from '../definition/derive/methods.js'
+import type { NewToOldCallConverter } from '../definition/derive/methods.js'
 import type { FacadeCode } from './facade.js'
 import {
   addRoutesFromNextUpgrade,
@@ -49,7 +49,7 @@ export interface LoadedCode {
   readonly old: Pick<FacadeCode, 'className' | 'version' | 'config'> | undefined
 }
 
-type ReverseCode = Omit<ReverseDefinition, 'loses'> & { readonly toOldCall: CallDowngrader | undefined }
+type ReverseCode = Omit<ReverseDefinition, 'loses'> & { readonly toOldCall: NewToOldCallConverter | undefined }
 
 export interface UpgradeStepCode {
   /** At most one of `transform`, `entries` and `map` is defined. If none is, the new class uses the old state unchanged. */
@@ -123,7 +123,7 @@ export async function loadHostPlanCode(plan: HostPlan, load: (ref: CodeRef) => P
       steps.set(
         step.to,
         await loadUpgradeStepCode(step, load).catch((error: unknown) =>
-          Promise.reject(addFailedStepToError(step.to, error))
+          Promise.reject(addFailedVersionToError(step.to, error))
         )
       )
   const reverse = new Map<number, ReverseCode>()
@@ -244,7 +244,7 @@ function buildMigrationCode(definition: BundleDefinition, step: UpgradeStep): Up
 }
 
 /** Adds to an error the version whose upgrade step has failed. An upgrade through several versions can then report which one failed. */
-export function addFailedStepToError(step: number, error: unknown): Error {
+export function addFailedVersionToError(step: number, error: unknown): Error {
   if (!(error instanceof InstarError)) return error as Error
   return new InstarError(error.code, error.message, { detail: { ...error.detail, step }, cause: error.cause ?? error })
 }

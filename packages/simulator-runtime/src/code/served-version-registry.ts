@@ -136,7 +136,7 @@ export class ServedVersionRegistry {
       for (const each of listSimulationAndDependents(
         this.#served.code,
         facade.role,
-        resolveRevisionToWithdraw(facade)
+        findContractVersionToStopServing(facade)
       )) {
         if (!(each.revision in withdrawn[facade.role])) withdrawn[facade.role][each.revision] = cause
         // oxlint-disable-next-line typescript/no-dynamic-delete -- a copy of a record by revision
@@ -173,7 +173,7 @@ export class ServedVersionRegistry {
       const by = facade.role === 'past' && !this.staysInService(failure) ? undefined : failure.by
       const kind = failure.lacksEquivalent ? ('opaque' as const) : undefined
       this.#init.onFailed({
-        revision: resolveRevisionToWithdraw(facade),
+        revision: findContractVersionToStopServing(facade),
         role: facade.role,
         cause,
         ...omitUndefined({ by, kind })
@@ -227,7 +227,7 @@ export function createSimulationFailure(
  *
  * @param by the neighbouring version whose shadow method could not express the command as calls of its own contract
  */
-export function createNoEquivalentCallFailure(facade: Facade, by: Facade, method: string): SimulationFailure {
+export function createUnmirrorableCommandFailure(facade: Facade, by: Facade, method: string): SimulationFailure {
   const cause = `${formatFacadeName(facade)} cannot follow ${method}: ${formatFacadeName(by)} has no equivalent call for it`
   return { facade, cause, lacksEquivalent: true, needsRerun: false }
 }
@@ -236,6 +236,6 @@ export function createNoEquivalentCallFailure(facade: Facade, by: Facade, method
  * Returns the contract version that the host must stop serving if this code fails. If an interceptor fails while it handles a call for the
  * running object, the result is the version that the interceptor simulates. The host keeps serving the running object's version.
  */
-export function resolveRevisionToWithdraw(facade: FacadeCode): number {
+export function findContractVersionToStopServing(facade: FacadeCode): number {
   return facade.interceptorRevision ?? facade.revision
 }

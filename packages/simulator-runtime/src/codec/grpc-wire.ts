@@ -6,7 +6,7 @@ import { httpStatusByGrpcStatus, type GrpcStatus } from '../contract/grpc.js'
 import { callPayloadBytesMax } from './codec.js'
 
 /** The size of the prefix before each gRPC message: one byte that says whether it is compressed, and four bytes for its length. */
-export const grpcPrefixBytes = 5
+export const grpcFrameHeaderBytes = 5
 /** The path of gRPC's standard health check. */
 export const grpcHealthPath = '/grpc.health.v1.Health/Check'
 /**
@@ -36,8 +36,8 @@ export function toGrpcTimeout(ms: number): string {
 }
 
 /** Returns the HTTP/2 body for one gRPC message: the length prefix, followed by the message. */
-export function toGrpcBody(message: Uint8Array): Buffer {
-  const body = Buffer.concat([Buffer.alloc(grpcPrefixBytes), message])
+export function frameGrpcMessage(message: Uint8Array): Buffer {
+  const body = Buffer.concat([Buffer.alloc(grpcFrameHeaderBytes), message])
   body.writeUInt32BE(message.byteLength, 1)
   return body
 }
@@ -48,8 +48,8 @@ export function toGrpcBody(message: Uint8Array): Buffer {
  * @param encoding the header `grpc-encoding`. Only `gzip` and `deflate` are supported
  */
 export function readGrpcMessage(body: Buffer, encoding: string | undefined): Buffer | undefined {
-  const message = body.subarray(grpcPrefixBytes)
-  const isWhole = body.byteLength >= grpcPrefixBytes && body.readUInt32BE(1) === message.byteLength
+  const message = body.subarray(grpcFrameHeaderBytes)
+  const isWhole = body.byteLength >= grpcFrameHeaderBytes && body.readUInt32BE(1) === message.byteLength
   if (!isWhole || message.byteLength > callPayloadBytesMax) return undefined
   if (body[0] === 0) return message
   if (body[0] !== 1 || (encoding !== 'gzip' && encoding !== 'deflate')) return undefined

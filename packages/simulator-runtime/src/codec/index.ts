@@ -1,7 +1,7 @@
 // The functions and types that both ends of a call use.
 export {
   callWithCodec,
-  commitCheckMethodName,
+  commitStatusMethodName,
   encodeCallArguments,
   isBuiltInMethod,
   openSession,
@@ -28,12 +28,12 @@ export {
 export { httpStatusByGrpcStatus, toGrpcTrailers, type GrpcStatus } from '../contract/grpc.js'
 export {
   extractGrpcStatus,
+  frameGrpcMessage,
+  grpcFrameHeaderBytes,
   grpcHealthPath,
-  grpcPrefixBytes,
   grpcTrailerPrefix,
   loadHttp2Module,
   parseGrpcTimeout,
   readGrpcMessage,
-  toGrpcBody,
   toGrpcTimeout
 } from './grpc-wire.js'

@@ -61,11 +61,11 @@ export async function openSession(
  * receiver. The method takes no arguments and returns a boolean. The receiving peer handles the method itself, and only for calls from
  * other objects.
  */
-export const commitCheckMethodName = '$committed'
+export const commitStatusMethodName = '$committed'
 
 /** Whether Instar handles a method itself, without running code of the class. */
 export function isBuiltInMethod(method: string): boolean {
-  return method === contractMethodName || method === openSessionMethodName || method === commitCheckMethodName
+  return method === contractMethodName || method === openSessionMethodName || method === commitStatusMethodName
 }
 
 /**

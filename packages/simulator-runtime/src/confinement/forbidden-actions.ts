@@ -32,7 +32,7 @@ export function describeForbiddenActions(attempts: readonly string[]): string {
 }
 
 /** Explains why the author's code failed, and lists the forbidden actions that it attempted. */
-export function describeConfinedFailure(thrown: unknown, attempts: readonly string[]): string {
+export function describeFailureOfConfinedCode(thrown: unknown, attempts: readonly string[]): string {
   const { code, permission, resource, instar, message } = (thrown ?? {}) as Partial<Record<string, string>>
   if (instar === 'differences') return String(message)
   const last = permission === undefined ? [] : [describeMissingPermission({ permission, resource })]

@@ -3,7 +3,7 @@ import { SourceMap, type SourceMapping, type SourceMapPayload } from 'node:modul
 import { messageOf } from '@instar/core'
 
 /** The source location in an author's code at which an error was created. */
-export interface SourceTrace {
+export interface SourceMappedStackTrace {
   /** The type and the message of the error. */
   readonly message: string
   /** The URL of the bundle that contains the innermost stack frame of the author's code. */
@@ -24,11 +24,11 @@ const causesMax = 5
  * @returns a function that finds the source trace of an error, or else of its causes. That function returns undefined if no bundle was on
  *   the stack, and never throws
  */
-export function installSourceMappedTraces(
+export function installSourceMappedStackTraces(
   isBundle: (url: string) => boolean
-): (thrown: unknown) => SourceTrace | undefined {
+): (thrown: unknown) => SourceMappedStackTrace | undefined {
   const maps = new Map<string, SourceMap | undefined>()
-  const traces = new WeakMap<object, Omit<SourceTrace, 'message'>>()
+  const traces = new WeakMap<object, Omit<SourceMappedStackTrace, 'message'>>()
 
   function toFrame(site: NodeJS.CallSite): string | undefined {
     const url = site.getFileName() ?? ''

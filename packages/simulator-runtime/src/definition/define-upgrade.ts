@@ -1,6 +1,6 @@
 import { omitUndefined } from '@instar/core/defined'
 import type { Contract, DeclaredCall, ObjectOf } from '../contract/contract.js'
-import { deriveUpgrade, type Derivation, type DeriveOptions } from './derive/derive.js'
+import { deriveUpgrade, type DerivedUpgradeMetadata, type DeriveOptions } from './derive/derive.js'
 import { assertNoMisspeltStoredNames } from './derive/stored.js'
 import type { Change, MethodsByHand, StoredTypes } from './change.js'
 import type { ReadOnlyStateView, StateView } from './state-view.js'
@@ -175,7 +175,7 @@ export interface UpgradeDefinition<From extends Contract = Contract, To extends 
   readonly health?: HealthDefinition
   readonly drops?: readonly string[]
   /** Present if the upgrade has `changes`. @hidden */
-  readonly derivation?: Derivation
+  readonly derivation?: DerivedUpgradeMetadata
 }
 
 /**

@@ -5,7 +5,7 @@ import {
   createTwinStateMapping,
   createUpgradeStateMapping
 } from '../build/state-mapping.js'
-import { addFailedStepToError, type LoadedCode, type UpgradeStepCode } from '../code/load-code.js'
+import { addFailedVersionToError, type LoadedCode, type UpgradeStepCode } from '../code/load-code.js'
 import type { HostRuntimeInit } from '../host-types.js'
 import { buildInitialState } from '../state/initial-state.js'
 import { WriteLayer } from '../state/write-layer.js'
@@ -13,14 +13,14 @@ import type { StoredMetaRecord } from '../state/meta.js'
 import {
   collectReferencedKeySpaces,
   deleteUnusedKeySpaces,
-  toBuildBookkeepingPrefix,
-  toKeySpacePrefix,
-  toSetAsideKeySpace
+  toConversionRecordsPrefix,
+  toKeySpaceForSetAsideEntries,
+  toKeySpacePrefix
 } from '../state/key-spaces.js'
 import { type NewKeySpaces, planStateVersionChanges, type StateVersionChange } from './changes.js'
-import { maybeDowngradePendingCalls } from './pending-calls.js'
+import { convertPendingCallsAfterRollback } from './pending-calls.js'
 import {
-  addInitialStates,
+  addInitialStatesToLayer,
   createInitialMetaRecord,
   prepareMetaRecordForServing,
   readValidatedMetaRecord,
@@ -58,14 +58,14 @@ export async function applyHostPlanToState(init: ApplyHostPlanInit): Promise<Sta
     const to = change.to.current
     try {
       if (change.made !== undefined) await buildChangedState(init, change, change.made, stored.meta)
-      await maybeDowngradePendingCalls(init, init.code, change)
+      await convertPendingCallsAfterRollback(init, init.code, change)
       stored = await change.record()
       const { step } = change
       if (step !== undefined && !('transform' in step && step.transform === 'none'))
         init.onProgress({ stage: 'transformed', to })
       await init.onChanged?.(change)
     } catch (error) {
-      throw init.plan.rollBack === undefined ? addFailedStepToError(to, error) : error
+      throw init.plan.rollBack === undefined ? addFailedVersionToError(to, error) : error
     }
   }
   return (await prepareMetaRecordForServing(init, init.code)).meta
@@ -74,7 +74,7 @@ export async function applyHostPlanToState(init: ApplyHostPlanInit): Promise<Sta
 async function createFirstState(init: ApplyHostPlanInit): Promise<StoredMetaRecord> {
   const first = createInitialMetaRecord(init)
   const layer = new WriteLayer()
-  await addInitialStates(init, [init.code.object], { [first.meta.revision]: first.meta.spaces.object }, layer)
+  await addInitialStatesToLayer(init, [init.code.object], { [first.meta.revision]: first.meta.spaces.object }, layer)
   return writeMetaRecord(init, first, layer)
 }
 
@@ -140,7 +140,7 @@ async function createUpgradeWork(
     const prefixes = {
       old: toKeySpacePrefix(spaces.object),
       new: toKeySpacePrefix(made.object),
-      notes: toBuildBookkeepingPrefix(made.object)
+      notes: toConversionRecordsPrefix(made.object)
     }
     return createEntryByEntryTransform(
       createTwinStateMapping(map, prefixes, await buildInitialState(db, stepCode.initialize, prefixes.new))
@@ -181,8 +181,8 @@ async function createReverseWork(
     new: toKeySpacePrefix(from.spaces.object),
     past: toKeySpacePrefix(past),
     old,
-    aside: toKeySpacePrefix(toSetAsideKeySpace(made.object)),
-    notes: toBuildBookkeepingPrefix(made.object)
+    aside: toKeySpacePrefix(toKeySpaceForSetAsideEntries(made.object)),
+    notes: toConversionRecordsPrefix(made.object)
   }
   return createEntryByEntryTransform(
     createRollbackStateMapping(reverse.entries, prefixes, await buildInitialState(db, reverse.initialize, old))

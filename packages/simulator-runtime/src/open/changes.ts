@@ -6,7 +6,7 @@ import {
   type HostPlan,
   InstarError,
   omitUndefined,
-  type ReverseStep,
+  type ReverseTransformStep,
   type StateKeyPrefixes,
   type StateMeta,
   type UpgradeStep
@@ -17,25 +17,29 @@ import { markResponsesAsRolledBack } from '../sessions/session-records.js'
 import type { StoredMetaRecord } from '../state/meta.js'
 import { clearUniqueWritesMark, markStatesWithUniqueWrites } from '../state/set-aside.js'
 import {
-  createKeySpaceNamer,
+  createKeySpaceNameGenerator,
   listKeySpaces,
+  toKeySpaceForSetAsideEntries,
   toKeySpacePrefix,
-  toSetAsideKeySpace,
   toUndoKeySpace
 } from '../state/key-spaces.js'
 import {
   dropStaleFutureSimulationStates,
   pickStateVersionFields,
-  retainOldObjectState,
+  retainOldStateIfUnused,
   selectRetainedStateAsRollbackTarget
 } from './retained-states.js'
 import { writeMetaRecord, type HostDatabaseContext } from './meta-record.js'
-import { applyExtensionRollbackToMeta, applyLosslessRollbackToMeta, applyTwinUpgradeToMeta } from './in-place-switch.js'
+import {
+  computeMetaAfterExtensionRollback,
+  computeMetaAfterLosslessRollback,
+  computeMetaAfterTwinUpgrade
+} from './in-place-switch.js'
 import { WriteLayer } from '../state/write-layer.js'
 import { iterateEntryChunks, iterateStoredEntries } from '../state/merged-entries.js'
 import { toPrefixKeyRange } from '../state/view.js'
 import { deleteSubscriptionHistoryIds } from '../watch/history-ids.js'
-import { TransformTargetAccess } from '../build/transform-access.js'
+import { NewStateAccessForTransform } from '../build/transform-access.js'
 
 /** The names of the key spaces that an upgrade fills: one for the new object, and one for the simulation object of the old version. */
 export interface NewKeySpaces {
@@ -48,7 +52,7 @@ export interface StateVersionChange {
   readonly from: StateMeta
   readonly to: StateMeta
   /** The upgrade or reverse transform to run. Absent for a rollback to a state that already exists. */
-  readonly step?: UpgradeStep | ReverseStep
+  readonly step?: UpgradeStep | ReverseTransformStep
   /** The key spaces that the caller must fill. Absent if the state of the target version already exists. */
   readonly made?: NewKeySpaces | undefined
   /** Stores the new `meta` record, and returns it. Call this method before you take the next change from the generator. */
@@ -97,7 +101,7 @@ function* planUpgrades(
         })
       // Add the old state to the retained states, so that the operator can restore it. In the rollback mode `copy`, this happens only at
       // the commit, because a rollback needs the old state until then.
-      const meta = plan.rollback?.by === 'copy' ? now : retainOldObjectState(now, start, nowMs)
+      const meta = plan.rollback?.by === 'copy' ? now : retainOldStateIfUnused(now, start, nowMs)
       return writeMetaRecord(init, { className: plan.className, meta })
     }
     yield { from, to, step, made, record }
@@ -126,10 +130,10 @@ function planUpgradeStep(
   const { prepared, isNew: _wasNew, ...meta } = from
   const { transform, program, fromRevision, toRevision } = step
   // In a twin upgrade, the new state usually exists already. It was built when the peer began to serve the new version (§8).
-  const twin = transform === 'mapping' ? applyTwinUpgradeToMeta(meta, step) : undefined
+  const twin = transform === 'mapping' ? computeMetaAfterTwinUpgrade(meta, step) : undefined
   if (twin !== undefined) return { to: twin }
   const generation = meta.generation + 1
-  const name = createKeySpaceNamer(generation, init.random)
+  const name = createKeySpaceNameGenerator(generation, init.random)
   // `prepared` is a new state that the previous host has built in advance. It can be used as it is, because no call has changed the old state since.
   const isPrepared = transform === 'entries' && prepared?.chainId === step.chainId
   const made = isPrepared ? prepared : { object: name('object', toRevision), past: name('past', fromRevision) }
@@ -182,13 +186,15 @@ function* planReverseTransforms(
     if (step.from !== now.current) continue
     const { before: _before, prepared: _prepared, ...from } = now
     const generation = from.generation + 1
-    const object = createKeySpaceNamer(generation, init.random)('object', step.toRevision)
+    const object = createKeySpaceNameGenerator(generation, init.random)('object', step.toRevision)
     const { [String(step.toRevision)]: _isTheObject, ...past } = from.spaces.past
     const spaces = { ...from.spaces, object, past: step.fromRevision === step.toRevision ? from.spaces.past : past }
     const left = listKeySpaces(from.spaces).filter(space => !listKeySpaces(spaces).includes(space))
     const back = { ...from, current: step.to, chainId: step.chainId, revision: step.toRevision, generation, spaces }
     const setsAside = code?.get(step.from)?.entries?.setsAside === true
-    const lost = left.map(space => (setsAside && space === from.spaces.object ? toSetAsideKeySpace(object) : space))
+    const lost = left.map(space =>
+      setsAside && space === from.spaces.object ? toKeySpaceForSetAsideEntries(object) : space
+    )
     const to = markStatesWithUniqueWrites(back, lost, step.from)
     const record = (): Promise<StoredMetaRecord> =>
       writeMetaRecord(init, { className: plan.className, meta: to }, deleteSubscriptionHistoryIds())
@@ -205,7 +211,7 @@ function* planReverseTransforms(
 function planRollbackToExistingState(init: HostDatabaseContext, from: StateMeta): StateVersionChange {
   const { className, object, rollBack, undoneExtensions } = init.plan
   const { before, ...meta } = rollBack === 'copy' ? selectRetainedStateAsRollbackTarget(from, object) : from
-  const undo = undoneExtensions === undefined ? applyLosslessRollbackToMeta : applyExtensionRollbackToMeta
+  const undo = undoneExtensions === undefined ? computeMetaAfterLosslessRollback : computeMetaAfterExtensionRollback
   const exact = rollBack === 'exact' ? undo(meta, object) : undefined
   if (exact !== undefined)
     return { from, to: exact, record: more => writeMetaRecord(init, { className, meta: { ...exact, ...more } }) }
@@ -259,7 +265,7 @@ async function copyStatesForRollback(
   before: StateKeyPrefixes
 ): Promise<StateMeta> {
   const kept = new Set(listKeySpaces(before))
-  const name = createKeySpaceNamer(meta.generation, init.random)
+  const name = createKeySpaceNameGenerator(meta.generation, init.random)
   let marked = meta
   const copied = async (space: string, role: 'object' | 'past' | 'future', revision: number): Promise<string> => {
     if (!kept.has(space)) return space
@@ -282,7 +288,7 @@ async function copyStatesForRollback(
 
 async function copySpace({ db, signal }: HostDatabaseContext, from: string, to: string): Promise<void> {
   const prefix = toKeySpacePrefix(from)
-  const built = new TransformTargetAccess(db, () => signal.throwIfAborted())
+  const built = new NewStateAccessForTransform(db, () => signal.throwIfAborted())
   for await (const part of iterateEntryChunks(iterateStoredEntries(db, toPrefixKeyRange(prefix))))
     for (const [key, value] of part) await built.write(toKeySpacePrefix(to) + key.slice(prefix.length), value)
 

@@ -36,13 +36,13 @@ function moveMetaToPlannedVersion(
   if (undoneExtensions !== undefined) return undefined
   if (rollBack !== undefined)
     return rollBack === 'exact' && object.revision !== meta.revision
-      ? applyLosslessRollbackToMeta(meta, object)
+      ? computeMetaAfterLosslessRollback(meta, object)
       : undefined
   let moved: StateMeta | undefined = meta
   for (const step of steps) {
     if (step.to <= meta.current) continue
     moved =
-      moved.current === step.from && step.transform === 'mapping' ? applyTwinUpgradeToMeta(moved, step) : undefined
+      moved.current === step.from && step.transform === 'mapping' ? computeMetaAfterTwinUpgrade(moved, step) : undefined
     if (moved === undefined) return undefined
   }
   return moved.current === object.version ? moved : undefined
@@ -57,7 +57,7 @@ function hasSameRevisions(spaces: Readonly<Record<string, string>>, plans: HostP
  * becomes the running object, and the previous object continues to serve the old version. Both keep their states, so no call's result
  * changes (R10) and no data is lost (R22).
  */
-export function applyTwinUpgradeToMeta(meta: StateMeta, step: UpgradeStep): StateMeta | undefined {
+export function computeMetaAfterTwinUpgrade(meta: StateMeta, step: UpgradeStep): StateMeta | undefined {
   const { [String(step.toRevision)]: built, ...future } = meta.spaces.future
   if (built === undefined || meta.revision !== step.fromRevision) return undefined
   return {
@@ -76,7 +76,7 @@ export function applyTwinUpgradeToMeta(meta: StateMeta, step: UpgradeStep): Stat
  * After a twin upgrade, the old version's past simulation object becomes the object again. If the rollback skips versions, their past
  * simulation objects become future simulation objects.
  */
-export function applyLosslessRollbackToMeta(meta: StateMeta, object: ObjectPlan): StateMeta | undefined {
+export function computeMetaAfterLosslessRollback(meta: StateMeta, object: ObjectPlan): StateMeta | undefined {
   const { version: current, chainId, revision } = object
   if (revision === meta.revision) return { ...meta, current, chainId, generation: meta.generation + 1 }
   const { [String(revision)]: kept, ...others } = meta.spaces.past
@@ -104,8 +104,8 @@ export function applyLosslessRollbackToMeta(meta: StateMeta, object: ObjectPlan)
  * Returns the `meta` record after the rollback of upgrades that have only added to the contract (extensions). The old class reuses the
  * current state, so no data is lost.
  */
-export function applyExtensionRollbackToMeta(meta: StateMeta, object: ObjectPlan): StateMeta | undefined {
+export function computeMetaAfterExtensionRollback(meta: StateMeta, object: ObjectPlan): StateMeta | undefined {
   const { revision } = object
   const past = Object.fromEntries(Object.entries(meta.spaces.past).filter(([each]) => Number(each) < revision))
-  return applyLosslessRollbackToMeta({ ...meta, revision, spaces: { ...meta.spaces, past } }, object)
+  return computeMetaAfterLosslessRollback({ ...meta, revision, spaces: { ...meta.spaces, past } }, object)
 }

@@ -9,14 +9,14 @@ import type { DatabaseWithDirectory } from '../state/database.js'
 import { buildInitialState } from '../state/initial-state.js'
 import { WriteLayer } from '../state/write-layer.js'
 import { putMetaRecord, readMetaRecord, type StoredMetaRecord, writeStateMarkerFile } from '../state/meta.js'
-import { createKeySpaceNamer, toKeySpacePrefix } from '../state/key-spaces.js'
+import { createKeySpaceNameGenerator, toKeySpacePrefix } from '../state/key-spaces.js'
 import { writeBatchSynced } from '../state/store.js'
 import {
   dropStaleFutureSimulationStates,
   findSimulationStatesNeededAfterRollback,
-  indexFutureSimulationBundles,
+  indexFutureBundlesByRevision,
   retainOldState,
-  retainTwinStates
+  retainStatesOfRetiredTwins
 } from './retained-states.js'
 
 /** An open state database, and the host plan that says which versions it must serve. */
@@ -72,7 +72,7 @@ export function createInitialMetaRecord(
 ): StoredMetaRecord {
   const { version: current, chainId, revision, record: steps, program } = plan.object
   const isNew = (space === undefined && program?.onUpgrade !== undefined) || undefined
-  const spaces = { object: space ?? createKeySpaceNamer(1, random)('object', revision), past: {}, future: {} }
+  const spaces = { object: space ?? createKeySpaceNameGenerator(1, random)('object', revision), past: {}, future: {} }
   return {
     className: plan.className,
     meta: { format: 1, network, current, chainId, revision, generation: 1, spaces, ...omitUndefined({ steps, isNew }) }
@@ -80,7 +80,7 @@ export function createInitialMetaRecord(
 }
 
 /** Returns the `meta` record for a copy of the current state. It omits all other states, such as backups and partly built states. */
-export function keepOnlyCurrentState(meta: StateMeta): StateMeta {
+export function pickMetaOfCurrentState(meta: StateMeta): StateMeta {
   const { before: _before, prepared: _prepared, kept: _kept, walked: _walked, unique: _unique, ...current } = meta
   return current
 }
@@ -140,7 +140,7 @@ async function reconcileSimulationStates(
   if (newPast.length + newFuture.length + gone + forgiven === 0 && !dropBefore && areBundlesRecorded) return stored
 
   const generation = meta.generation + 1
-  const name = createKeySpaceNamer(generation, init.random)
+  const name = createKeySpaceNameGenerator(generation, init.random)
   const pick = (codes: readonly FacadeCode[], old: Readonly<Record<string, string>>): Record<string, string> =>
     Object.fromEntries(codes.map(each => [each.revision, old[each.revision] ?? name(each.role, each.revision)]))
   const spaces: StateKeyPrefixes = {
@@ -149,14 +149,14 @@ async function reconcileSimulationStates(
     future: pick(future, meta.spaces.future)
   }
   const layer = new WriteLayer()
-  await addInitialStates(init, newPast, spaces.past, layer)
-  await addInitialStates(init, newFuture, spaces.future, layer)
-  const left = retainTwinStates({ ...meta, generation }, spaces.past, init.nowMs)
+  await addInitialStatesToLayer(init, newPast, spaces.past, layer)
+  await addInitialStatesToLayer(init, newFuture, spaces.future, layer)
+  const left = retainStatesOfRetiredTwins({ ...meta, generation }, spaces.past, init.nowMs)
   const conformed: StateMeta = {
     ...(dropBefore ? retainOldState(left, before, init.nowMs) : left),
     spaces,
     ...omitUndefined({
-      futureBundles: indexFutureSimulationBundles(plan),
+      futureBundles: indexFutureBundlesByRevision(plan),
       withdrawn: countWithdrawn(stillWithdrawn) === 0 ? undefined : stillWithdrawn,
       before: before === undefined || dropBefore ? undefined : before
     })
@@ -178,7 +178,7 @@ function countWithdrawn(withdrawn: StateMeta['withdrawn']): number {
 }
 
 /** Runs the `initialize` function of each given object or simulation object, and adds its writes to `layer`. */
-export async function addInitialStates(
+export async function addInitialStatesToLayer(
   init: HostDatabaseContext,
   codes: readonly FacadeCode[],
   spaces: Readonly<Record<string, string>>,

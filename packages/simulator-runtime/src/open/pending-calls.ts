@@ -5,7 +5,7 @@
 import type { FacadeCode } from '../code/facade.js'
 import type { LoadedCode } from '../code/load-code.js'
 import { decodeValue, encodeValue } from '../codec/codec.js'
-import { collectArgumentValidators, type CallDowngrader } from '../definition/derive/methods.js'
+import { collectArgumentValidators, type NewToOldCallConverter } from '../definition/derive/methods.js'
 import { findPathOfLostArrayItem } from '../definition/derive/values.js'
 import { decodeOutboxCall, encodeOutboxCall, type OutboxCall, outboxKeyRange } from '../outbox/outbox-call.js'
 import { WriteLayer } from '../state/write-layer.js'
@@ -21,7 +21,7 @@ type PendingCall = Pick<OutboxCall, 'method' | 'args'>
  * After a rollback, converts timers and queued calls to the old contract where possible. This applies only if the undone upgrade was a
  * derived upgrade, or had only added to the contract. After other version changes, the function does nothing. It is idempotent.
  */
-export async function maybeDowngradePendingCalls(
+export async function convertPendingCallsAfterRollback(
   { db, plan }: HostDatabaseContext,
   code: LoadedCode,
   { from }: StateVersionChange
@@ -57,7 +57,7 @@ export async function maybeDowngradePendingCalls(
  * rejects each call that uses an added method or field. It detects such calls with the old contract's validators, because the host no
  * longer loads the extension's code.
  */
-function createExtensionConverter({ contract }: FacadeCode): CallDowngrader {
+function createExtensionConverter({ contract }: FacadeCode): NewToOldCallConverter {
   const inputs = collectArgumentValidators(contract)
   return async (method, given) => {
     const args = given as unknown[]
@@ -69,7 +69,10 @@ function createExtensionConverter({ contract }: FacadeCode): CallDowngrader {
   }
 }
 
-async function tryToConvert(convert: CallDowngrader, { method, args }: PendingCall): Promise<PendingCall | undefined> {
+async function tryToConvert(
+  convert: NewToOldCallConverter,
+  { method, args }: PendingCall
+): Promise<PendingCall | undefined> {
   try {
     const call = await convert(method, decodeValue(args))
     return call && { method: call.method, args: encodeValue(call.args) }

@@ -41,7 +41,7 @@ export function selectRetainedStateAsRollbackTarget(meta: StateMeta, { chainId }
 }
 
 /** Retains an object's old state after an upgrade, unless that state is still used to serve a version. */
-export function retainOldObjectState(meta: StateMeta, oldState: ReplacedState, sinceMs: number): StateMeta {
+export function retainOldStateIfUnused(meta: StateMeta, oldState: ReplacedState, sinceMs: number): StateMeta {
   return listKeySpaces(meta.spaces).includes(oldState.spaces.object)
     ? meta
     : retainOldState(meta, { ...oldState, spaces: { object: oldState.spaces.object, past: {}, future: {} } }, sinceMs)
@@ -53,7 +53,7 @@ export function retainOldObjectState(meta: StateMeta, oldState: ReplacedState, s
  *
  * @param served the states that are still in use for old versions, by contract version
  */
-export function retainTwinStates(
+export function retainStatesOfRetiredTwins(
   meta: StateMeta,
   served: Readonly<Record<string, string>>,
   sinceMs: number
@@ -78,7 +78,7 @@ export function retainTwinStates(
  * Returns the code bundle of each future simulation object in the plan, keyed by contract version. The result is stored as
  * `StateMeta.futureBundles`.
  */
-export function indexFutureSimulationBundles({ future }: HostPlan): StateMeta['futureBundles'] {
+export function indexFutureBundlesByRevision({ future }: HostPlan): StateMeta['futureBundles'] {
   return future.length === 0 ? undefined : Object.fromEntries(future.map(({ revision, bundle }) => [revision, bundle]))
 }
 

@@ -1,5 +1,5 @@
-import { formatRaiseTimeoutHint, InstarError, messageOf } from '@instar/core'
-import { TransformSourceAccess, TransformTargetAccess } from '../build/transform-access.js'
+import { formatHintToRaiseTimeout, InstarError, messageOf } from '@instar/core'
+import { NewStateAccessForTransform, OldStateAccessForTransform } from '../build/transform-access.js'
 import { ConversionCursor } from '../build/cursor.js'
 import type { StateMapping } from '../build/state-mapping.js'
 import { EntryConverter } from '../build/entry-converter.js'
@@ -13,8 +13,8 @@ import { toKeySpacePrefix } from '../state/key-spaces.js'
 
 /** A function that reads the old state and writes the new one. An entry-by-entry transform resolves with its `EntryConverter`. */
 export type StateTransformTask = (states: {
-  readonly old: TransformSourceAccess
-  readonly built: TransformTargetAccess
+  readonly old: OldStateAccessForTransform
+  readonly built: NewStateAccessForTransform
   readonly signal: AbortSignal
 }) => Promise<unknown>
 
@@ -72,8 +72,8 @@ export async function runTransform(
     // Record only the first read error, and ignore errors that occur after the transform has ended.
     if (endError === undefined) readFailure ??= { error }
   }
-  const old = new TransformSourceAccess(db, onUnread, assertOpen, onRead)
-  const built = new TransformTargetAccess(db, assertOpen)
+  const old = new OldStateAccessForTransform(db, onUnread, assertOpen, onRead)
+  const built = new NewStateAccessForTransform(db, assertOpen)
   const { promise: stopped, reject } = Promise.withResolvers<never>()
   const stop = (error: InstarError): void => {
     endError = error
@@ -84,7 +84,7 @@ export async function runTransform(
     stop(
       new InstarError(
         'TransformTimeout',
-        `The transform to ${name} took longer than ${transformMs} ms ${formatRaiseTimeoutHint('transformMs')}. The old state is unchanged.`
+        `The transform to ${name} took longer than ${transformMs} ms ${formatHintToRaiseTimeout('transformMs')}. The old state is unchanged.`
       )
     )
   const abandon = (): void => stop(new InstarError('Stopped', `The transform to ${name} was stopped.`))

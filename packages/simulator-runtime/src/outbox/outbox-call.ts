@@ -42,7 +42,7 @@ export interface StoredOutboxCall extends OutboxCall {
 }
 
 /** The placeholder values of a call that has no session and no sequence number. Such a call has certainly not run. */
-export const noSequenceNumber = { session: '', seq: 0 } as const
+export const unassignedSessionFields = { session: '', seq: 0 } as const
 
 /** The key range of the outbox. Upgrades replace only object states, which lie outside this range, so queued calls survive upgrades. */
 export const outboxKeyRange = { lower: 'o!', lowerInside: true, upper: 'o"', upperInside: false }

@@ -23,10 +23,10 @@ import { createOutboxStoppedError } from './pending-removals.js'
 import {
   decodeOutboxCall,
   encodeOutboxCall,
-  noSequenceNumber,
   outboxKeyRange,
   toOutboxKey,
   toOutboxPosition,
+  unassignedSessionFields,
   type OutboxCall,
   type StoredOutboxCall
 } from './outbox-call.js'
@@ -212,7 +212,7 @@ export class Outbox implements OutboxControl {
   }
 
   #append(send: OutboxCall, layer: WriteLayer): OutboxEntry {
-    const stored = { ...send, ...noSequenceNumber, at: this.#init.now() }
+    const stored = { ...send, ...unassignedSessionFields, at: this.#init.now() }
     const value = encodeOutboxCall(stored)
     const waiting = createOutboxEntry(toOutboxKey(this.#nextOrder++), stored, value.byteLength, false)
     layer.entries.set(waiting.key, value)

@@ -1,11 +1,11 @@
 import { CallError, isRetryable, messageOf, omitUndefined } from '@instar/core'
-import { callWithCodec, commitCheckMethodName, openSession, outboxSessionArguments } from '../codec/index.js'
+import { callWithCodec, commitStatusMethodName, openSession, outboxSessionArguments } from '../codec/index.js'
 import { classifyOutgoingCallError } from '../code/call-errors.js'
 import type { CompletedOutgoingCall, HostRuntimeInit, HostRuntimeLimits, OutgoingCall } from '../host-types.js'
 import type { DeadLetterCause } from './dead-letter.js'
 import { OutboxRemovalRequests } from './pending-removals.js'
-import { noSequenceNumber, type OutboxCall } from './outbox-call.js'
-import { classifySendError, shouldRejectionDelayExpiry } from './send-verdict.js'
+import { type OutboxCall, unassignedSessionFields } from './outbox-call.js'
+import { classifySendError, shouldPostponeCallExpiry } from './send-verdict.js'
 import { hasQueuedCallExpired, type OutboxEntry } from './queued-call.js'
 
 /** The final outcome of a queued call: it was delivered, or it became a dead letter for this reason. */
@@ -77,7 +77,7 @@ export class PerReceiverSendQueue {
   /** The call whose sequence number was last synced to the disk. A numbered call may be sent only after that sync. */
   #synced: OutboxEntry | undefined
   /**
-   * The time at which the receiver last rejected a call for a temporary reason (see `shouldRejectionDelayExpiry`). The countdown to a
+   * The time at which the receiver last rejected a call for a temporary reason (see `shouldPostponeCallExpiry`). The countdown to a
    * call's expiry restarts at this time.
    */
   #heldAt = 0
@@ -229,7 +229,7 @@ export class PerReceiverSendQueue {
     const isInTheWay =
       isUndone(waiting.send.version) &&
       (isAlmostFull(this.size) || this.#queue.some(({ send }) => !isUndone(send.version)))
-    if (shouldRejectionDelayExpiry(error, { wasTried: waiting.wasTried === true, isInTheWay })) this.#heldAt = now()
+    if (shouldPostponeCallExpiry(error, { wasTried: waiting.wasTried === true, isInTheWay })) this.#heldAt = now()
     let verdict = classifySendError(error, waiting.maybeRan)
     // Give up on a call that has blocked the outbox for too long, if this peer has abandoned the version that queued it and the receiver
     // does not serve that version. The version's roll-out may have been halted, so the call might never be delivered. The call becomes a
@@ -292,8 +292,8 @@ export class PerReceiverSendQueue {
   async #checkParked(first: OutboxEntry): Promise<boolean> {
     try {
       const ask = (args: Uint8Array) =>
-        this.#sendCall(first.send, { method: commitCheckMethodName, args, kind: 'query' })
-      if ((await callWithCodec(commitCheckMethodName, [], ask)) !== true) {
+        this.#sendCall(first.send, { method: commitStatusMethodName, args, kind: 'query' })
+      if ((await callWithCodec(commitStatusMethodName, [], ask)) !== true) {
         this.#heldAt = this.#init.now()
         // Count the call as having had the minimum number of attempts, because a call can expire only after that many. The call is not
         // retried while it waits for the receiver's trial to end, so it might otherwise never expire.
@@ -347,7 +347,7 @@ export class PerReceiverSendQueue {
 
   /** Clears the session and sequence number of a call that has certainly not run. */
   #clearSequenceNumber(waiting: OutboxEntry): Promise<void> {
-    waiting.send = { ...waiting.send, ...noSequenceNumber }
+    waiting.send = { ...waiting.send, ...unassignedSessionFields }
     waiting.maybeRan = false
     return this.#storeDurably(waiting)
   }

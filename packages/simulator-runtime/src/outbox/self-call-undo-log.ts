@@ -7,10 +7,10 @@ import { toPrefixKeyRange } from '../state/view.js'
 import {
   encodeOutboxCall,
   hashOutboxCall,
-  noSequenceNumber,
   omitAlreadySentCalls,
   outboxKeyRange,
   toOutboxPosition,
+  unassignedSessionFields,
   type OutboxCall
 } from './outbox-call.js'
 import { toDeadLetterKeys } from './dead-letter.js'
@@ -60,7 +60,7 @@ export class SelfCallUndoLog {
     const sent = [...before, ...sends.filter(({ peer }) => peer !== this.#init.peer).map(hashOutboxCall)]
     // Clear the sequence number of the call that a rollback will restore. With its old number, the call would look like a retry and would
     // not run again, because the session keeps its record of the first run.
-    layer.entries.set(undoKey, encodeOutboxCall({ ...waiting.send, ...noSequenceNumber, sent }))
+    layer.entries.set(undoKey, encodeOutboxCall({ ...waiting.send, ...unassignedSessionFields, sent }))
     return sends
   }
 

@@ -77,7 +77,7 @@ export function classifySendError(thrown: unknown, maybeRan: boolean): SendVerdi
  * @param isInTheWay whether the call comes from a version that the sender has abandoned, and also blocks newer calls or an almost full
  *   outbox. If so, the call does not wait longer for the receiver to serve that version, which may never happen.
  */
-export function shouldRejectionDelayExpiry(
+export function shouldPostponeCallExpiry(
   thrown: unknown,
   { wasTried, isInTheWay }: { readonly wasTried: boolean; readonly isInTheWay: boolean }
 ): boolean {

@@ -2,7 +2,7 @@ import { invariant, type StateMeta } from '@instar/core'
 import type { BinaryLevelDatabase, LevelSnapshot } from '@instar/disk/level'
 import type { BackgroundStateBuildInit } from '../build/background-build.js'
 import { BackgroundThrottle } from '../state/background-throttle.js'
-import { keepOnlyCurrentState } from '../open/meta-record.js'
+import { pickMetaOfCurrentState } from '../open/meta-record.js'
 import { openStateDatabase } from '../state/database.js'
 import { putMetaRecord, readMetaRecord, writeStateMarkerFile } from '../state/meta.js'
 import { listKeySpaces, toKeySpacePrefix } from '../state/key-spaces.js'
@@ -53,7 +53,7 @@ export async function copyState(init: StateCopyInit): Promise<CopiedState> {
     const taken = await readMetaRecord(store.db, init.from, snapshot)
     invariant(taken !== undefined, 'an open state always has a record')
     const progress = await copyEntries(init, snapshot, copy, taken.meta)
-    const meta = keepOnlyCurrentState(taken.meta)
+    const meta = pickMetaOfCurrentState(taken.meta)
     const record = new WriteLayer()
     putMetaRecord(record, { className: taken.className, meta })
     await writeBatchSynced(copy, record)

@@ -7,7 +7,7 @@
 
 import {
   isDeclaredLoss,
-  isTransientDataName,
+  nameSuggestsTemporaryData,
   useAndClose,
   type DataCount,
   type DataCountRequest,
@@ -61,7 +61,7 @@ async function findLosses(
     const collection = toCollectionName(key)
     const name = findDeclaredName(declared, collection)
     if (name !== undefined) left.set(name, (left.get(name) ?? 0) - 1)
-    else if (!isTransientDataName(collection)) lost++
+    else if (!nameSuggestsTemporaryData(collection)) lost++
   }
   if (run === undefined) lost -= (await countKeySpaceEntries(db, made.past, [])).entries
   const losses = [...sizes].map(([name, size]) => toLoss(name, size, left.get(name) ?? size))
@@ -90,7 +90,7 @@ async function countKeySpaceEntries(db: BinaryLevelDatabase, space: string, decl
       for (const [collection, { length }] of collections) {
         const name = findDeclaredName(declared, collection)
         if (name !== undefined) sizes.set(name, (sizes.get(name) ?? 0) + length)
-        else if (!isTransientDataName(collection)) guarded += length
+        else if (!nameSuggestsTemporaryData(collection)) guarded += length
       }
     }
   })

@@ -38,7 +38,7 @@ export async function replayStoredEntries(init: EntryReplayInit): Promise<EntryR
   let readCount = 0
   let refused: EntryReplayResult['refused']
   let running: Map<string, FacadeCode> | undefined
-  for (const [space, facade] of indexCodeByKeySpace(spaces, code)) {
+  for (const [space, facade] of mapKeySpacesToCode(spaces, code)) {
     if (facade.readEntry === undefined) continue
     for await (const part of iterateEntryChunks(iterateStoredEntries(db, toPrefixKeyRange(toKeySpacePrefix(space)))))
       for (const [key, value] of part) {
@@ -47,7 +47,7 @@ export async function replayStoredEntries(init: EntryReplayInit): Promise<EntryR
         const entry = new LazyStateEntry(stripKeySpacePrefix(key), value)
         const error = await validateEntry(facade, entry)
         if (error === undefined) continue
-        running ??= indexCodeByKeySpace(spaces, await loadRunning())
+        running ??= mapKeySpacesToCode(spaces, await loadRunning())
         if ((await validateEntry(running.get(space), entry)) === undefined)
           refused = { key: formatStateKey(key), error, ...refused, count: (refused?.count ?? 0) + 1 }
       }
@@ -56,7 +56,7 @@ export async function replayStoredEntries(init: EntryReplayInit): Promise<EntryR
 }
 
 /** Maps each key space to the code of the object or simulation object that uses it. */
-export function indexCodeByKeySpace(
+export function mapKeySpacesToCode(
   spaces: StateKeyPrefixes,
   { object, past, future }: LoadedCode
 ): Map<string, FacadeCode> {

@@ -16,7 +16,7 @@ import { readMetaRecord } from '../state/meta.js'
 import { rehearseStateRollback, type RollbackRehearsalResult } from './rehearse-rollback.js'
 import { countEntriesDroppedByTransform } from './count-entries.js'
 import { runAuthorVerifyFunction, verifyEntriesAreReadable } from './verify-state.js'
-import { indexCodeByKeySpace, replayStoredEntries, type EntryReplayResult } from './replay-entries.js'
+import { mapKeySpacesToCode, replayStoredEntries, type EntryReplayResult } from './replay-entries.js'
 
 /** The input of a rehearsal (a dry run of an upgrade). `stateDirectory` must hold a copy of the state. */
 export interface TransformRehearsalInit extends Pick<
@@ -168,8 +168,8 @@ export class TransformRehearsal {
     const found = { entries: 0, bytes: 0, unread: [] as string[] }
     const code = this.#code
     invariant(code !== undefined, 'a rehearsal loads its code before it runs it')
-    const checked = new Set(replayed && indexCodeByKeySpace(replayed.spaces, code).values())
-    for (const [space, facade] of indexCodeByKeySpace(spaces, code)) {
+    const checked = new Set(replayed && mapKeySpacesToCode(replayed.spaces, code).values())
+    for (const [space, facade] of mapKeySpacesToCode(spaces, code)) {
       const reader = checked.has(facade) ? { ...facade, readEntry: undefined } : facade
       const { entries, bytes } = await verifyEntriesAreReadable(place, space, reader, this.#init.signal)
       found.entries += entries

@@ -1,5 +1,5 @@
 import { InstarError, messageOf } from '@instar/core'
-import { TransformSourceAccess } from '../build/transform-access.js'
+import { OldStateAccessForTransform } from '../build/transform-access.js'
 import { LazyStateEntry } from '../build/state-mapping.js'
 import { formatStateKey } from '../build/entry-converter.js'
 import type { FacadeCode } from '../code/facade.js'
@@ -22,7 +22,7 @@ export async function runAuthorVerifyFunction(
 ): Promise<void> {
   if (verify === undefined) return
   let readError: unknown
-  const access = new TransformSourceAccess(db, error => (readError ??= error))
+  const access = new OldStateAccessForTransform(db, error => (readError ??= error))
   const view = (space: string | undefined): PrefixedStateView =>
     createKeySpaceView(access, space ?? `${to.spaces.object}.none`)
   const states = {

@@ -170,7 +170,7 @@ const sessionNameEnd = 34
  * Decides in which database entries the records of one session are stored. The records of commands that are written in the same batch
  * share one entry, because LevelDB's cost depends mostly on the number of entries.
  */
-export class SessionRecordGroups {
+export class SessionRecordGrouper {
   readonly #session: string
   /**
    * Maps a request's sequence number to the group (a shared database entry) that holds its record. A request that is not listed has a

@@ -10,7 +10,7 @@ import {
   extractStoredOutcome,
   forEachSessionRecord,
   type SessionRecordContent,
-  SessionRecordGroups,
+  SessionRecordGrouper,
   type SessionRequestOutcome,
   toSessionRecordContent
 } from './session-records.js'
@@ -56,7 +56,7 @@ export interface SessionRequestPermit {
   /**
    * Adds the request's outcome to `layer`, the batch that stores the command's effects.
    * @param nextBatch the writes of earlier commands that are waiting to be stored. If it is given, the outcome can share a database entry
-   *   with their outcomes; see {@link SessionRecordGroups.append}.
+   *   with their outcomes; see {@link SessionRecordGrouper.append}.
    */
   keep(outcome: SessionRequestOutcome, layer: WriteLayer, nextBatch?: WriteLayer): void
   committed(): void
@@ -73,7 +73,7 @@ interface Session {
   doneBelow: number
   /** The sequence numbers of the requests that have a stored record. */
   readonly kept: Set<number>
-  readonly records: SessionRecordGroups
+  readonly records: SessionRecordGrouper
   readonly running: InFlightMap<number, Promise<Uint8Array> | undefined>
   /** The sequence numbers of records that are no longer needed. The session's next request deletes these records. */
   stale: number[]
@@ -219,7 +219,7 @@ export class SessionTable {
       lastUse: 0,
       doneBelow: 1,
       kept: new Set(),
-      records: new SessionRecordGroups(name),
+      records: new SessionRecordGrouper(name),
       running: new InFlightMap(),
       stale: []
     }

@@ -18,9 +18,9 @@ const timeShareMax = 3 / 4
  * A pause is at most seven times as long as the work before it. So background work gets at least an eighth of the time, and finishes even
  * on a busy machine.
  */
-export const backgroundPauseFactorMax = 7
+export const pauseToWorkRatioMax = 7
 /** While the database's compaction lags, a pause is at most this many times as long as the work before it. */
-const laggingPauseFactorMax = 31
+const laggingPauseToWorkRatioMax = 31
 /** A process counts as idle when no call has arrived for this long. */
 const idleAfterMs = 100
 const lagPollIntervalMs = 5
@@ -32,7 +32,7 @@ const loadMax = 0.7
 
 /** Returns the fraction of time that background work may use at the given load of the process. */
 function computeTimeShare(load: number): number {
-  const shareMin = 1 / (1 + backgroundPauseFactorMax)
+  const shareMin = 1 / (1 + pauseToWorkRatioMax)
   return timeShareMax - ((timeShareMax - shareMin) * Math.max(0, load - loadMin)) / (loadMax - loadMin)
 }
 
@@ -78,7 +78,7 @@ export class BackgroundThrottle {
    * @param tookMs how long the step has blocked calls, not counting {@link measureDiskAccess}
    * @param factorMax the maximum ratio of pause to work. A pause can be longer while the database's compaction lags.
    */
-  async pauseAfterStep(tookMs = 0, factorMax = backgroundPauseFactorMax): Promise<void> {
+  async pauseAfterStep(tookMs = 0, factorMax = pauseToWorkRatioMax): Promise<void> {
     const begunMs = performance.now()
     const { busyMs, waitedMs } = this.#step
     this.#step = { busyMs: 0, waitedMs: 0 }
@@ -90,7 +90,7 @@ export class BackgroundThrottle {
     const pauseMs = Math.min(workMs * (1 / share - 1), workMs * factorMax - queuedMs)
     if (this.#hasRecentCalls(begunMs)) this.#owedMs += Math.max(pauseMs, waitedMs)
     await (this.#owedMs < 1 ? nextTurn() : this.#pause())
-    const latestMs = begunMs + (workMs + waitedMs) * laggingPauseFactorMax
+    const latestMs = begunMs + (workMs + waitedMs) * laggingPauseToWorkRatioMax
     while (this.#isLagging() && performance.now() < latestMs) await this.#wait(lagPollIntervalMs)
     this.#restedMs = performance.now()
   }

@@ -23,7 +23,7 @@ export function stripKeySpacePrefix(key: ByteKey): ByteKey {
  * While the new state `space` is built, bookkeeping records track how each old entry was converted. Returns the key prefix of these
  * records. They are deleted later, together with unused states.
  */
-export function toBuildBookkeepingPrefix(space: string): ByteKey {
+export function toConversionRecordsPrefix(space: string): ByteKey {
   return toKeySpacePrefix(`${space}.notes`)
 }
 
@@ -32,7 +32,7 @@ export function toBuildBookkeepingPrefix(space: string): ByteKey {
  * entries there for the operator.
  * @param space the key space of the state that the reverse transform builds
  */
-export function toSetAsideKeySpace(space: string): string {
+export function toKeySpaceForSetAsideEntries(space: string): string {
   return `${space}.lossy`
 }
 
@@ -40,7 +40,7 @@ export function toSetAsideKeySpace(space: string): string {
  * Creates names for the states that one upgrade attempt will build. Each name contains a random number, so that attempts never share a
  * name. A reused name could expose stale data, because a power loss can undo a deletion.
  */
-export function createKeySpaceNamer(
+export function createKeySpaceNameGenerator(
   generation: number,
   random: () => number
 ): (role: 'object' | 'past' | 'future', revision: number) => string {

@@ -66,7 +66,7 @@ export async function prepareStateExportPath(directory: string, space: string, v
  * Writes the entries of a state to a JSON Lines file in the folder `aside`. Does nothing if the state is empty. It is idempotent.
  * @throws InstarError DiskFull
  */
-export async function exportStateToAsideFolder(
+export async function exportStateForOperator(
   place: DatabaseWithDirectory,
   space: string,
   version: number,

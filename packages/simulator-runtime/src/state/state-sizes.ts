@@ -18,7 +18,7 @@ export async function listOldStatesWithSizes(
 }
 
 /** Estimates how many bytes a state uses in the database. */
-export async function estimateKeySpacesBytes(db: BinaryLevelDatabase, spaces: StateKeyPrefixes): Promise<number> {
+export async function estimateStateSizeBytes(db: BinaryLevelDatabase, spaces: StateKeyPrefixes): Promise<number> {
   let bytes = 0
   for (const prefix of listKeySpaces(spaces).map(toKeySpacePrefix))
     bytes += await estimateRangeBytesOnDisk(db, prefix, toPrefixUpperBound(prefix))

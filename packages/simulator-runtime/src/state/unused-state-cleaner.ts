@@ -4,7 +4,7 @@ import { WriteLayer } from './write-layer.js'
 import { BackgroundThrottle } from './background-throttle.js'
 import type { StateStore } from './store.js'
 import { collectReferencedKeySpaces, deleteUnusedKeySpaces } from './key-spaces.js'
-import { exportStateToAsideFolder, listStatesToSetAside } from './set-aside.js'
+import { exportStateForOperator, listStatesToSetAside } from './set-aside.js'
 
 export interface UnusedStateCleanerInit {
   readonly store: StateStore
@@ -70,7 +70,7 @@ export class UnusedStateCleaner {
     for (const [space, version] of this.#init.setsAside ? listStatesToSetAside(meta()) : []) {
       try {
         if (signal.aborted || !(await store.tryCommit(new WriteLayer()))) return
-        await exportStateToAsideFolder({ db: store.db, directory }, space, version, signal)
+        await exportStateForOperator({ db: store.db, directory }, space, version, signal)
         signal.throwIfAborted()
         await onSetAside(space)
       } catch (error) {

@@ -2,7 +2,7 @@ import { CallError } from '@instar/core'
 import { encodeValue } from '../codec/index.js'
 import type { HostRuntime } from '../host-runtime.js'
 import type { HostCallRequest } from '../host-types.js'
-import { anyTimerRevision, timerLimits } from '../timers/timer.js'
+import { runningRevisionPlaceholder, timerLimits } from '../timers/timer.js'
 
 /** A due timer, with the call that runs it. */
 export interface TimerCall {
@@ -15,7 +15,7 @@ export interface TimerCall {
 export async function runDueTimers(host: HostRuntime, now: () => number): Promise<void> {
   const errors: unknown[] = []
   for (;;) {
-    const { calls, nextMs } = await takeDueTimerCalls(host)
+    const { calls, nextMs } = await claimDueTimersAsCalls(host)
     if (nextMs > now()) break
     for (const { request, isFlow } of calls) {
       await host.call(request).catch((error: unknown) => {
@@ -30,15 +30,17 @@ export async function runDueTimers(host: HostRuntime, now: () => number): Promis
  * Takes the due timers from the host, and returns the calls that run them. `nextMs` is the time at which to poll again.
  * @param underWay the names of the timers that are still running
  */
-export async function takeDueTimerCalls(
+export async function claimDueTimersAsCalls(
   host: HostRuntime,
   underWay: readonly string[] = []
 ): Promise<{ readonly calls: readonly TimerCall[]; readonly nextMs: number }> {
   const facades = host.describe()
   const running = facades.find(each => each.role === 'object')?.revision ?? 1
-  const taken = await host.timers()?.takeDue([anyTimerRevision, ...facades.map(each => each.revision)], underWay)
+  const taken = await host
+    .timers()
+    ?.takeDue([runningRevisionPlaceholder, ...facades.map(each => each.revision)], underWay)
   const calls = (taken?.due ?? []).map(({ name, method, caller, revision: asked }) => {
-    const revision = asked === anyTimerRevision ? running : asked
+    const revision = asked === runningRevisionPlaceholder ? running : asked
     const call = { revision, version: revision, method, args: encodeValue(name), caller, seq: 0, doneBelow: 0 }
     const served = facades.find(each => each.revision === revision)?.methods.find(each => each.name === method)
     const isFlow = served?.kind === 'flow'

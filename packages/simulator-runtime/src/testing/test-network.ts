@@ -10,7 +10,7 @@ import { join } from 'node:path'
 import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises'
 import { CallError, isRetryable, messageOf } from '@instar/core'
 import pLimit from 'p-limit'
-import { commitCheckMethodName, decodeValue, openSessionMethodName } from '../codec/index.js'
+import { commitStatusMethodName, decodeValue, openSessionMethodName } from '../codec/index.js'
 import type { Contract, MethodKind, StubOf } from '../contract/contract.js'
 import type { OutgoingCall } from '../host-types.js'
 import type { DeadLetter } from '../outbox/dead-letter.js'
@@ -308,7 +308,7 @@ export class TestNetwork {
     const response = arrives
       ? deliver(to, { ...call, remainingMs: Math.max(endMs - this.nowMs, 1) }, from.name)
       : Promise.reject(createUnreachableError(`the call did not reach ${peer}`))
-    if (method !== openSessionMethodName && method !== commitCheckMethodName) {
+    if (method !== openSessionMethodName && method !== commitStatusMethodName) {
       const [version, args] = [to?.object.versionFor(call) ?? 0, decodeValue(call.args) as unknown[]]
       this.#report({ from: from.name, to: peer, kind, version, method, args, trail }, response)
     }

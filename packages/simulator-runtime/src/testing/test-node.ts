@@ -4,7 +4,7 @@ import type { BinaryLevelDatabase } from '@instar/disk/level'
 import { MemoryLevel } from 'memory-level'
 import type { DeadlineHandle } from '../deadlines.js'
 import type { HostRuntimeInit } from '../host-types.js'
-import { takeDueTimerCalls, type TimerCall } from './run-timers.js'
+import { claimDueTimersAsCalls, type TimerCall } from './run-timers.js'
 import {
   createTestObject,
   testDrainTimeoutMs,
@@ -12,7 +12,7 @@ import {
   type TestObject,
   type TestObjectInit
 } from './test-object.js'
-import { VirtualDeadlines, type TestVirtualClock } from './virtual-clock.js'
+import { VirtualDeadlineScheduler, type TestVirtualClock } from './virtual-clock.js'
 
 /** The options for one node of a test network. */
 export interface TestNodeInit
@@ -50,7 +50,7 @@ export class TestNode {
   /** Counts the crashes. A message is lost if its sender crashes before it arrives. */
   crashes = 0
   readonly #environment: TestNodeEnvironment
-  readonly #deadlines: VirtualDeadlines
+  readonly #deadlines: VirtualDeadlineScheduler
   readonly #runningTimers = new Set<string>()
   #nextPoll: DeadlineHandle | undefined
   #openCalls = 0
@@ -60,7 +60,7 @@ export class TestNode {
     this.name = name
     this.init = init
     this.#environment = environment
-    this.#deadlines = new VirtualDeadlines(environment.clock)
+    this.#deadlines = new VirtualDeadlineScheduler(environment.clock)
   }
 
   async open(): Promise<void> {
@@ -131,7 +131,7 @@ export class TestNode {
 
   async #poll(): Promise<void> {
     const { host } = this.object
-    const { calls, nextMs } = await takeDueTimerCalls(host, [...this.#runningTimers])
+    const { calls, nextMs } = await claimDueTimersAsCalls(host, [...this.#runningTimers])
     this.#pollAfter(nextMs - this.#now())
     for (const call of calls) {
       this.#runningTimers.add(call.name)

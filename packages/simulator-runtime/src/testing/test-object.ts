@@ -9,13 +9,13 @@ import {
   InstarError,
   isRevisionServedByTemporaryCode,
   omitUndefined,
-  planKeepsState,
+  planLeavesStateUnchanged,
   type Rollback,
   type StateMeta,
   toCallError
 } from '@instar/core'
 import {
-  commitCheckMethodName,
+  commitStatusMethodName,
   decodeValue,
   encodeValue,
   openSessionMethodName,
@@ -27,7 +27,7 @@ import { HostRuntime } from '../host-runtime.js'
 import type { HostCallRequest, HostRuntimeInit, HostStartupProgress, OutgoingCall } from '../host-types.js'
 import {
   createSinglePeerMembership,
-  encodeMembers,
+  encodeNetworkMembers,
   placeholderPeerId,
   type ClassMembers,
   type MemberWithGroups
@@ -232,7 +232,7 @@ export class TestObject {
     const isProvisional = (): boolean =>
       isRevisionServedByTemporaryCode(revision, this.#plans.revisionOf(this.current), this.#servedVersions.onTrial)
     const wasProvisional = isProvisional()
-    if (call.method === commitCheckMethodName) return encodeValue(!wasProvisional)
+    if (call.method === commitStatusMethodName) return encodeValue(!wasProvisional)
     try {
       return await this.#host.call({
         ...call,
@@ -264,7 +264,7 @@ export class TestObject {
   /** Replaces the members of all classes. @hidden */
   setClasses(classes: readonly ClassMembers[]): void {
     this.#members = classes
-    this.#host.setMembers(encodeMembers(this.#members))
+    this.#host.setMembers(encodeNetworkMembers(this.#members))
   }
 
   /**
@@ -325,7 +325,7 @@ export class TestObject {
     const steps = plan.steps.filter(step => step.to > copied.meta.current)
     const rehearsal = new TransformRehearsal({
       plan,
-      ...(planKeepsState({ steps }) && { running: this.#plans.buildPlan(this.#servedVersions) }),
+      ...(planLeavesStateUnchanged({ steps }) && { running: this.#plans.buildPlan(this.#servedVersions) }),
       ...this.#plans.buildRollbackPlan(version, this.#servedVersions),
       network: testNetworkId,
       load: ref => this.#plans.load(ref),
@@ -404,7 +404,7 @@ export class TestObject {
       load: ref => this.#plans.load(ref),
       stateDirectory: this.#directory,
       peer: this.id,
-      members: encodeMembers(this.#members),
+      members: encodeNetworkMembers(this.#members),
       config: this.#config,
       now: () => Date.now(),
       random: Math.random,

@@ -3,7 +3,7 @@ import {
   type HostPlan,
   type ObjectPlan,
   omitUndefined,
-  type ReverseStep,
+  type ReverseTransformStep,
   type Rollback,
   type SimulationModel,
   type SimulationPlan,
@@ -230,7 +230,7 @@ export class TestHostPlanBuilder {
     }
   }
 
-  #reverseStep(from: number): ReverseStep {
+  #reverseStep(from: number): ReverseTransformStep {
     const { fromRevision, toRevision } = this.#stepTo(from)
     const to = from - 1
     const contractId = contractIdOf(contractOf(this.#definitionOf(from)))

@@ -38,7 +38,7 @@ export class TestVirtualClock {
 }
 
 /** The deadlines of one host on a virtual clock. */
-export class VirtualDeadlines extends DeadlineScheduler {
+export class VirtualDeadlineScheduler extends DeadlineScheduler {
   readonly #clock: TestVirtualClock
 
   constructor(clock: TestVirtualClock) {

@@ -8,7 +8,7 @@ import { validateWithSchema } from '../code/validate.js'
 import { toStagedCallPrefix } from '../outbox/outbox-call.js'
 import type { ByteKey, WriteLayer } from '../state/write-layer.js'
 import type { CommandStateAccess } from '../state/request-access.js'
-import { anyTimerRevision, membersChangedTimerName, type StoredTimer } from './timer.js'
+import { membersChangedTimerName, runningRevisionPlaceholder, type StoredTimer } from './timer.js'
 
 const nameLengthMax = 200
 const argumentBytesMax = 4096
@@ -46,7 +46,9 @@ export class StagedTimers {
     if (problem !== undefined) throw createOutOfContractError(facade, 'ctx.setTimer', problem)
     const { afterMs, atMs, everyMs = 0, anyVersion = false } = options
     const dueMs = Math.ceil(atMs ?? this.#nowMs + (afterMs ?? everyMs))
-    const revision = anyVersion ? anyTimerRevision : resolveCalledContract(facade, contract, 'ctx.setTimer').revision
+    const revision = anyVersion
+      ? runningRevisionPlaceholder
+      : resolveCalledContract(facade, contract, 'ctx.setTimer').revision
     if (revision === undefined)
       throw createOutOfContractError(
         facade,

@@ -4,7 +4,7 @@ import { decodeRecordFields, encodeValue } from '../codec/codec.js'
 /** A scheduled call to one of the object's own commands or flows. All timestamps are in milliseconds since 1970. */
 export interface StoredTimer {
   readonly name: string
-  /** The contract version to call, or {@link anyTimerRevision}. */
+  /** The contract version to call, or {@link runningRevisionPlaceholder}. */
   readonly revision: number
   readonly method: string
   readonly args: Uint8Array
@@ -29,7 +29,7 @@ export interface StoredTimer {
 }
 
 /** A special value for a timer's `revision` (the contract version to call): the timer calls whichever version the peer is running. */
-export const anyTimerRevision = 0
+export const runningRevisionPlaceholder = 0
 
 /** The name of the timer that runs the class's method `onMembersChanged`. Authors cannot set or clear it. */
 export const membersChangedTimerName = 'onMembersChanged'

@@ -7,10 +7,10 @@ import { WriteLayer } from '../state/write-layer.js'
 import type { StateStore } from '../state/store.js'
 import { TimerTable } from './timer-table.js'
 import {
-  anyTimerRevision,
   correctTimerForClockJump,
   isTimerFailingRepeatedly,
   membersChangedTimerName,
+  runningRevisionPlaceholder,
   scheduleNextTimerRun,
   scheduleTimerRetry,
   type StoredTimer
@@ -158,7 +158,7 @@ export class TimerManager implements TimerControl {
       const nowMs = now()
       const call = {
         name: membersChangedTimerName,
-        revision: anyTimerRevision,
+        revision: runningRevisionPlaceholder,
         args: encodeValue([]),
         caller: toTimerCallerName(peer)
       }

@@ -3,7 +3,7 @@ import { isKeyInRange, type ByteKey, type ByteKeyRange } from '../state/write-la
 import { allStatesKeyRange } from '../state/key-spaces.js'
 
 /** The keys and ranges that one run of a query has read. */
-export interface StateReads {
+export interface KeysAndRangesRead {
   readonly keys: ReadonlySet<ByteKey>
   readonly ranges: readonly ByteKeyRange[]
 }
@@ -31,7 +31,7 @@ const sharePerRunMax = 1 / 64
 /** An index from database keys to the runs of watched queries that have read them. A lookup takes logarithmic time. */
 export class QueryReadIndex {
   readonly #bytesMax: number
-  readonly #runs = new Map<number, StateReads>()
+  readonly #runs = new Map<number, KeysAndRangesRead>()
   readonly #byKey = new Map<ByteKey, Set<number>>()
   readonly #byRange = new Map<string, RangeReaders>()
   readonly #tree = new (IntervalTree as new () => RangeTree)()
@@ -53,7 +53,7 @@ export class QueryReadIndex {
     return this.#runs.size === 0
   }
 
-  add(id: number, exact: StateReads): void {
+  add(id: number, exact: KeysAndRangesRead): void {
     this.delete(id)
     const fits = estimateBytes(exact) <= Math.min(this.#bytesMax * sharePerRunMax, this.#bytesMax - this.#bytes)
     const reads = fits ? exact : { keys: new Set<ByteKey>(), ranges: [allStatesKeyRange] }
@@ -102,7 +102,7 @@ function toRangeId({ lower, lowerInside, upper, upperInside }: ByteKeyRange): st
   return JSON.stringify([lower, lowerInside, upper, upperInside])
 }
 
-function estimateBytes({ keys, ranges }: StateReads): number {
+function estimateBytes({ keys, ranges }: KeysAndRangesRead): number {
   let bytes = 0
   for (const key of keys) bytes += entryBytes + key.length
   for (const { lower, upper } of ranges) bytes += 2 * (entryBytes + lower.length + upper.length)

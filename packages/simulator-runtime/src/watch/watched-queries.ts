@@ -10,7 +10,7 @@ import type { HostCallRequest } from '../host-types.js'
 import { isKeyInRange, type ByteKey, type WriteLayer } from '../state/write-layer.js'
 import { allStatesKeyRange } from '../state/key-spaces.js'
 import { SubscriptionHistoryIds } from './history-ids.js'
-import { QueryReadIndex, type StateReads } from './read-index.js'
+import { type KeysAndRangesRead, QueryReadIndex } from './read-index.js'
 import { QueryReadSet, type QueryDependency } from '../state/read-set.js'
 
 /** The response to a call with a `watchId`. */
@@ -133,7 +133,7 @@ export class WatchedQueryTracker {
   }
 }
 
-function hasRead({ keys, ranges }: StateReads, missed: ConcurrentWrites): boolean {
+function hasRead({ keys, ranges }: KeysAndRangesRead, missed: ConcurrentWrites): boolean {
   const isRead = (key: ByteKey): boolean => keys.has(key) || ranges.some(range => isKeyInRange(range, key))
   return missed.isEverything || [...missed.keys].some(isRead)
 }

@@ -4,10 +4,10 @@
 import type { Contract } from '../contract/contract.js'
 import { inspectContract } from '../definition/derive/shapes/inspect.js'
 import {
-  customConditionRuleText,
+  customConditionDescription,
   expandUnion,
   listShapesRecursively,
-  normalisationRuleText,
+  normalisationDescription,
   type ValidatorShape
 } from '../definition/derive/shapes/shape.js'
 
@@ -24,7 +24,7 @@ const fingerprints = new WeakMap<Contract, string>()
 export function fingerprintContract(contract: Contract): string {
   const fingerprint =
     fingerprints.get(contract) ??
-    hashContract(contract, [customConditionRuleText, normalisationRuleText]) + hashContract(contract, [])
+    hashContract(contract, [customConditionDescription, normalisationDescription]) + hashContract(contract, [])
   fingerprints.set(contract, fingerprint)
   return fingerprint
 }

@@ -2,4 +2,4 @@
 export { routeArgumentToHttpRequest } from '../contract/route-url.js'
 export { filterByFingerprint, findMethodWithOpaqueSchema, fingerprintContract } from './fingerprint.js'
 export { parseTaggedJson, toTaggedJson } from './tagged-json.js'
-export { watchesPerStreamMax, type WatchedQuery } from './watched-query.js'
+export { subscriptionsPerStreamMax, type WatchedQuery } from './watched-query.js'

@@ -6,4 +6,4 @@ export interface WatchedQuery {
 }
 
 /** The maximum number of subscriptions in one event stream. */
-export const watchesPerStreamMax = 1000
+export const subscriptionsPerStreamMax = 1000

@@ -7,15 +7,15 @@ import { z as zod3 } from 'zod/v3'
 import {
   compareContractTypes,
   serialiseContractTypes,
-  type ContractTypes,
-  type DeriveOptions
+  type DeriveOptions,
+  type SerialisedContractTypes
 } from '../../src/definition/derive/derive.js'
 import { change, command, get, json, post, query, type ArgumentsSchema, type Contract } from '../../src/index.js'
 import { contract, contractReturning, derive } from './builders.js'
 
 /** Compares two contracts as the build does, which gets their types from two processes. */
 function compare(old: Contract, next: Contract): string[] {
-  const sent = (each: Contract) => JSON.parse(JSON.stringify(serialiseContractTypes(each))) as ContractTypes
+  const sent = (each: Contract) => JSON.parse(JSON.stringify(serialiseContractTypes(each))) as SerialisedContractTypes
   const { additions, differences } = compareContractTypes(sent(old), sent(next))
   return [...additions.map(each => `+ ${each}`), ...differences.map(({ path, what }) => `${path} ${what}`)]
 }

@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { WriteLayer } from '../../src/state/write-layer.js'
-import { packSessionRecords, SessionRecordGroups, unpackSessionRecords } from '../../src/sessions/session-records.js'
+import { packSessionRecords, SessionRecordGrouper, unpackSessionRecords } from '../../src/sessions/session-records.js'
 
 const session = 'ab'.repeat(16)
 const entriesOf = (layer: WriteLayer) =>
@@ -11,7 +11,7 @@ test('every record is readable after a restart until it is deleted, and no entry
   fc.assert(
     fc.property(fc.array(fc.array(fc.nat(9000))), batches => {
       const disk = new WriteLayer()
-      const writer = new SessionRecordGroups(session)
+      const writer = new SessionRecordGrouper(session)
       const records: Buffer[] = []
       for (const lengths of batches) {
         const batch = new WriteLayer()
@@ -21,7 +21,7 @@ test('every record is readable after a restart until it is deleted, and no entry
         }
         disk.merge(batch)
       }
-      const restarted = new SessionRecordGroups(session)
+      const restarted = new SessionRecordGrouper(session)
       for (const { key, value } of entriesOf(disk))
         for (const [seq] of unpackSessionRecords(key, value)) restarted.register(seq, key)
       for (const [seq, record] of records.entries()) {
@@ -36,7 +36,7 @@ test('every record is readable after a restart until it is deleted, and no entry
 
 test('the records of one batch share an entry, which is refused if it is truncated', () => {
   const batch = new WriteLayer()
-  const groups = new SessionRecordGroups(session)
+  const groups = new SessionRecordGrouper(session)
   for (const seq of [1, 2, 3]) groups.append(seq, Buffer.from('answer'), batch, batch)
   expect(batch.entries.size).toBe(1)
   const { key, value } = entriesOf(batch)[0]!

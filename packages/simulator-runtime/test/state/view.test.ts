@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import type { BinaryLevelDatabase } from '@instar/disk/level'
-import { TransformTargetAccess } from '../../src/build/transform-access.js'
+import { NewStateAccessForTransform } from '../../src/build/transform-access.js'
 import { CommandStateAccess, QueryStateAccess } from '../../src/state/request-access.js'
 import { StateStore } from '../../src/state/store.js'
 import { PrefixedStateView } from '../../src/state/view.js'
@@ -157,7 +157,7 @@ describe('a state view', () => {
       fc.asyncProperty(fc.array(operation, { maxLength: 40 }), async operations => {
         const name = `b${++round}`
         const truth = oracle.sublevel(name, { valueEncoding: 'json' }) as unknown as Anything
-        const access = new TransformTargetAccess(db, () => undefined)
+        const access = new NewStateAccessForTransform(db, () => undefined)
         const mine = new PrefixedStateView(access, `d!${name}!`) as unknown as Anything
         for (const operation of operations) {
           if (operation.op === 'command' || operation.op === 'flush') void access.flush()

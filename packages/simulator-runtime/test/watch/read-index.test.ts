@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { isKeyInRange } from '../../src/state/write-layer.js'
-import { QueryReadIndex, type StateReads } from '../../src/watch/read-index.js'
+import { type KeysAndRangesRead, QueryReadIndex } from '../../src/watch/read-index.js'
 
 const key = fc.string({ unit: fc.constantFrom('a', 'b', 'c', '\xff'), maxLength: 3 })
 const range = fc.record({ lower: key, lowerInside: fc.boolean(), upper: key, upperInside: fc.boolean() })
@@ -16,7 +16,7 @@ describe('the index of reads', () => {
     fc.assert(
       fc.property(fc.array(step, { minLength: 100, maxLength: 200 }), steps => {
         const index = new QueryReadIndex(Infinity)
-        const all = new Map<number, StateReads | null>()
+        const all = new Map<number, KeysAndRangesRead | null>()
         for (const [id, read, written] of steps) {
           all.set(id, read)
           if (read === null) index.delete(id)

@@ -17,48 +17,48 @@ import {
 } from '../../version-log/version-log.js'
 
 /** Fetches a bundle if it is missing, and retries after failures. */
-export function ensureBundle(turn: StepContext, bundle: string): BundleDownloadState {
-  const { state, now } = turn
+export function ensureBundle(context: StepContext, bundle: string): BundleDownloadState {
+  const { state, now } = context
   const known = state.bundles.get(bundle) ?? { status: 'wanted', ...initialRetryState, cause: undefined }
   state.bundles.set(bundle, known)
   if (known.status !== 'wanted') return known
   if (now.monoMs < known.retryMonoMs) {
-    wakeAtMonotonicTime(turn, known.retryMonoMs)
+    wakeAtMonotonicTime(context, known.retryMonoMs)
     return known
   }
   known.status = 'fetching'
-  known.effect = allocateEffectId(turn)
-  turn.effects.push({ effect: 'fetchBundle', id: known.effect, bundle })
+  known.effect = allocateEffectId(context)
+  context.effects.push({ effect: 'fetchBundle', id: known.effect, bundle })
   return known
 }
 
 /** Fetches the bundles that this peer needs to run a class upgrade. Returns the first one that is still missing. */
-export function ensureClassBundles(turn: StepContext, upgrade: ClassUpgrade): BundleDownloadState | undefined {
-  return listRequiredBundles(turn.state, upgrade)
-    .map(bundle => ensureBundle(turn, bundle))
+export function ensureClassBundles(context: StepContext, upgrade: ClassUpgrade): BundleDownloadState | undefined {
+  return listRequiredBundles(context.state, upgrade)
+    .map(bundle => ensureBundle(context, bundle))
     .find(each => each.status !== 'ready')
 }
 
 /** Fetches the missing bundles of the custom scheduling functions in a schedule. */
-export function ensureScheduleBundles(turn: StepContext, { strategy }: Schedule): readonly BundleDownloadState[] {
-  return listSchedulingFunctions(strategy).map(({ bundle }) => ensureBundle(turn, bundle))
+export function ensureScheduleBundles(context: StepContext, { strategy }: Schedule): readonly BundleDownloadState[] {
+  return listSchedulingFunctions(strategy).map(({ bundle }) => ensureBundle(context, bundle))
 }
 
 /**
  * Fetches the bundles of all platforms for other peers, so that the code stays available after the author's peer has left. Only two kinds
  * of peer do this: a peer that is configured as an archive, and a member without a service.
  */
-export function ensureArchiveBundles(turn: StepContext): void {
-  if (!turn.state.config.archive && !turn.state.isWithoutService) return
-  for (const bundle of listNeededInstarBundles(turn.state)) ensureBundle(turn, bundle)
-  for (const { upgrade } of currentAndPendingUpgrades(turn.state))
-    for (const bundle of listUpgradeBundles(upgrade)) ensureBundle(turn, bundle)
-  const { log } = turn.state
+export function prefetchBundlesForOtherPeers(context: StepContext): void {
+  if (!context.state.config.archive && !context.state.isWithoutService) return
+  for (const bundle of listNeededInstarBundles(context.state)) ensureBundle(context, bundle)
+  for (const { upgrade } of currentAndPendingUpgrades(context.state))
+    for (const bundle of listUpgradeBundles(upgrade)) ensureBundle(context, bundle)
+  const { log } = context.state
   for (const channel of hasChannels(log) ? listReleasedChannels(log) : [])
     for (const upgrade of classesAtVersion(log, newestVersionInChannel(log, channel) ?? 1).values())
-      for (const bundle of listUpgradeBundles(upgrade)) ensureBundle(turn, bundle)
-  if (turn.state.isWithoutService)
-    for (const bundle of listUpgradesInUse(turn.state).flatMap(listUpgradeBundles)) ensureBundle(turn, bundle)
+      for (const bundle of listUpgradeBundles(upgrade)) ensureBundle(context, bundle)
+  if (context.state.isWithoutService)
+    for (const bundle of listUpgradesInUse(context.state).flatMap(listUpgradeBundles)) ensureBundle(context, bundle)
 }
 
 /**
@@ -77,7 +77,7 @@ function listUpgradesInUse(state: PeerState): readonly ClassUpgrade[] {
   return [...classesAtVersion(log, lowest).values(), ...later.flatMap(each => each.descriptor.classes)]
 }
 
-export function recordFetchOutcome(turn: StepContext, bundle: BundleDownloadState, outcome: LoadOutcome): void {
+export function recordFetchOutcome(context: StepContext, bundle: BundleDownloadState, outcome: LoadOutcome): void {
   bundle.effect = undefined
   if (outcome.ok) {
     bundle.status = 'ready'
@@ -90,6 +90,6 @@ export function recordFetchOutcome(turn: StepContext, bundle: BundleDownloadStat
   bundle.attempt++
   // Retry a stalled fetch without a delay. The stall itself has already taken time, and the peer should get the bundle soon after it
   // becomes available.
-  const delayMs = outcome.isStalled === true ? 0 : computeBackoffMs(turn.state.config.timing, bundle.attempt)
-  bundle.retryMonoMs = turn.now.monoMs + delayMs
+  const delayMs = outcome.isStalled === true ? 0 : computeBackoffMs(context.state.config.timing, bundle.attempt)
+  bundle.retryMonoMs = context.now.monoMs + delayMs
 }

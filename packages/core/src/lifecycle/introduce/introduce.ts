@@ -1,16 +1,16 @@
 import { serviceTraitsOf } from '../../service-traits.js'
-import { announcedAwaitedPeersMax } from '../../announcement/announcement.js'
+import { awaitedPeersPerVersionMax } from '../../announcement/announcement.js'
 import { upgradeSharesState, type ClassUpgrade } from '../../descriptor/descriptor.js'
 import { formatDuration } from '../../format.js'
 import type { HostPlan } from '../../host-plan/host-plan.js'
-import { evaluateLoadingGates } from '../../gates/all-gates.js'
+import { evaluateGatesForLoadingCode } from '../../gates/all-gates.js'
 import { classAtVersion, findClassUpgrade } from '../../version-log/version-log.js'
 import { ensureClassBundles, ensureScheduleBundles } from './bundles.js'
-import { computeBackoffMs, isFinalFailure } from '../../config.js'
+import { computeBackoffMs, isUpgradeFailurePermanent } from '../../config.js'
 import {
   buildHostPlan,
   buildReverseTransformPlan,
-  isRepairingPatch,
+  isRepairThatKeepsState,
   isServableBeforeUpgrade
 } from '../../hosting/goal.js'
 import { findUnrunnableVersion } from '../../hosting/programs.js'
@@ -29,9 +29,9 @@ import { isInRestartLoop } from '../../hosting/supervise.js'
 import { recentCrashes } from '../../health/crashes.js'
 import { isStuckRollingBack } from '../trial/trial.js'
 import {
-  type IntroductionWaitState,
   isCheckWaivedByOperator,
   type PeerState,
+  type VersionIntroductionWaitState,
   type VersionProgress
 } from '../../state/state.js'
 import {
@@ -48,8 +48,8 @@ import { listMatchingPeers } from '../../gates/peer-queries.js'
 import { effectiveDeadlineMs } from '../../gates/schedule-gate.js'
 import {
   buildIntroductionWaveOrder,
-  computeWaveWait,
   defaultWaveOrder,
+  findReasonToWaitForWave,
   hasWaves,
   isIntroducedInWaves,
   toWavePeer,
@@ -68,15 +68,15 @@ import { buildSchedulePeerInputs, recordAwaitedPeers, totalWaitedMs } from '../s
  *
  * Each version depends on the one before it. So a failed version blocks all later versions, unless the peer skips it (R4).
  */
-export function introduceVersions(turn: StepContext): void {
-  const { state } = turn
-  repeatMissedProbations(turn)
+export function introduceVersions(context: StepContext): void {
+  const { state } = context
+  repeatMissedProbations(context)
   for (let version = state.running + 1; version <= state.log.length; version++) {
     const progress = state.versions.get(version)
     if (progress === undefined) return
     if (progress.phase === 'superseded') continue
-    advanceIntroduction(turn, progress)
-    if (!isIntroductionComplete(progress)) prefetchFrom(turn, version)
+    advanceIntroduction(context, progress)
+    if (!isIntroductionComplete(progress)) prefetchFrom(context, version)
     if (!isIntroductionComplete(progress)) return
   }
 }
@@ -85,19 +85,20 @@ export function introduceVersions(turn: StepContext): void {
  * Introduces a version again if its code was not loaded for the whole probation, and can be loaded now. Otherwise the host would load code
  * that was never monitored, and other peers would rely on a probation that never happened.
  */
-function repeatMissedProbations(turn: StepContext): void {
-  for (const { version, phase, missedProbation } of turn.state.versions.values())
-    if (missedProbation && !isSwitchingPhase(phase) && !isUnloaded(turn, version)) setPhase(turn, version, 'known')
+function repeatMissedProbations(context: StepContext): void {
+  for (const { version, phase, missedProbation } of context.state.versions.values())
+    if (missedProbation && !isSwitchingPhase(phase) && !isUnloaded(context, version))
+      setPhase(context, version, 'known')
 }
 
 /**
  * Whether the host currently runs without this version's code. Either a simulation object that the version needs was unloaded after
  * failures, or no simulation object can serve the version now.
  */
-function isUnloaded(turn: StepContext, version: number): boolean {
-  const { versions, running } = turn.state
+function isUnloaded(context: StepContext, version: number): boolean {
+  const { versions, running } = context.state
   const needed = [...versions.values()].filter(each => each.version > running && each.version <= version)
-  return skipsProbation(turn, version) || needed.some(isSimulationUnloaded)
+  return skipsProbation(context, version) || needed.some(isSimulationUnloaded)
 }
 
 function isIntroductionComplete({ phase }: VersionProgress): boolean {
@@ -106,8 +107,8 @@ function isIntroductionComplete({ phase }: VersionProgress): boolean {
 }
 
 /** Prefetches the bundles of later versions and of those that wait for an approval, without loading their code. */
-function prefetchFrom(turn: StepContext, version: number): void {
-  const { state } = turn
+function prefetchFrom(context: StepContext, version: number): void {
+  const { state } = context
   for (let above = version; above <= state.log.length; above++) {
     const upgrade = state.lineage === undefined ? undefined : findClassUpgrade(state.log, state.lineage, above)
     // Fetch a version even before the operator approves it, because the author's peer may be offline by the time of the approval. Do not
@@ -115,27 +116,27 @@ function prefetchFrom(turn: StepContext, version: number): void {
     const { phase, reason } = state.versions.get(above) ?? {}
     const isWanted = phase === 'halted' ? reasonCodeOf(reason) === 'approval' : phase === 'known' && above > version
     if (upgrade === undefined || !isWanted) continue
-    ensureClassBundles(turn, upgrade)
-    ensureScheduleBundles(turn, upgrade.schedule)
+    ensureClassBundles(context, upgrade)
+    ensureScheduleBundles(context, upgrade.schedule)
   }
 }
 
-function advanceIntroduction(turn: StepContext, progress: VersionProgress): void {
-  const { state, now } = turn
+function advanceIntroduction(context: StepContext, progress: VersionProgress): void {
+  const { state, now } = context
   if (state.lineage === undefined) return
   const { version } = progress
   const upgrade = findClassUpgrade(state.log, state.lineage, version)
-  maybeReloadSimulation(turn, progress)
+  maybeReloadSimulation(context, progress)
   if (progress.phase === 'known') {
-    if (!checkMachine(turn, progress, 'fetch')) return
+    if (!checkMachine(context, progress, 'fetch')) return
     progress.isRehearsed = upgrade !== undefined && changesOnlyFiles(state, upgrade)
     progress.probation.crashesBefore = recentCrashes(state, now.monoMs).length
-    setPhase(turn, version, upgrade === undefined ? 'introducing' : 'fetching')
+    setPhase(context, version, upgrade === undefined ? 'introducing' : 'fetching')
   }
   if (progress.phase === 'fetching' && upgrade !== undefined) {
-    const missing = ensureClassBundles(turn, upgrade)
+    const missing = ensureClassBundles(context, upgrade)
     // Fetch the scheduling functions along with the class's bundles, but do not wait for them.
-    ensureScheduleBundles(turn, upgrade.schedule)
+    ensureScheduleBundles(context, upgrade.schedule)
     progress.reason =
       missing?.cause === undefined
         ? 'its bundle is being fetched'
@@ -145,7 +146,7 @@ function advanceIntroduction(turn: StepContext, progress: VersionProgress): void
           )
     if (missing === undefined)
       setPhase(
-        turn,
+        context,
         version,
         'rehearsing',
         progress.isRehearsed ? {} : { reason: 'loading its bundle in a test process' }
@@ -156,7 +157,7 @@ function advanceIntroduction(turn: StepContext, progress: VersionProgress): void
     const refused = findUnrunnableVersion(state)
     if (refused !== undefined && refused.version <= version)
       progress.reason = `this peer cannot run version ${refused.version}`
-    else if (progress.isRehearsed) maybeBeginLoading(turn, progress, upgrade)
+    else if (progress.isRehearsed) maybeBeginLoading(context, progress, upgrade)
     else if (progress.neededConfig !== undefined)
       progress.reason = embedReasonInSentence(
         progress.neededConfig,
@@ -164,20 +165,20 @@ function advanceIntroduction(turn: StepContext, progress: VersionProgress): void
       )
     else if (isSourceVersionUncertain(state, version))
       progress.reason = 'waiting for the switch to a superseded version to end'
-    else if (now.monoMs >= progress.retryMonoMs) startRehearsal(turn, progress)
-    else wakeAtMonotonicTime(turn, progress.retryMonoMs)
+    else if (now.monoMs >= progress.retryMonoMs) startRehearsal(context, progress)
+    else wakeAtMonotonicTime(context, progress.retryMonoMs)
   }
   if (progress.phase === 'introducing') {
-    maybeMarkBuildAsSlow(turn, progress)
-    progress.reason = findLoadingBlocker(turn, version) ?? describeHostRetryDelay(turn)
+    maybeMarkBuildAsSlow(context, progress)
+    progress.reason = findLoadingBlocker(context, version) ?? describeHostRetryDelay(context)
     // If this peer has no code to load, or cannot load it, mark the version as introduced anyway. Peers of other classes wait for that
     // phase, even if the version does not change this peer's class.
-    if (upgrade === undefined ? isBlockedByFailure(turn, version) : skipsProbation(turn, version)) {
+    if (upgrade === undefined ? isBlockedByFailure(context, version) : skipsProbation(context, version)) {
       progress.missedProbation = true
-      setPhase(turn, version, 'introduced')
+      setPhase(context, version, 'introduced')
     }
   }
-  if (progress.phase === 'probation') advanceProbation(turn, progress, upgrade?.probationMs ?? 0)
+  if (progress.phase === 'probation') advanceProbation(context, progress, upgrade?.probationMs ?? 0)
 }
 
 /**
@@ -195,15 +196,15 @@ function changesOnlyFiles({ log, lineage, running }: PeerState, upgrade: ClassUp
 }
 
 /** Whether no simulation object can serve the version before the upgrade. The peer then has nothing to load, and skips the probation. */
-function skipsProbation(turn: StepContext, version: number): boolean {
-  const { state } = turn
+function skipsProbation(context: StepContext, version: number): boolean {
+  const { state } = context
   const isServable = state.lineage !== undefined && isServableBeforeUpgrade(state, state.lineage, version)
-  return !isServable || isBlockedByFailure(turn, version)
+  return !isServable || isBlockedByFailure(context, version)
 }
 
 /** Whether a lasting failure keeps this peer from serving the version. */
-function isBlockedByFailure(turn: StepContext, version: number): boolean {
-  return isInRestartLoop(turn) || isStuckRollingBack(turn.state) || isSimulationDisabled(turn.state, version)
+function isBlockedByFailure(context: StepContext, version: number): boolean {
+  return isInRestartLoop(context) || isStuckRollingBack(context.state) || isSimulationDisabled(context.state, version)
 }
 
 /**
@@ -213,29 +214,29 @@ function isBlockedByFailure(turn: StepContext, version: number): boolean {
  * - This peer's wave has begun (§2b).
  * - The machine has enough resources.
  */
-function maybeBeginLoading(turn: StepContext, progress: VersionProgress, upgrade: ClassUpgrade | undefined): void {
-  if (turn.now.monoMs < progress.retryMonoMs) return wakeAtMonotonicTime(turn, progress.retryMonoMs)
-  recheckResourceShortage(turn, progress, 'introduce')
-  const gate = findLoadingBlocker(turn, progress.version)
-  const loads = gate === undefined && upgrade !== undefined && !skipsProbation(turn, progress.version)
-  const wait = loads ? checkLoadingWave(turn, progress, upgrade) : undefined
+function maybeBeginLoading(context: StepContext, progress: VersionProgress, upgrade: ClassUpgrade | undefined): void {
+  if (context.now.monoMs < progress.retryMonoMs) return wakeAtMonotonicTime(context, progress.retryMonoMs)
+  recheckResourceShortage(context, progress, 'introduce')
+  const gate = findLoadingBlocker(context, progress.version)
+  const loads = gate === undefined && upgrade !== undefined && !skipsProbation(context, progress.version)
+  const wait = loads ? checkLoadingWave(context, progress, upgrade) : undefined
   // While this peer cannot load the version anyway, reset the timeouts for the peers of earlier waves. Whatever blocks this peer probably
   // blocks those peers too, so they must not time out because of it.
   if (!loads) progress.loading = undefined
-  progress.wait = wait && { kind: wait.kind, for: wait.waitsFor.slice(0, announcedAwaitedPeersMax) }
+  progress.wait = wait && { kind: wait.kind, for: wait.waitsFor.slice(0, awaitedPeersPerVersionMax) }
   const reason = gate ?? wait?.reason
   if (reason !== undefined) progress.reason = embedReasonInSentence(reason, clause => `its rehearsal passed: ${clause}`)
-  else if (checkMachine(turn, progress, 'introduce')) setPhase(turn, progress.version, 'introducing')
+  else if (checkMachine(context, progress, 'introduce')) setPhase(context, progress.version, 'introducing')
 }
 
 function findLoadingBlocker({ state, now }: StepContext, version: number): ReasonOrText | undefined {
-  const gates = evaluateLoadingGates(state, version, now).map(each => each.state)
+  const gates = evaluateGatesForLoadingCode(state, version, now).map(each => each.state)
   return gates.find(each => !each.open)?.why
 }
 
 /** Measures the machine, and returns whether it suffices for the next step. If not, records the shortage as the reason for the delay (R18). */
-function checkMachine(turn: StepContext, progress: VersionProgress, step: PreflightStep): boolean {
-  const checked = runPreflightCheck(turn, progress, step)
+function checkMachine(context: StepContext, progress: VersionProgress, step: PreflightStep): boolean {
+  const checked = runPreflightCheck(context, progress, step)
   if (typeof checked === 'object') progress.reason = checked.lacks
   return checked === 'clear'
 }
@@ -250,13 +251,13 @@ function isSourceVersionUncertain(state: PeerState, version: number): boolean {
   return between.some(each => isSwitchingPhase(each.phase) && isOffUpgradePath(state, each.version))
 }
 
-function startRehearsal(turn: StepContext, progress: VersionProgress): void {
-  const { state } = turn
+function startRehearsal(context: StepContext, progress: VersionProgress): void {
+  const { state } = context
   const { version } = progress
   const before = rollbackTargetOf(state, version)
   const old = buildHostPlan(state, { object: before, high: version, low: before, rollBack: false }, 0)
-  progress.effect = allocateEffectId(turn)
-  turn.effects.push({
+  progress.effect = allocateEffectId(context)
+  context.effects.push({
     effect: 'rehearse',
     id: progress.effect,
     version,
@@ -265,7 +266,7 @@ function startRehearsal(turn: StepContext, progress: VersionProgress): void {
     plans: [
       // Omit the plan for the old version if the new version is a patch that repairs it. Otherwise the bad old code could make the patch's
       // rehearsal fail.
-      ...(isRepairingPatch(state, version) ? [] : [old]),
+      ...(isRepairThatKeepsState(state, version) ? [] : [old]),
       buildHostPlan(state, { object: version, high: version, low: before, rollBack: false }, 0),
       ...planRollbackTest(state, version, before, old)
     ]
@@ -278,7 +279,7 @@ function planRollbackTest(state: PeerState, version: number, before: number, old
   return isByCode ? [{ ...buildReverseTransformPlan(state, version, before), past: old.past }] : []
 }
 
-export function recordTestLoadOutcome(turn: StepContext, progress: VersionProgress, outcome: LoadOutcome): void {
+export function recordTestLoadOutcome(context: StepContext, progress: VersionProgress, outcome: LoadOutcome): void {
   progress.effect = undefined
   if (outcome.ok) {
     progress.attempt = 0
@@ -287,16 +288,16 @@ export function recordTestLoadOutcome(turn: StepContext, progress: VersionProgre
     progress.hasReadEntry = outcome.hasReadEntry
   } else if (outcome.needsConfig === true) {
     progress.neededConfig = outcome.cause
-  } else if (!isFinalFailure(turn.state.config.timing, progress.attempt + 1, outcome)) {
+  } else if (!isUpgradeFailurePermanent(context.state.config.timing, progress.attempt + 1, outcome)) {
     progress.attempt++
     progress.cause = outcome.cause
     progress.reason = embedReasonInSentence(
       outcome.cause,
       clause => `its rehearsal could not run: ${clause}; it is retried`
     )
-    progress.retryMonoMs = turn.now.monoMs + computeBackoffMs(turn.state.config.timing, progress.attempt)
+    progress.retryMonoMs = context.now.monoMs + computeBackoffMs(context.state.config.timing, progress.attempt)
   } else {
-    failIntroduction(turn, progress.version, outcome.cause)
+    failIntroduction(context, progress.version, outcome.cause)
   }
 }
 
@@ -306,18 +307,18 @@ function describeHostRetryDelay({ state: { host }, now }: StepContext): ReasonOr
   return embedReasonInSentence(host.lastError, clause => `its host process restarts after a delay: ${clause}`)
 }
 
-function advanceProbation(turn: StepContext, progress: VersionProgress, probationMs: number): void {
+function advanceProbation(context: StepContext, progress: VersionProgress, probationMs: number): void {
   const endsAt = progress.watchedMonoMs + probationMs
-  if (isUnloaded(turn, progress.version)) progress.missedProbation = true
+  if (isUnloaded(context, progress.version)) progress.missedProbation = true
   progress.reason = `watching the new code for crashes for ${formatDuration(probationMs)}`
   const { probes, missedBefore } = progress.probation
   // If a probe has failed, extend the probation. It then ends when a later probe succeeds, or when so many probes have failed that the version fails.
   if (probes.missed > 0 && !missedBefore && !progress.missedProbation) return
-  if (turn.now.monoMs < endsAt) wakeAtMonotonicTime(turn, endsAt)
-  else if (turn.state.host.status === 'up') {
+  if (context.now.monoMs < endsAt) wakeAtMonotonicTime(context, endsAt)
+  else if (context.state.host.status === 'up') {
     // Discard any pending probe. From now on, the probe calls the running version, to get a baseline for evaluating the new version.
     progress.probe = { effect: undefined, nextMonoMs: 0, before: undefined }
-    setPhase(turn, progress.version, 'introduced')
+    setPhase(context, progress.version, 'introduced')
   }
 }
 
@@ -338,17 +339,17 @@ export function isTwinBeingBuilt({ host, log, lineage }: PeerState, version: num
 const builtBytesPerMsMin = 100
 
 /** Marks a twin as slow if it takes too long to build its state, so that other peers stop waiting for this peer (§1). The build itself continues. */
-function maybeMarkBuildAsSlow(turn: StepContext, progress: VersionProgress): void {
-  const { state, now } = turn
-  if (!isTwinBeingBuilt(state, progress.version) || !maybeMeasureMachineResources(turn, progress.version, Infinity))
+function maybeMarkBuildAsSlow(context: StepContext, progress: VersionProgress): void {
+  const { state, now } = context
+  if (!isTwinBeingBuilt(state, progress.version) || !maybeMeasureMachineResources(context, progress.version, Infinity))
     return
   const allowedMs = state.config.timing.introduceGraceMs + (state.machine.facts?.stateBytes ?? 0) / builtBytesPerMsMin
-  if (now.wallMs < progress.sinceWallMs + allowedMs) wakeAtWallClockTime(turn, progress.sinceWallMs + allowedMs)
+  if (now.wallMs < progress.sinceWallMs + allowedMs) wakeAtWallClockTime(context, progress.sinceWallMs + allowedMs)
   else progress.isBuildSlow = true
 }
 
-export function recordSimulationBuilt(turn: StepContext, plan: number, revision: number): void {
-  const { host } = turn.state
+export function recordSimulationStateBuilt(context: StepContext, plan: number, revision: number): void {
+  const { host } = context.state
   if (host.plan?.plan === plan) host.building.delete(revision)
 }
 
@@ -358,11 +359,11 @@ export function recordSimulationBuilt(turn: StepContext, plan: number, revision:
  * in every host.
  */
 function checkLoadingWave(
-  turn: StepContext,
+  context: StepContext,
   progress: VersionProgress,
   upgrade: ClassUpgrade
 ): WaveWaitReason | undefined {
-  const { state, now } = turn
+  const { state, now } = context
   if (!isIntroducedInWaves(upgrade) || isCheckWaivedByOperator(progress, 'turn')) return undefined
   const loading = (progress.loading ??= {
     sinceMs: now.wallMs,
@@ -370,18 +371,18 @@ function checkLoadingWave(
     decidedMonoMs: -Infinity,
     wait: undefined
   })
-  const recheckMs = Math.max(1000, downloadGraceMs(turn) / 3)
+  const recheckMs = Math.max(1000, downloadGraceMs(context) / 3)
   const isOutdated = progress.evaluating !== state.rosterRevision
   const dueMonoMs = loading.decidedMonoMs + (isOutdated ? scheduleThrottleMs(state) : recheckMs)
   if (loading.wait !== undefined && now.monoMs < dueMonoMs) {
-    wakeAtMonotonicTime(turn, dueMonoMs)
+    wakeAtMonotonicTime(context, dueMonoMs)
     return loading.wait
   }
   progress.evaluating = state.rosterRevision
   loading.decidedMonoMs = now.monoMs
-  loading.wait = decideLoadingWave(turn, progress, upgrade, loading)
+  loading.wait = decideLoadingWave(context, progress, upgrade, loading)
   recordAwaitedPeers(state, loading.waited, loading.wait?.kind === 'peers' ? loading.wait.waitsFor : [], now.monoMs)
-  wakeAtMonotonicTime(turn, now.monoMs + recheckMs)
+  wakeAtMonotonicTime(context, now.monoMs + recheckMs)
   return loading.wait
 }
 
@@ -394,12 +395,12 @@ function downloadGraceMs({ state: { config, roster } }: StepContext): number {
 }
 
 function decideLoadingWave(
-  turn: StepContext,
+  context: StepContext,
   progress: VersionProgress,
   { schedule, probationMs }: ClassUpgrade,
-  { sinceMs, waited }: IntroductionWaitState
+  { sinceMs, waited }: VersionIntroductionWaitState
 ): WaveWaitReason | undefined {
-  const { state, now } = turn
+  const { state, now } = context
   const { version } = progress
   const own = buildLocalPeerAttributes(state, { ...progress, freeSinceMs: sinceMs }, now)
   const { self, members } = buildSchedulePeerInputs(state, progress, { self: own, isWholeClass: true }, now)
@@ -422,7 +423,7 @@ function decideLoadingWave(
     // Do not count a peer as `passed` if it has skipped the probation, because such a peer does not serve the version.
     if (phase === 'committed' || (comparePhases(phase, 'introduced') >= 0 && !unproven.has(peer))) return 'passed'
     const hasCode = comparePhases(phase, 'rehearsing') >= 0
-    const allowedMs = hasCode ? state.config.timing.introduceGraceMs + probationMs : downloadGraceMs(turn)
+    const allowedMs = hasCode ? state.config.timing.introduceGraceMs + probationMs : downloadGraceMs(context)
     if (isBlocked || totalWaitedMs(waited, peer, now.monoMs) > allowedMs) return 'gone'
     // A peer that goes silent during its probation keeps its position in the wave, because the version may be the cause (R18).
     if (phase === 'introducing' || phase === 'probation') return 'trying'
@@ -436,7 +437,7 @@ function decideLoadingWave(
   // After the deadline, use the default waves, so that a canary that stays offline cannot delay the others forever.
   const isOverdue = now.wallMs >= effectiveDeadlineMs(state, schedule, version)
   const order = isOverdue ? defaultWaveOrder : buildIntroductionWaveOrder(schedule.strategy)
-  return computeWaveWait(
+  return findReasonToWaitForWave(
     order,
     self,
     members.map(each => toWavePeer(each, statusOf(each)))

@@ -10,7 +10,7 @@ import { findRunBlocker } from '../../hosting/programs.js'
 import { committedInstarRelease } from '../../hosting/instar-releases.js'
 import { rollbackTargetOf } from '../../state/history.js'
 import type { MachineMeasurement, PreflightStep, ResourceShortage } from '../../state/host-state.js'
-import { findFullRehearsal } from './rehearse-state.js'
+import { findFullRehearsalSummary } from './rehearse-state.js'
 import type { PeerState, VersionProgress } from '../../state/state.js'
 import { allocateEffectId, wakeAtMonotonicTime, type StepContext } from '../../state/step-context.js'
 
@@ -31,8 +31,12 @@ const spareDiskBytes = 8 * 1024 * 1024
 const hostMemoryBytes = 64 * 1024 * 1024
 
 /** Checks whether this machine has enough resources for the next step of a version, and records what is missing. */
-export function runPreflightCheck(turn: StepContext, progress: VersionProgress, step: PreflightStep): PreflightResult {
-  const result = evaluatePreflight(turn, progress, step)
+export function runPreflightCheck(
+  context: StepContext,
+  progress: VersionProgress,
+  step: PreflightStep
+): PreflightResult {
+  const result = evaluatePreflight(context, progress, step)
   // Clear a recorded resource shortage only if the check has passed for the same step that the shortage had blocked.
   if (result === 'clear' && progress.lack?.step === step) progress.lack = undefined
   return result
@@ -42,12 +46,12 @@ export function runPreflightCheck(turn: StepContext, progress: VersionProgress, 
  * Repeats the resource check if a shortage is recorded for this step. This keeps the record up to date while the version waits for another
  * reason.
  */
-export function recheckResourceShortage(turn: StepContext, progress: VersionProgress, step: PreflightStep): void {
-  if (progress.lack?.step === step) runPreflightCheck(turn, progress, step)
+export function recheckResourceShortage(context: StepContext, progress: VersionProgress, step: PreflightStep): void {
+  if (progress.lack?.step === step) runPreflightCheck(context, progress, step)
 }
 
-function evaluatePreflight(turn: StepContext, progress: VersionProgress, step: PreflightStep): PreflightResult {
-  const { state, now } = turn
+function evaluatePreflight(context: StepContext, progress: VersionProgress, step: PreflightStep): PreflightResult {
+  const { state, now } = context
   const { version } = progress
   // If the version needs a newer Instar, report that instead of checking the resources. The operator must update Instar and restart the
   // peer (§16). Ignore a release of Instar that is still on trial, because the peer may roll it back.
@@ -61,18 +65,18 @@ function evaluatePreflight(turn: StepContext, progress: VersionProgress, step: P
   const { facts, measuredMonoMs } = state.machine
   const lookAtMono = measuredMonoMs + remeasureDelayMs(state, progress.lack)
   if (facts === undefined || now.monoMs >= lookAtMono) {
-    startMeasurement(turn, version, step)
+    startMeasurement(context, version, step)
     return progress.lack === undefined ? 'asked' : { lacks: progress.lack.words }
   }
   const lacking = [
     ...listShortages(facts, upgrade, step, state, progress),
-    ...refetchMissingBundles(turn, version, step)
+    ...refetchMissingBundles(context, version, step)
   ]
   if (lacking.length === 0) return 'clear'
   const lacks = `this machine cannot run it now: ${lacking.join('; ')}; it is checked again within ${formatDuration(state.config.timing.lookEveryMs)}`
   if (progress.lack?.measuredMonoMs !== measuredMonoMs)
     progress.lack = { words: lacks, times: (progress.lack?.times ?? 0) + 1, step, measuredMonoMs }
-  wakeAtMonotonicTime(turn, measuredMonoMs + remeasureDelayMs(state, progress.lack))
+  wakeAtMonotonicTime(context, measuredMonoMs + remeasureDelayMs(state, progress.lack))
   return { lacks }
 }
 
@@ -90,21 +94,21 @@ function remeasureDelayMs({ config: { timing } }: PeerState, lack: ResourceShort
 }
 
 /** Measures the machine if the last measurement is older than `ageMsMax`. Returns whether there is any measurement yet. */
-export function maybeMeasureMachineResources(turn: StepContext, version: number, ageMsMax: number): boolean {
-  const { facts, measuredMonoMs } = turn.state.machine
-  if (facts === undefined || turn.now.monoMs - measuredMonoMs > ageMsMax) startMeasurement(turn, version, 'fetch')
+export function maybeMeasureMachineResources(context: StepContext, version: number, ageMsMax: number): boolean {
+  const { facts, measuredMonoMs } = context.state.machine
+  if (facts === undefined || context.now.monoMs - measuredMonoMs > ageMsMax) startMeasurement(context, version, 'fetch')
   return facts !== undefined
 }
 
-function startMeasurement(turn: StepContext, version: number, step: PreflightStep): void {
-  const { machine } = turn.state
+function startMeasurement(context: StepContext, version: number, step: PreflightStep): void {
+  const { machine } = context.state
   if (machine.measuring !== undefined) return
-  machine.measuring = allocateEffectId(turn)
-  turn.effects.push({
+  machine.measuring = allocateEffectId(context)
+  context.effects.push({
     effect: 'preflight',
     id: machine.measuring,
     version,
-    code: step === 'upgrade' ? listPlanModules(buildPlanAfterUpgrade(turn.state, version)) : []
+    code: step === 'upgrade' ? listPlanModules(buildPlanAfterUpgrade(context.state, version)) : []
   })
 }
 
@@ -153,7 +157,7 @@ function requiredDiskBytes(
   const estimatedBytes = serviceTraitsOf(upgrade).takesSnapshot
     ? 0
     : Math.ceil((facts.stateBytes ?? 0) / countStoredStates(state.host.plan))
-  const built = findFullRehearsal(state, progress)?.diskBytes ?? estimatedBytes
+  const built = findFullRehearsalSummary(state, progress)?.diskBytes ?? estimatedBytes
   return (
     Math.max(built, upgrade.needs?.diskBytes ?? 0) * countConcurrentNewStates(state, progress.version) + spareDiskBytes
   )
@@ -190,10 +194,10 @@ function requiredMemoryBytes({ needs }: ClassUpgrade): number {
 }
 
 /** Refetches any incomplete bundles that the upgrade needs. Returns a short description for each such bundle. */
-function refetchMissingBundles(turn: StepContext, version: number, step: PreflightStep): string[] {
+function refetchMissingBundles(context: StepContext, version: number, step: PreflightStep): string[] {
   if (step !== 'upgrade') return []
-  return listPlanBundles(buildPlanAfterUpgrade(turn.state, version)).flatMap(id => {
-    const bundle = ensureBundle(turn, id)
+  return listPlanBundles(buildPlanAfterUpgrade(context.state, version)).flatMap(id => {
+    const bundle = ensureBundle(context, id)
     return bundle.status === 'ready' ? [] : [`the bundle ${id.slice(0, 12)}… is missing; fetching it again`]
   })
 }

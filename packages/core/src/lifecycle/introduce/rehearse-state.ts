@@ -1,12 +1,12 @@
 import { serviceTraitsOf } from '../../service-traits.js'
 import { evaluateHealthGate } from '../../gates/health-gate.js'
-import { evaluateSettledGate } from '../../gates/schedule-gate.js'
+import { evaluateProgramSettledGate } from '../../gates/schedule-gate.js'
 import { ensureProgramSettled, settledCheckPendingText } from '../../gates/settled-check.js'
 import { evaluateTrustGate } from '../../gates/trust-gate.js'
 import { formatCount, formatDuration } from '../../format.js'
 import type { HostPlan, SwitchStage } from '../../host-plan/host-plan.js'
 import { findClassUpgrade } from '../../version-log/version-log.js'
-import { computeBackoffMs, isFinalFailure } from '../../config.js'
+import { computeBackoffMs, isUpgradeFailurePermanent } from '../../config.js'
 import {
   buildHostPlan,
   buildReverseTransformPlan,
@@ -15,18 +15,18 @@ import {
   listPlanBundles,
   needsRoundTripTest
 } from '../../hosting/goal.js'
-import { planExactRollback } from '../../hosting/extensions.js'
+import { planLosslessRollback } from '../../hosting/extensions.js'
 import { findRunBlocker } from '../../hosting/programs.js'
 import { rollbackTargetOf } from '../../state/history.js'
 import type { RehearsalOutcome, SwitchOutcome } from '../../state/input.js'
 import type { Now } from '../../now.js'
 import {
-  unmeasuredRehearsalDefaults,
+  rehearsalSummaryWithoutMeasurements,
   type RollbackTestPlans,
   type StateRehearsalSummary
 } from '../../state/rehearsal-summary.js'
 import { isCheckWaivedByOperator, type PeerState, type VersionProgress } from '../../state/state.js'
-import { findVersionStop } from '../../state/stop.js'
+import { findReasonToStopVersion } from '../../state/stop.js'
 import { isInRestartLoop } from '../../hosting/supervise.js'
 import { allocateEffectId, setPhase, wakeAtMonotonicTime, type StepContext } from '../../state/step-context.js'
 import { omitUndefined } from '../../primitives/defined.js'
@@ -36,7 +36,7 @@ import { resolveHealthPolicy } from '../../health/policy.js'
 import { isSwitchingPhase } from '../../phase.js'
 import type { InconclusiveRehearsalKind } from '../../health/inconclusive.js'
 import { ensureClassBundles } from './bundles.js'
-import { isCaughtByRehearsal } from '../../hosting/monitored-version.js'
+import { hasRehearsalFoundRegression } from '../../hosting/monitored-version.js'
 import { buildDataCountRequest, mergeWithPreviousDataCount } from '../../state/data-counts.js'
 import {
   acceptReplayDifferences,
@@ -75,25 +75,26 @@ const sampleAttemptsMax = 3
  * Starts a rehearsal of the version's transform if one is needed. Returns the reason why the upgrade must wait for that rehearsal. Returns
  * undefined if no rehearsal is needed, or if a gate blocks the upgrade anyway.
  */
-export function rehearseBeforeUpgrade(turn: StepContext, progress: VersionProgress): ReasonOrText | undefined {
-  const reason = maybeRehearse(turn, progress)
-  const doubt = describeInconclusiveVersion(turn.state, progress)
+export function rehearseBeforeUpgrade(context: StepContext, progress: VersionProgress): ReasonOrText | undefined {
+  const reason = maybeRehearse(context, progress)
+  const doubt = describeInconclusiveVersion(context.state, progress)
   if (doubt === undefined) return reason
   // If the version is also stopped, for example by a halt, report the stop instead of the inconclusive rehearsal. Approving the rehearsal
   // would not let a stopped version continue.
   return (
-    findVersionStop(turn.state, progress.version)?.reason ?? embedReasonInSentence(doubt, clause => `it is ${clause}`)
+    findReasonToStopVersion(context.state, progress.version)?.reason ??
+    embedReasonInSentence(doubt, clause => `it is ${clause}`)
   )
 }
 
-function maybeRehearse(turn: StepContext, progress: VersionProgress): ReasonOrText | undefined {
-  const { state, now } = turn
+function maybeRehearse(context: StepContext, progress: VersionProgress): ReasonOrText | undefined {
+  const { state, now } = context
   const { version, rehearsal } = progress
   const sample = findSampleRequest(state, progress)
   if (!(sample ?? needsRehearsal(state, version)) || findValidRehearsal(state, progress) !== undefined) return undefined
   // Skip the rehearsal if the host keeps crashing. Only a running host can copy the state, and a failed upgrade would disturb no calls
   // anyway.
-  if (state.host.status === 'down' && isInRestartLoop(turn)) return undefined
+  if (state.host.status === 'down' && isInRestartLoop(context)) return undefined
   const upgrade = state.lineage && findClassUpgrade(state.log, state.lineage, version)
   const subject = sample || upgrade?.transform === 'none' ? 'the new release' : 'its transform'
   const onCopy = 'on a copy of the state'
@@ -103,21 +104,21 @@ function maybeRehearse(turn: StepContext, progress: VersionProgress): ReasonOrTe
       : embedReasonInSentence(rehearsal.cause, clause => `${subject} could not be tried yet: ${clause}; it is retried`)
   if (rehearsal.effect !== undefined) return tried ?? `testing ${subject} ${onCopy}`
   if (now.monoMs < rehearsal.retryMonoMs) {
-    wakeAtMonotonicTime(turn, rehearsal.retryMonoMs)
+    wakeAtMonotonicTime(context, rehearsal.retryMonoMs)
     return tried
   }
   // Do not rehearse while one of these gates is closed. The caller reports the closed gate.
   if (!evaluateTrustGate(state, version, now).open || !evaluateHealthGate(state, version, now).open) return tried
-  if (!evaluateSettledGate(state, progress, now).open) return undefined
+  if (!evaluateProgramSettledGate(state, progress, now).open) return undefined
   // Fetch the bundles again if necessary. If a release was halted since the first download, a migration step may now have to come from a
   // different release.
-  if (upgrade !== undefined) ensureClassBundles(turn, upgrade)
+  if (upgrade !== undefined) ensureClassBundles(context, upgrade)
   const plan = buildRehearsalPlans(state, version, now)
   if ('refused' in plan) return tried ?? `${subject} has yet to be tried ${onCopy}: ${plan.refused}`
-  if (!ensureProgramSettled(turn, progress)) return tried ?? settledCheckPendingText
-  rehearsal.effect = allocateEffectId(turn)
+  if (!ensureProgramSettled(context, progress)) return tried ?? settledCheckPendingText
+  rehearsal.effect = allocateEffectId(context)
   const { stateVersion: _, ...plans } = plan
-  turn.effects.push({ effect: 'rehearseState', id: rehearsal.effect, version, ...plans, ...sample })
+  context.effects.push({ effect: 'rehearseState', id: rehearsal.effect, version, ...plans, ...sample })
   return tried ?? `testing ${subject} ${onCopy}`
 }
 
@@ -142,7 +143,7 @@ function findSampleRequest(
  * Returns the result of the last successful rehearsal on the current state. Returns undefined if that rehearsal only replayed samples,
  * because it has then measured neither the upgrade's pause nor its disk space.
  */
-export function findFullRehearsal(
+export function findFullRehearsalSummary(
   state: Readonly<PeerState>,
   progress: VersionProgress
 ): StateRehearsalSummary | undefined {
@@ -191,7 +192,7 @@ export function buildRehearsalPlans(
     return refused(`version ${version} does not change the class: there is nothing to rehearse`)
   const blocker = findRunBlocker(state, version)
   if (blocker !== undefined) return refused(blocker)
-  const stop = findVersionStop(state, version)
+  const stop = findReasonToStopVersion(state, version)
   if (stop !== undefined) return refused(stop.reason)
   const trust = evaluateTrustGate(state, version, now)
   if (!trust.open) return refused(trust.reason)
@@ -199,7 +200,7 @@ export function buildRehearsalPlans(
   if (host.switching !== undefined) return refused('its host process is being replaced')
   const progress = state.versions.get(version)
   if (progress?.skippedFor !== undefined) return refused(createSkipReason(progress.skippedFor).words)
-  const settled = progress && evaluateSettledGate(state, progress, now)
+  const settled = progress && evaluateProgramSettledGate(state, progress, now)
   if (settled?.open === false) return refused(settled.reason)
   const plan = buildUpgradePlan(state, version)
   const before = rollbackTargetOf(state, version)
@@ -224,7 +225,7 @@ function buildRoundTripPlans(state: Readonly<PeerState>, plan: HostPlan, upgrade
   return {
     before,
     upgraded: { ...plan, rollback: { by: 'exact', object: before.object } },
-    back: { ...before, ...planExactRollback(state, plan.object.version, state.running) },
+    back: { ...before, ...planLosslessRollback(state, plan.object.version, state.running) },
     ...omitUndefined({ probe: upgrade.health?.probe && resolveHealthPolicy(upgrade).probe })
   }
 }
@@ -234,8 +235,8 @@ function refused(reason: string): { readonly refused: string } {
 }
 
 /** Stores the result of a rehearsal, whether it ran automatically or at an operator's request. */
-export function recordStateRehearsal(turn: StepContext, progress: VersionProgress, outcome: RehearsalOutcome): void {
-  const { state, now } = turn
+export function recordStateRehearsal(context: StepContext, progress: VersionProgress, outcome: RehearsalOutcome): void {
+  const { state, now } = context
   const { version, rehearsal } = progress
   rehearsal.effect = undefined
   if (outcome.ok) {
@@ -257,10 +258,10 @@ export function recordStateRehearsal(turn: StepContext, progress: VersionProgres
     const missesRoute = last?.differences.some(each => each.isCaught && !routes.includes(each.route)) === true
     if (
       before !== undefined &&
-      isCaughtByRehearsal(progress) &&
+      hasRehearsalFoundRegression(progress) &&
       (skipped !== undefined || (missesRoute && !last.isOfEntries))
     )
-      return recordRehearsalResult(turn, progress, { ...before, ...counted })
+      return recordRehearsalResult(context, progress, { ...before, ...counted })
     if (doubt !== undefined && doubt !== state.isolationCauses && !isCheckWaivedByOperator(progress, 'rehearsal')) {
       const retryMonoMs = now.monoMs + computeBackoffMs(inconclusiveRetries, ++rehearsal.attempt)
       rehearsal.doubt = skipped === undefined ? undefined : createFailureReason(doubt, skipped)
@@ -272,24 +273,24 @@ export function recordStateRehearsal(turn: StepContext, progress: VersionProgres
       rehearsal.retryMonoMs = now.monoMs + computeBackoffMs(inconclusiveRetries, ++rehearsal.attempt)
       return
     }
-    if (skipped === undefined) setIsolationCauses(turn, undefined)
+    if (skipped === undefined) setIsolationCauses(context, undefined)
     Object.assign(rehearsal, { attempt: 0, retryMonoMs: 0, cause: undefined, doubt: undefined })
-    recordRehearsalResult(turn, progress, { ...rehearsed, ...counted, ...(replay && { replay: kept }) })
-    if (last?.isAccepted === true || state.resumed.has(version)) acceptReplayDifferences(turn, progress)
-  } else if (!isFinalFailure(state.config.timing, rehearsal.attempt + 1, outcome)) {
+    recordRehearsalResult(context, progress, { ...rehearsed, ...counted, ...(replay && { replay: kept }) })
+    if (last?.isAccepted === true || state.resumed.has(version)) acceptReplayDifferences(context, progress)
+  } else if (!isUpgradeFailurePermanent(state.config.timing, rehearsal.attempt + 1, outcome)) {
     rehearsal.attempt++
     rehearsal.cause = outcome.cause
     rehearsal.retryMonoMs = now.monoMs + computeBackoffMs(state.config.timing, rehearsal.attempt)
-    if (rehearsal.attempt >= sampleAttemptsMax) maybeSkipSample(turn, progress, outcome.cause)
+    if (rehearsal.attempt >= sampleAttemptsMax) maybeSkipSample(context, progress, outcome.cause)
   } else if (isReadyToUpgrade(progress)) {
     const { cause } = outcome
     const withOutput = `its rehearsal on a copy of the state failed: ${fullTextOf(cause)}`
-    setPhase(turn, version, 'failed', { cause, reason: { ...cause, withOutput } })
+    setPhase(context, version, 'failed', { cause, reason: { ...cause, withOutput } })
   }
 }
 
-function maybeSkipSample(turn: StepContext, progress: VersionProgress, cause: ReasonOrText): void {
-  const { state, now } = turn
+function maybeSkipSample(context: StepContext, progress: VersionProgress, cause: ReasonOrText): void {
+  const { state, now } = context
   const { stateVersion } = state.host
   if (
     !findSampleRequest(state, progress) ||
@@ -300,7 +301,12 @@ function maybeSkipSample(turn: StepContext, progress: VersionProgress, cause: Re
   const skipped = `${sampleAttemptsMax} attempts failed: ${fullTextOf(cause)}`
   const replay = { isOfEntries: true, reads: 0, differences: [], skipped } as const
   Object.assign(progress.rehearsal, { attempt: 0, retryMonoMs: 0, cause: undefined })
-  recordRehearsalResult(turn, progress, { ...unmeasuredRehearsalDefaults, stateVersion, atMs: now.wallMs, replay })
+  recordRehearsalResult(context, progress, {
+    ...rehearsalSummaryWithoutMeasurements,
+    stateVersion,
+    atMs: now.wallMs,
+    replay
+  })
 }
 
 const stagesWithNewProgram = new Set<SwitchStage | undefined>(['opened', 'transforming', 'transformed'])
@@ -310,21 +316,21 @@ const stagesWithNewProgram = new Set<SwitchStage | undefined>(['opened', 'transf
  * isolates it. The outcome of the real switch shows whether that was so. After a false alarm, the peer no longer asks its operator when a
  * later rehearsal is inconclusive for the same cause.
  */
-export function diagnoseRehearsalFromSwitch(
-  turn: StepContext,
+export function detectRehearsalFalseAlarm(
+  context: StepContext,
   { rehearsal }: VersionProgress,
   outcome: SwitchOutcome
 ): void {
   const doubt = rehearsal.passed?.doubt
   if (doubt === undefined) return
-  if (outcome.ok) setIsolationCauses(turn, doubt)
+  if (outcome.ok) setIsolationCauses(context, doubt)
   // The old release did not restart either, so the rehearsal had found a real problem. Discard the rehearsal's result. Otherwise the switch
   // would succeed once the problem is fixed, and the peer would wrongly conclude that the rehearsal was a false alarm.
   else if (!outcome.restored) rehearsal.passed = undefined
   // The old release did not start in the rehearsal, but it has just restarted outside the rehearsal. So only the rehearsal's isolation had
   // kept it from starting.
   else if (doubt === 'bothFail' && outcome.transient !== true && stagesWithNewProgram.has(outcome.stage))
-    setIsolationCauses(turn, doubt)
+    setIsolationCauses(context, doubt)
 }
 
 function setIsolationCauses({ state, entries }: StepContext, causes: InconclusiveRehearsalKind | undefined): void {
@@ -333,13 +339,14 @@ function setIsolationCauses({ state, entries }: StepContext, causes: Inconclusiv
 }
 
 /** Ends rehearsals that are no longer needed, because the version was stopped or the upgrade has begun. */
-export function cancelUnneededRehearsals(turn: StepContext): void {
-  const { state } = turn
+export function cancelUnneededRehearsals(context: StepContext): void {
+  const { state } = context
   for (const progress of state.versions.values()) {
     const { rehearsal, version } = progress
     if (rehearsal.effect === undefined) continue
-    if (isReadyToUpgrade(progress) && version > state.running && findVersionStop(state, version) === undefined) continue
-    turn.effects.push({ effect: 'cancelRehearsal', id: rehearsal.effect })
+    if (isReadyToUpgrade(progress) && version > state.running && findReasonToStopVersion(state, version) === undefined)
+      continue
+    context.effects.push({ effect: 'cancelRehearsal', id: rehearsal.effect })
     rehearsal.effect = undefined
   }
 }
@@ -359,7 +366,7 @@ export function describeExpectedPause(
   state: Readonly<PeerState>,
   progress: VersionProgress
 ): { readonly reason?: string } {
-  const passed = findFullRehearsal(state, progress)
+  const passed = findFullRehearsalSummary(state, progress)
   if (passed === undefined) return {}
   if (passed.overlaps === true) return { reason: 'calls will not wait, because the releases overlap' }
   const pause = formatDuration(Math.max(1, passed.pauseMs))

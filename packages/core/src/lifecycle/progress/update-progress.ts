@@ -1,10 +1,10 @@
 // Stores, restores and announces the progress of updates of Instar.
 
 import {
-  announcedUpdatesMax,
   type AnnouncementContent,
   buildAnnouncedReasonFields,
-  type ReasonFormatter
+  type ReasonFormatter,
+  updatesPerAnnouncementMax
 } from '../../announcement/announcement.js'
 import { chainIdPrefixOf } from '../../version-log/version-log.js'
 import { committedInstarRelease } from '../../hosting/instar-releases.js'
@@ -12,7 +12,7 @@ import { isFailurePhase, isStoppedPhase, isSwitchingOrOnTrial, type Phase } from
 import { omitUndefined } from '../../primitives/defined.js'
 import type { JournalEntry } from '../../state/journal-entries.js'
 import { isVersionOnHold } from '../../state/stop.js'
-import { approvalCommands, type PeerState, type UpdateProgress, type VersionProgress } from '../../state/state.js'
+import { approvalCommands, type InstarUpdateProgress, type PeerState, type VersionProgress } from '../../state/state.js'
 import {
   allocateEffectId,
   createPeerWaitTimes,
@@ -22,22 +22,22 @@ import {
 } from '../../state/step-context.js'
 import type { InstarUpdateTask, LauncherReport } from '../../state/update.js'
 import { fromStoredReason, fullTextOf, type Reason, toStoredReason } from '../../reason.js'
-import { buildResumeAnnouncementFields } from '../../gates/peer-queries.js'
+import { buildAnnouncementFieldsAboutResume } from '../../gates/peer-queries.js'
 import { isSwitchBlockedLocally } from '../../gates/schedule-gate.js'
 import { findInconclusiveReason } from '../../hosting/monitored-version.js'
-import { isChangingVersion } from '../../hosting/availability.js'
+import { isUpgradeUnfinished } from '../../hosting/availability.js'
 import type { Now } from '../../now.js'
-import { findWaitRequiringIntervention } from '../../problems/problems.js'
+import { findProblemNeedingIntervention } from '../../problems/problems.js'
 
 /** Returns the progress of an update, and creates it if there is none. */
-export function ensureUpdateProgress({ state, now }: StepContext, version: number): UpdateProgress {
+export function ensureUpdateProgress({ state, now }: StepContext, version: number): InstarUpdateProgress {
   const prefix = chainIdPrefixOf(state.log, version) ?? ''
   const known = state.update.versions.get(version)
   if (known?.chainId === prefix) return known
   const empty = createVersionProgress(version, 'known', now.wallMs)
   const progress = {
     ...empty,
-    ...buildResumeAnnouncementFields(state, version),
+    ...buildAnnouncementFieldsAboutResume(state, version),
     chainId: prefix,
     isUpdate: true
   } as const
@@ -48,7 +48,7 @@ export function ensureUpdateProgress({ state, now }: StepContext, version: numbe
 /** Changes the phase of an update, and writes it to the journal. `cause` is given only for a failure. */
 export function setUpdatePhase(
   { state, entries, now }: StepContext,
-  progress: UpdateProgress,
+  progress: InstarUpdateProgress,
   phase: Phase,
   cause?: Reason
 ): void {
@@ -70,23 +70,23 @@ export function setUpdatePhase(
  * Resumes an update of Instar, and retries it if it has failed. The details of the resume are copied into the update's own journal entry,
  * because `restoreUpdates` reads them from that entry after a restart.
  */
-export function resumeUpdate(turn: StepContext, version: number): void {
+export function resumeUpdate(context: StepContext, version: number): void {
   const progress = Object.assign(
-    ensureUpdateProgress(turn, version),
-    buildResumeAnnouncementFields(turn.state, version)
+    ensureUpdateProgress(context, version),
+    buildAnnouncementFieldsAboutResume(context.state, version)
   )
-  if (isFailurePhase(progress.phase)) setUpdatePhase(turn, progress, 'known')
-  else turn.entries.push(toUpdateEntry(turn.state, progress))
+  if (isFailurePhase(progress.phase)) setUpdatePhase(context, progress, 'known')
+  else context.entries.push(toUpdateEntry(context.state, progress))
 }
 
 /** Whether a local cause delays an update of Instar at this peer, so that other peers should not wait for it. */
 export function isUpdateBlocked(state: PeerState, progress: VersionProgress, now: Now): boolean {
   if (progress.phase !== 'waiting') return false
-  return now.monoMs < progress.retryMonoMs || isChangingVersion(state) || isSwitchBlockedLocally(state, progress, now)
+  return now.monoMs < progress.retryMonoMs || isUpgradeUnfinished(state) || isSwitchBlockedLocally(state, progress, now)
 }
 
 /** Returns the journal entry from which a restart can restore the progress of an update of Instar. */
-export function toUpdateEntry(state: Readonly<PeerState>, progress: UpdateProgress): JournalEntry {
+export function toUpdateEntry(state: Readonly<PeerState>, progress: InstarUpdateProgress): JournalEntry {
   const { version, chainId, phase, approval } = progress
   const held = isVersionOnHold(state, version)
   const { cause, readyMs, afterResume, isExcused, before } = progress
@@ -112,11 +112,11 @@ export function toUpdateEntry(state: Readonly<PeerState>, progress: UpdateProgre
  * and does not count as a failure.
  */
 export function restoreUpdates(
-  turn: StepContext,
+  context: StepContext,
   entries: readonly JournalEntry[],
   launch: LauncherReport = { bundles: [] }
 ): void {
-  const { update, log } = turn.state
+  const { update, log } = context.state
   update.launch = launch
   for (const entry of entries.filter(each => each.type === 'update')) {
     const {
@@ -132,28 +132,35 @@ export function restoreUpdates(
       approvalCommands.filter(word => ({ consent, approve, goNow, passPause, passDoubt: false })[word])
     )
     if (record.chainId !== chainIdPrefixOf(log, record.version)) continue
-    const empty = createVersionProgress(record.version, record.phase, turn.now.wallMs)
+    const empty = createVersionProgress(record.version, record.phase, context.now.wallMs)
     const cause = fromStoredReason(record.cause, record.reason)
     update.versions.set(record.version, { ...empty, ...record, approval, cause, reason: cause, isUpdate: true })
   }
   if (launch.unstarted !== undefined && launch.unstarted <= log.length) {
-    const words = `it was committed, but then failed to start twice, so the peer runs Instar ${turn.state.config.instar} again`
-    setUpdatePhase(turn, ensureUpdateProgress(turn, launch.unstarted), 'rolledBack', { code: 'notStarted', words })
+    const words = `it was committed, but then failed to start twice, so the peer runs Instar ${context.state.config.instar} again`
+    setUpdatePhase(context, ensureUpdateProgress(context, launch.unstarted), 'rolledBack', {
+      code: 'notStarted',
+      words
+    })
   }
   for (const progress of update.versions.values()) {
     if (!isSwitchingOrOnTrial(progress.phase) || progress.version === launch.trial?.version) continue
     const cause = progress.phase === 'rollingBack' ? progress.cause : launch.failure
-    setUpdatePhase(turn, progress, cause === undefined ? 'known' : 'rolledBack', cause)
+    setUpdatePhase(context, progress, cause === undefined ? 'known' : 'rolledBack', cause)
   }
 }
 
 /** Starts a task for an update of Instar, unless another task is running or the retry delay has not passed. */
-export function maybeStartUpdateTask(turn: StepContext, progress: UpdateProgress, task: InstarUpdateTask): void {
-  const { update } = turn.state
+export function maybeStartUpdateTask(
+  context: StepContext,
+  progress: InstarUpdateProgress,
+  task: InstarUpdateTask
+): void {
+  const { update } = context.state
   if (update.work !== undefined) return
-  if (turn.now.monoMs < progress.retryMonoMs) return wakeAtMonotonicTime(turn, progress.retryMonoMs)
-  update.work = { id: allocateEffectId(turn), task }
-  turn.effects.push({ effect: 'updateInstar', ...update.work })
+  if (context.now.monoMs < progress.retryMonoMs) return wakeAtMonotonicTime(context, progress.retryMonoMs)
+  update.work = { id: allocateEffectId(context), task }
+  context.effects.push({ effect: 'updateInstar', ...update.work })
 }
 
 /** Returns the `updates` field of this peer's announcement. Undefined if the peer has not opted in to updates of Instar. */
@@ -165,7 +172,7 @@ export function buildAnnouncedUpdates(
   if (state.config.updates === undefined) return undefined
   const versions = [...state.update.versions.values()]
     .sort((a, b) => Number(isStoppedPhase(a.phase)) - Number(isStoppedPhase(b.phase)) || b.version - a.version)
-    .slice(0, announcedUpdatesMax)
+    .slice(0, updatesPerAnnouncementMax)
     .map(progress => {
       const { version, chainId, phase, reason, wait, afterResume } = progress
       const isExcused = progress.isExcused ?? progress.trial?.doubt?.isExcused
@@ -180,7 +187,7 @@ export function buildAnnouncedUpdates(
           afterResume,
           isExcused,
           isBlocked,
-          needs: findWaitRequiringIntervention(state, progress, now)
+          needs: findProblemNeedingIntervention(state, progress, now)
         })
       }
     })

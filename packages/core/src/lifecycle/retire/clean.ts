@@ -50,21 +50,21 @@ export function findCleanUpBlocker(state: Readonly<PeerState>): string | undefin
 }
 
 /** Removes bundles and old states that nothing needs. This happens regularly, and when the operator asks for it. */
-export function maybeCleanUp(turn: StepContext): void {
-  const { state, now } = turn
+export function maybeCleanUp(context: StepContext): void {
+  const { state, now } = context
   const { clean } = state
   if (clean.effect !== undefined || findCleanUpBlocker(state) !== undefined) return
   if (!clean.isAsked && now.monoMs < clean.dueMonoMs) return
   const { isAsked } = clean
   const retainedData = previewCleanUp(state, now)
   const { bundles } = retainedData.bundles
-  clean.effect = allocateEffectId(turn)
+  clean.effect = allocateEffectId(context)
   clean.isAsked = false
   // Mark the removed bundles as absent. If a later step needs such a bundle, the peer checks the disk and fetches the bundle if necessary.
   if (bundles !== 'all')
     for (const [bundle, { status }] of state.bundles)
       if (status === 'ready' && !bundles.has(bundle)) state.bundles.delete(bundle)
-  turn.effects.push({
+  context.effects.push({
     effect: 'clean',
     id: clean.effect,
     bundles: bundles === 'all' ? bundles : [...bundles].sort(),
@@ -322,11 +322,11 @@ export function findRestoreBlocker(
  * Completes the restore of a state backup, so that the object runs the backup's version again. The peer stops serving earlier versions,
  * because the states of their simulation objects do not match the backup. All upgrades are put on hold until the operator resumes them.
  */
-export function completeStateRestore(turn: StepContext, lineage: ClassLineage, code: number): void {
-  const { state, entries } = turn
+export function completeStateRestore(context: StepContext, lineage: ClassLineage, code: number): void {
+  const { state, entries } = context
   const version = versionAfterRestore(state, lineage, code)
   for (const above of [...state.versions.keys()].filter(each => each > version)) {
-    setPhase(turn, above, 'known')
+    setPhase(context, above, 'known')
     state.versions.delete(above)
   }
   state.restoring = undefined
@@ -338,9 +338,9 @@ export function completeStateRestore(turn: StepContext, lineage: ClassLineage, c
     { type: 'served', low: version }
   )
   if (version > state.joinedAt && !state.versions.has(version))
-    state.versions.set(version, createVersionProgress(version, 'known', turn.now.wallMs))
-  if (state.versions.has(version)) setPhase(turn, version, 'committed')
-  setHoldOnAllVersions(turn, true)
+    state.versions.set(version, createVersionProgress(version, 'known', context.now.wallMs))
+  if (state.versions.has(version)) setPhase(context, version, 'committed')
+  setHoldOnAllVersions(context, true)
 }
 
 /** Handles a restore that did not take place. The peer continues with its current version. */

@@ -1,12 +1,12 @@
 import { invariant } from '../../errors.js'
 import type { ClassUpgrade } from '../../descriptor/descriptor.js'
-import { toLocalTimeLimitMs } from '../../gates/schedule-gate.js'
+import { adjustDeadlineForThisPeerMs } from '../../gates/schedule-gate.js'
 import { evaluateTrustGate } from '../../gates/trust-gate.js'
 import { formatShortPeerIds } from '../../state/gate.js'
 import { hasService, type RosterEntry } from '../../roster/entry.js'
 import { listMatchingPeers } from '../../gates/peer-queries.js'
 import type { Sequence } from '../../roster/sorted-list.js'
-import { findContractIdAtVersion, isCallerOfContract } from '../../version-log/contract-ids.js'
+import { doesClassCallContract, findContractIdAtVersion } from '../../version-log/contract-ids.js'
 import {
   chainIdPrefixOf,
   classAtVersion,
@@ -30,7 +30,7 @@ import type { Reason } from '../../reason.js'
 import { isVersionOfOtherChannel, isVersionSkippedByThisPeer } from '../../state/upgrade-path.js'
 import { channelOf } from '../../version-log/channels.js'
 import type { AdmittedPeerSnapshot } from '../../roster/roster-queries.js'
-import { findRetirementFault, findSimulationFault } from '../../hosting/past-failures.js'
+import { findFaultThatRetiredVersion, findSimulationFault } from '../../hosting/past-failures.js'
 import type { JournalEntry, SimulationFault } from '../../state/journal-entries.js'
 
 /**
@@ -44,38 +44,38 @@ import type { JournalEntry, SimulationFault } from '../../state/journal-entries.
  *
  * After the retirement date in the descriptor, only the first condition applies.
  */
-export function retireVersions(turn: StepContext): void {
-  const { state } = turn
+export function retireVersions(context: StepContext): void {
+  const { state } = context
   if (state.lineage === undefined) return
   for (let version = state.lowest; version < lowestRunnableVersion(state); version++)
-    if (!isVersionOfOtherChannel(state, version)) recordUnusedTime(turn, version)
+    if (!isVersionOfOtherChannel(state, version)) maybePersistIdleTime(context, version)
   while (state.lowest < lowestRunnableVersion(state)) {
     const version = state.lowest
-    if (advancePastSkipped(turn, version)) continue
-    const progress = state.versions.get(version) ?? createVersionProgress(version, 'committed', turn.now.wallMs)
+    if (advancePastSkipped(context, version)) continue
+    const progress = state.versions.get(version) ?? createVersionProgress(version, 'committed', context.now.wallMs)
     state.versions.set(version, progress)
-    const status = computeRetirementStatus(state, version, turn.now, listPathUpgrades(state))
+    const status = computeRetirementStatus(state, version, context.now, listPathUpgrades(state))
     if (status.reason !== undefined) {
       progress.reason = status.reason
-      if (status.notAfterMs !== undefined) wakeAtWallClockTime(turn, status.notAfterMs)
+      if (status.notAfterMs !== undefined) wakeAtWallClockTime(context, status.notAfterMs)
       if (status.quietLeftMs !== undefined && status.quietLeftMs > 0)
-        wakeAtMonotonicTime(turn, turn.now.monoMs + status.quietLeftMs)
+        wakeAtMonotonicTime(context, context.now.monoMs + status.quietLeftMs)
       return
     }
-    const fault = findSimulationFault(state, version, turn.now)
-    retireVersion(turn, version, fault && { ...fault.cause, code: 'retiredAfterFailure' })
+    const fault = findSimulationFault(state, version, context.now)
+    retireVersion(context, version, fault && { ...fault.cause, code: 'retiredAfterFailure' })
     state.quiet.delete(version)
   }
 }
 
 /** Retires all versions below `low` at once, although callers may still need them. */
-export function retireVersionsBelow(turn: StepContext, low: number, cause: Reason): void {
-  const { state } = turn
+export function retireVersionsBelow(context: StepContext, low: number, cause: Reason): void {
+  const { state } = context
   for (let version = state.lowest; version < low; version++) {
-    if (advancePastSkipped(turn, version)) continue
+    if (advancePastSkipped(context, version)) continue
     if (!state.versions.has(version))
-      state.versions.set(version, createVersionProgress(version, 'committed', turn.now.wallMs))
-    retireVersion(turn, version, cause)
+      state.versions.set(version, createVersionProgress(version, 'committed', context.now.wallMs))
+    retireVersion(context, version, cause)
   }
 }
 
@@ -83,27 +83,27 @@ export function retireVersionsBelow(turn: StepContext, low: number, cause: Reaso
  * Retires a version and all older ones at the operator's command. Some of these versions may already have been retired because of a
  * failure. The command acknowledges such failures, so that the status stops reporting them.
  */
-export function retireByOperatorCommand(turn: StepContext, newest: number): void {
-  const { state, entries } = turn
+export function retireByOperatorCommand(context: StepContext, newest: number): void {
+  const { state, entries } = context
   const reason: Reason = { code: 'operator', words: 'the operator has retired it' }
   for (const progress of state.versions.values()) {
     const { version, phase } = progress
-    if (version > newest || findRetirementFault(state, version) === undefined) continue
+    if (version > newest || findFaultThatRetiredVersion(state, version) === undefined) continue
     progress.cause = progress.reason = reason
     const chainId = chainIdPrefixOf(state.log, version) ?? ''
     entries.push({ type: 'phase', version, chainId, phase, cause: reason.words, reason })
   }
-  retireVersionsBelow(turn, Math.min(newest + 1, lowestRunnableVersion(state)), reason)
+  retireVersionsBelow(context, Math.min(newest + 1, lowestRunnableVersion(state)), reason)
 }
 
 /**
  * Retires one version. If this peer has skipped the version, the peer stops serving it, but does not set the phase `retired`. Otherwise a
  * revert could roll back to the skipped version.
  */
-function retireVersion(turn: StepContext, version: number, cause?: Reason): void {
-  if (isVersionSkippedByThisPeer(turn.state, version)) turn.entries.push({ type: 'served', low: version + 1 })
-  else setPhase(turn, version, 'retired', omitUndefined({ cause, reason: cause }))
-  turn.state.lowest = version + 1
+function retireVersion(context: StepContext, version: number, cause?: Reason): void {
+  if (isVersionSkippedByThisPeer(context.state, version)) context.entries.push({ type: 'served', low: version + 1 })
+  else setPhase(context, version, 'retired', omitUndefined({ cause, reason: cause }))
+  context.state.lowest = version + 1
 }
 
 /** If this peer has skipped `version`, sets the lowest served version to `version + 1` and returns true. Otherwise returns false. */
@@ -229,13 +229,13 @@ function findCallerBlocker(state: PeerState, version: number, now: Now): string 
   // A repair may have returned to this version's contract. The repair then serves the contract's callers, so these callers do not block the
   // retirement.
   if (contractId === findContractIdAtVersion(log, lineage, lowestRunnableVersion(state))) return undefined
-  if (isCallerOfContract(log, { lineage, floor: lowestRunnableVersion(state), running }, contractId))
+  if (doesClassCallContract(log, { lineage, floor: lowestRunnableVersion(state), running }, contractId))
     return "this peer's class calls its contract: it is served until a release ends these calls"
   const callers = listMatchingPeers(state, now, 'callers', version, ({ objectsAs, announcement }) => {
     const versions = { floor: announcement.floor, running: announcement.running.version }
     return (
       objectsAs !== undefined &&
-      isCallerOfContract(log, { lineage: withChannel(objectsAs, announcement.channel), ...versions }, contractId)
+      doesClassCallContract(log, { lineage: withChannel(objectsAs, announcement.channel), ...versions }, contractId)
     )
   })
   if (callers.length === 0) return undefined
@@ -269,7 +269,7 @@ function retirementDeadlineMs(state: PeerState, version: number, upgrades: reado
   for (const next of upgrades) {
     if (next.version <= version) continue
     const { notAfter } = next.upgrade.retirement
-    if (notAfter !== undefined) dates.push(toLocalTimeLimitMs(state, next.version, notAfter))
+    if (notAfter !== undefined) dates.push(adjustDeadlineForThisPeerMs(state, next.version, notAfter))
     if (next.version >= floor) break
   }
   return dates.length === 0 ? undefined : Math.min(...dates)
@@ -325,45 +325,49 @@ function lastUseOf({ quiet, downtime }: Readonly<PeerState>, version: number): R
 }
 
 /** Records that a call has used this version. */
-export function recordVersionUse(turn: StepContext, version: number): void {
-  const { state, now } = turn
+export function recordVersionUse(context: StepContext, version: number): void {
+  const { state, now } = context
   const quiet = { ...lastUseOf(state, version), fromMs: servingMs(state, now), usedAtMs: now.wallMs }
   state.quiet.set(version, quiet)
   // The running version cannot be retired, so the journal needs no record of its calls.
   if (version >= state.running) return
   // The call resets the version's idle time. Update the journal, or a restart would restore the old idle time.
-  if (quiet.writtenMs > quiet.writtenFromMs) journalUnusedTime(turn, version, quiet)
+  if (quiet.writtenMs > quiet.writtenFromMs) writeIdleTimeToJournal(context, version, quiet)
 }
 
 /**
  * Records a failure of this version's simulation object. Callers retry failed calls, so failures of the same bundle are written to the
  * journal at most once per hour.
  */
-export function recordSimulationFault(turn: StepContext, version: number, fault: SimulationFault): void {
-  const last = lastUseOf(turn.state, version)
+export function recordSimulationFault(context: StepContext, version: number, fault: SimulationFault): void {
+  const last = lastUseOf(context.state, version)
   if (last.fault?.bundle === fault.bundle && Math.abs(fault.atMs - last.fault.atMs) < quietWriteEveryMs) return
   const quiet = { ...last, fault }
-  turn.state.quiet.set(version, quiet)
-  journalUnusedTime(turn, version, quiet)
+  context.state.quiet.set(version, quiet)
+  writeIdleTimeToJournal(context, version, quiet)
 }
 
 /** Once an hour, records in the journal how long a version has been unused. */
-function recordUnusedTime(turn: StepContext, version: number): void {
-  const { state, now } = turn
+function maybePersistIdleTime(context: StepContext, version: number): void {
+  const { state, now } = context
   const quiet = { ...lastUseOf(state, version) }
   state.quiet.set(version, quiet)
   const dueInMs = Math.max(quiet.writtenMs, quiet.fromMs) + quietWriteEveryMs - servingMs(state, now)
-  if (dueInMs <= 0) journalUnusedTime(turn, version, quiet)
-  else wakeAtMonotonicTime(turn, now.monoMs + dueInMs)
+  if (dueInMs <= 0) writeIdleTimeToJournal(context, version, quiet)
+  else wakeAtMonotonicTime(context, now.monoMs + dueInMs)
 }
 
-function journalUnusedTime({ state, now, entries }: StepContext, version: number, quiet: VersionIdleState): void {
+function writeIdleTimeToJournal({ state, now, entries }: StepContext, version: number, quiet: VersionIdleState): void {
   quiet.writtenMs = servingMs(state, now)
   quiet.writtenFromMs = quiet.fromMs
-  entries.push(toUnusedTimeEntry(state, version, quiet))
+  entries.push(toIdleTimeJournalEntry(state, version, quiet))
 }
 
-export function toUnusedTimeEntry(state: Readonly<PeerState>, version: number, quiet: VersionIdleState): JournalEntry {
+export function toIdleTimeJournalEntry(
+  state: Readonly<PeerState>,
+  version: number,
+  quiet: VersionIdleState
+): JournalEntry {
   return {
     type: 'quiet',
     version,
@@ -374,7 +378,7 @@ export function toUnusedTimeEntry(state: Readonly<PeerState>, version: number, q
 }
 
 /** Restores from the journal for how long a version has had no calls. The peer's downtime is not included. */
-export function replayUnusedTime(
+export function restoreIdleTimeFromJournal(
   state: PeerState,
   entry: Extract<JournalEntry, { type: 'quiet' }>,
   monoMs: number

@@ -6,8 +6,8 @@ import { versionEntryOf } from '../../version-log/version-log.js'
 import type { Now } from '../../now.js'
 import { effectivePolicy } from '../../state/policy.js'
 import { isCheckWaivedByOperator, type PeerState, type VersionProgress } from '../../state/state.js'
-import { buildSchedulePeerInputs, expandAwaitedPeerSamples, upgradeStartTimeoutMs } from './schedule-peers.js'
-import { findRollOutClassName, findRollOutSettings, type RollOutSettings } from '../../state/roll-out-settings.js'
+import { buildSchedulePeerInputs, listAwaitedPeersFromSamples, upgradeStartTimeoutMs } from './schedule-peers.js'
+import { findClassNameUsedInRollOut, findRollOutSettings, type RollOutSettings } from '../../state/roll-out-settings.js'
 import { evaluateHealthGate, isPausedBySchedule } from '../../gates/health-gate.js'
 import { evaluatePeerReadinessGate } from '../../gates/schedule-gate.js'
 import { evaluateTrustGate } from '../../gates/trust-gate.js'
@@ -45,7 +45,7 @@ export function listPeersAwaitedBySchedule(
   const schedule = findRollOutSettings(state, progress)?.schedule
   if (schedule === undefined) return []
   const inputs = { self: buildLocalPeerAttributes(state, progress, now), isWholeClass: hasWaves(schedule.strategy) }
-  return expandAwaitedPeerSamples(state, progress, inputs, now)
+  return listAwaitedPeersFromSamples(state, progress, inputs, now)
 }
 
 /**
@@ -67,7 +67,7 @@ export function buildLocalPeerAttributes(
   const { version, phase, readyMs } = progress
   return {
     peer: config.peer,
-    class: findRollOutClassName(log, lineage, version) ?? '',
+    class: findClassNameUsedInRollOut(log, lineage, version) ?? '',
     groups: config.groups,
     labels: config.labels,
     running,

@@ -1,4 +1,4 @@
-import { findFailedPeerPausingRollOut } from '../../announcement/announcement.js'
+import { findPeerWhoseFailurePausesRollOut } from '../../announcement/announcement.js'
 import { omitUndefined } from '../../primitives/defined.js'
 import { isEarlierInRollOut } from '../../roster/roll-out-position.js'
 import type { LocalPeerAttributes, RemotePeerAttributes, ScheduleInputs } from '../../state/schedule-inputs.js'
@@ -28,7 +28,7 @@ import {
   type FirstPeerOfClass,
   type PeerRowKey
 } from './peer-rows.js'
-import { findClassRollOutSettings, findRollOutClassName } from '../../state/roll-out-settings.js'
+import { findClassNameUsedInRollOut, findRollOutSettingsForClass } from '../../state/roll-out-settings.js'
 import { resolveTrialHealthPolicy } from '../../state/policy.js'
 
 // Builds a schedule's `members` and `counts` inputs from the cached lists of known peers. Each evaluation adds two things that
@@ -68,7 +68,7 @@ export function buildSchedulePeerInputs(
  * Returns all peers that the schedule waits for. The schedule cannot name them all, because each `PeerCountRow` shows it only a sample of
  * the row's peer ids. So if the schedule waits for every peer in a row's sample, the result includes all peers of that row.
  */
-export function expandAwaitedPeerSamples(
+export function listAwaitedPeersFromSamples(
   state: Readonly<PeerState>,
   progress: VersionProgress,
   inputs: Pick<ScheduleInputs, 'self' | 'isWholeClass'>,
@@ -140,7 +140,7 @@ function buildScheduleQueries(
   const { parameter, isExcused } = createFailureClassifier(state, version)
   // Hide a peer from the schedules if a resume has cleared its failure or its inconclusive result.
   const classOf = (peer: AdmittedPeerSnapshot) =>
-    isExcused(peer) ? undefined : findRollOutClassName(log, peer.lineage, version)
+    isExcused(peer) ? undefined : findClassNameUsedInRollOut(log, peer.lineage, version)
   const isMember = (peer: AdmittedPeerSnapshot): boolean =>
     (isWholeClass || listPermittedGroups(peer.entry).some(group => self.groups.includes(group))) &&
     classOf(peer) === self.class
@@ -171,7 +171,10 @@ function buildScheduleQueries(
           )
           if (runsFailedVersion(peer.announcement, version)) return { ...member, hasFailed: true }
           const announced = peer.announcement.versions.find(each => each.version === version)
-          const [isBlocked, pausedBy] = [announced?.isBlocked, announced && findFailedPeerPausingRollOut(announced)]
+          const [isBlocked, pausedBy] = [
+            announced?.isBlocked,
+            announced && findPeerWhoseFailurePausesRollOut(announced)
+          ]
           return (isBlocked ?? pausedBy) === undefined
             ? member
             : { ...member, ...omitUndefined({ isBlocked, pausedBy }) }
@@ -246,7 +249,7 @@ export const upgradeStartTimeoutMs = 10 * 60_000
  * also includes time for the upgrade and the trial.
  */
 export function peerWaitTimeoutMs(state: Readonly<PeerState>, version: number, phase: Phase | undefined): number {
-  const upgrade = findClassRollOutSettings(state.log, state.lineage, version)
+  const upgrade = findRollOutSettingsForClass(state.log, state.lineage, version)
   if (upgrade === undefined || phase === undefined || !isSwitchingOrOnTrial(phase)) return upgradeStartTimeoutMs
   const { waitMs, idleCommitMs, timeoutMs } = resolveTrialHealthPolicy(state, version)
   const { drainMs, loadMs, transformMs } = state.config.timing

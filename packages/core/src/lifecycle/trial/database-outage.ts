@@ -17,22 +17,27 @@ import { endFailedTrial, restartTrialChecks } from './trial.js'
 const databasePollMs = 1000
 
 /** Checks the databases of a program whose trial is about to fail, or polls a database that is down. */
-export function advanceDatabaseOutageCheck(turn: StepContext): void {
-  const { state, now } = turn
+export function advanceDatabaseOutageCheck(context: StepContext): void {
+  const { state, now } = context
   const { log, lineage, running, host } = state
   const outage = state.versions.get(running)?.trial?.outage
   // The peer cannot stop a program during a switch.
   if (outage === undefined || outage.effect !== undefined || lineage === undefined || host.switching !== undefined)
     return
-  if (now.monoMs < outage.nextMonoMs) return wakeAtMonotonicTime(turn, outage.nextMonoMs)
-  outage.effect = allocateEffectId(turn)
+  if (now.monoMs < outage.nextMonoMs) return wakeAtMonotonicTime(context, outage.nextMonoMs)
+  outage.effect = allocateEffectId(context)
   const { volumes } = classAtVersion(log, lineage, running).upgrade.program ?? {}
-  turn.effects.push({ effect: 'checkDatabases', id: outage.effect, volumes, stopsProgram: outage.step === 'stopping' })
+  context.effects.push({
+    effect: 'checkDatabases',
+    id: outage.effect,
+    volumes,
+    stopsProgram: outage.step === 'stopping'
+  })
 }
 
 /** Handles the result of the effect `checkDatabases`, which tests whether the program's databases respond. */
-export function handleDatabaseCheckResult(turn: StepContext, id: number, outcome: DatabaseCheckOutcome): void {
-  const { state, now } = turn
+export function handleDatabaseCheckResult(context: StepContext, id: number, outcome: DatabaseCheckOutcome): void {
+  const { state, now } = context
   const progress = state.versions.get(state.running)
   const trial = progress?.trial
   const outage = trial?.outage
@@ -41,19 +46,19 @@ export function handleDatabaseCheckResult(turn: StepContext, id: number, outcome
   if (!outcome.ok) {
     // The outage is confirmed. Clear the trial's failures now, so that they do not count against the version even if the peer restarts
     // during the outage.
-    if (outage.step === 'stopping') restartTrialChecks(turn, progress)
+    if (outage.step === 'stopping') restartTrialChecks(context, progress)
     outage.step = outage.step === 'asking' ? 'stopping' : 'waiting'
     if (outage.step === 'waiting')
       Object.assign(outage, { silent: outcome.silent, nextMonoMs: now.monoMs + databasePollMs })
     return
   }
   trial.outage = undefined
-  if (outage.step !== 'waiting') return endFailedTrial(turn, progress, outage.cause, outage.isUnstarted)
-  restartTrialChecks(turn, progress)
+  if (outage.step !== 'waiting') return endFailedTrial(context, progress, outage.cause, outage.isUnstarted)
+  restartTrialChecks(context, progress)
   trial.probes.answered = 0
   trial.hadOutage = true
-  appendTrialEntry(turn, progress.version, { hadOutage: true })
-  resetCrashCounts(turn)
+  appendTrialEntry(context, progress.version, { hadOutage: true })
+  resetCrashCounts(context)
   // Give the program its full start timeout again, as after a start of the peer.
   state.host.startingMonoMs = now.monoMs
 }

@@ -14,7 +14,7 @@
 // interrupted.
 
 import { hasContainers } from '../../descriptor/container.js'
-import { hasCustomReadyCheck, listProgramProcesses } from '../../descriptor/program.js'
+import { hasCustomReadinessCheck, listProgramProcesses } from '../../descriptor/program.js'
 import type { Reason } from '../../reason.js'
 import type { VersionProgress } from '../../state/state.js'
 import type { StepContext } from '../../state/step-context.js'
@@ -32,7 +32,7 @@ export const firstStartWaitReason: Reason = {
  * its data. This journal entry is written before the entry that marks the version as running.
  */
 export function recordFirstStartState(
-  turn: StepContext,
+  context: StepContext,
   progress: VersionProgress,
   firstStart: VersionProgress['firstStart']
 ): void {
@@ -40,40 +40,40 @@ export function recordFirstStartState(
   progress.firstStart = firstStart
   if (firstStart === undefined) progress.undoNeedsOperator = undefined
   if (firstStart === 'interrupted') progress.interruptions++
-  appendTrialEntry(turn, progress.version, toFirstStartJournalFields(progress))
+  appendTrialEntry(context, progress.version, toFirstStartJournalFields(progress))
 }
 
 /**
  * Records that a new version's first start has begun, during which the program may migrate its data. If the first start of an earlier
  * attempt was interrupted, it stays marked as `interrupted`, because the data may be partly migrated.
  */
-export function beginFirstStart(turn: StepContext, progress: VersionProgress, writesOutside: boolean): void {
+export function beginFirstStart(context: StepContext, progress: VersionProgress, writesOutside: boolean): void {
   if (progress.firstStart === 'interrupted') return
   if (writesOutside) progress.undoNeedsOperator = true
-  recordFirstStartState(turn, progress, 'running')
+  recordFirstStartState(context, progress, 'running')
 }
 
 /**
  * Records how the running version's first start has ended. During a first start, the program may still be migrating its data. Does nothing
  * if no first start is in progress.
  */
-export function endFirstStart(turn: StepContext, outcome: 'finished' | 'interrupted' | 'stopped'): void {
-  const progress = turn.state.versions.get(turn.state.running)
+export function endFirstStart(context: StepContext, outcome: 'finished' | 'interrupted' | 'stopped'): void {
+  const progress = context.state.versions.get(context.state.running)
   if (progress?.firstStart !== 'running') return
   if (outcome === 'stopped') progress.undoNeedsOperator = true
-  recordFirstStartState(turn, progress, outcome === 'finished' ? undefined : 'interrupted')
+  recordFirstStartState(context, progress, outcome === 'finished' ? undefined : 'interrupted')
 }
 
 /**
  * Handles a switch that did not report success, although the stored state is already at the new version. The new version's processes have
  * exited, possibly in the middle of a data migration. So record that the version's first start was interrupted.
  */
-export function assumeFirstStartInterrupted(turn: StepContext, progress: VersionProgress): void {
-  const { log, lineage } = turn.state
+export function assumeFirstStartInterrupted(context: StepContext, progress: VersionProgress): void {
+  const { log, lineage } = context.state
   const program = lineage && findClassUpgrade(log, lineage, progress.version)?.program
   if (program === undefined || program.replicated === true || !hasContainers(program)) return
-  if (listProgramProcesses(program).some(each => !each.once && !hasCustomReadyCheck(each)))
-    recordFirstStartState(turn, progress, 'interrupted')
+  if (listProgramProcesses(program).some(each => !each.once && !hasCustomReadinessCheck(each)))
+    recordFirstStartState(context, progress, 'interrupted')
 }
 
 /**
@@ -81,11 +81,11 @@ export function assumeFirstStartInterrupted(turn: StepContext, progress: Version
  * the version's first start has been interrupted `upgradeAttemptsMax` times. In that case, the interruption count is reset, so that a later
  * `resume` starts from zero.
  */
-export function closeUpgradeAttempt(turn: StepContext, progress: VersionProgress): boolean {
-  const mayRetry = progress.interruptions < turn.state.config.timing.upgradeAttemptsMax
+export function closeUpgradeAttempt(context: StepContext, progress: VersionProgress): boolean {
+  const mayRetry = progress.interruptions < context.state.config.timing.upgradeAttemptsMax
   if (progress.firstStart === undefined) return mayRetry
   if (!mayRetry) progress.interruptions = 0
-  recordFirstStartState(turn, progress, undefined)
+  recordFirstStartState(context, progress, undefined)
   return mayRetry
 }
 

@@ -5,7 +5,7 @@ import { isProbeConclusive, type ProbeOutcome, recordProbeOutcome } from '../../
 import type { PeerState, VersionProgress } from '../../state/state.js'
 import { allocateEffectId, progressOf, wakeAtMonotonicTime, type StepContext } from '../../state/step-context.js'
 import { resolveTrialHealthPolicy } from '../../state/policy.js'
-import { resolveVersionOrUpdateHealthPolicy } from '../../state/roll-out-settings.js'
+import { resolveHealthPolicyForVersionOrUpdate } from '../../state/roll-out-settings.js'
 
 /**
  * Sends the health probe that the descriptor defines (§15). The probe's target depends on the phase:
@@ -16,28 +16,28 @@ import { resolveVersionOrUpdateHealthPolicy } from '../../state/roll-out-setting
  *
  * For an update of Instar, it calls the running version before the restart and during the trial.
  */
-export function sendDueProbes(turn: StepContext): void {
-  for (const progress of listProbedVersions(turn)) maybeProbe(turn, progress)
+export function sendDueProbes(context: StepContext): void {
+  for (const progress of listProbedVersions(context)) maybeProbe(context, progress)
 }
 
-function maybeProbe(turn: StepContext, progress: VersionProgress): void {
-  const { state, now } = turn
+function maybeProbe(context: StepContext, progress: VersionProgress): void {
+  const { state, now } = context
   const { lineage, host } = state
   if (lineage === undefined) return
-  const { probe } = resolveVersionOrUpdateHealthPolicy(state, progress)
+  const { probe } = resolveHealthPolicyForVersionOrUpdate(state, progress)
   if (probe === undefined || progress.probe.effect !== undefined) return
   if (host.status !== 'up' || host.switching !== undefined) return
   if (now.monoMs < progress.probe.nextMonoMs) {
-    wakeAtMonotonicTime(turn, progress.probe.nextMonoMs)
+    wakeAtMonotonicTime(context, progress.probe.nextMonoMs)
     return
   }
   const target = probesSimulation(state, progress) ? progress.version : state.running
   const { className, revision } = classAtVersion(state.log, lineage, target)
   const { method, args } = probe
   const timeoutMs = probe.timeoutMs * state.config.timing.limitFactor
-  progress.probe.effect = allocateEffectId(turn)
+  progress.probe.effect = allocateEffectId(context)
   progress.probe.nextMonoMs = now.monoMs + probe.everyMs
-  turn.effects.push({
+  context.effects.push({
     effect: 'probe',
     id: progress.probe.effect,
     version: target,
@@ -76,11 +76,15 @@ function probesSimulation(state: PeerState, { version, phase, probe }: VersionPr
  * Whether the upgrade must wait until the peer has probed the running version. Without that baseline, a probe that fails in both versions
  * would roll back a harmless version. The wait ends when the probe has finished, even if the probe has failed.
  */
-export function lacksProbeBaseline(turn: StepContext, progress: VersionProgress): boolean {
-  const { state } = turn
-  if (progress.probe.before !== undefined || state.host.status !== 'up' || !listProbedVersions(turn).includes(progress))
+export function lacksProbeBaseline(context: StepContext, progress: VersionProgress): boolean {
+  const { state } = context
+  if (
+    progress.probe.before !== undefined ||
+    state.host.status !== 'up' ||
+    !listProbedVersions(context).includes(progress)
+  )
     return false
-  return resolveVersionOrUpdateHealthPolicy(state, progress).probe !== undefined
+  return resolveHealthPolicyForVersionOrUpdate(state, progress).probe !== undefined
 }
 
 /**

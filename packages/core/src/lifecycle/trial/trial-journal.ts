@@ -1,7 +1,7 @@
 import { resolveHealthPolicy } from '../../health/policy.js'
 import type { JournalEntry } from '../../state/journal-entries.js'
 import { chainIdPrefixOf, findClassUpgrade } from '../../version-log/version-log.js'
-import { createTrialMonitor, type CallSignals, type TrialMonitor } from '../../health/evaluate-health.js'
+import { createTrialMonitor, type CallHealthSignals, type TrialMonitor } from '../../health/evaluate-health.js'
 import type { Now } from '../../now.js'
 import { isCheckWaivedByOperator, type PeerState, type VersionProgress } from '../../state/state.js'
 import { resolveTrialHealthPolicy } from '../../state/policy.js'
@@ -17,13 +17,13 @@ import { createFailureReason, fromStoredReason, fullTextOf, toStoredReason } fro
 
 type TrialEntryFields = Omit<Extract<StepContext['entries'][number], { type: 'trial' }>, 'type' | 'version' | 'chainId'>
 
-export function appendTrialEntry(turn: StepContext, version: number, fields: TrialEntryFields): void {
+export function appendTrialEntry(context: StepContext, version: number, fields: TrialEntryFields): void {
   // The trial of an update of Instar needs no entries, because it starts again with each start of the new release.
-  if (turn.state.update.launch.trial?.version === version) return
-  turn.entries.push({
+  if (context.state.update.launch.trial?.version === version) return
+  context.entries.push({
     type: 'trial',
     version,
-    chainId: chainIdPrefixOf(turn.state.log, version) ?? '',
+    chainId: chainIdPrefixOf(context.state.log, version) ?? '',
     ...fields
   })
 }
@@ -35,12 +35,12 @@ export function appendTrialEntry(turn: StepContext, version: number, fields: Tri
  *   operator had approved that trial
  */
 export function beginTrial(
-  turn: StepContext,
+  context: StepContext,
   progress: VersionProgress,
   crashesBefore: number,
   replaced?: TrialMonitor
 ): void {
-  const { state, now } = turn
+  const { state, now } = context
   const { version, probe, probation } = progress
   if (state.lineage === undefined || progress.phase !== 'trial') return
   // Crashes during the probation normally count towards the trial. Ignore them if the old code was already crashing, because the old code
@@ -66,7 +66,7 @@ export function beginTrial(
   }
   // A version that does not change the class is committed immediately, so its trial needs no journal entry.
   if (upgrade === undefined) return
-  appendTrialEntry(turn, version, toTrialStartFields(progress.trial))
+  appendTrialEntry(context, version, toTrialStartFields(progress.trial))
 }
 
 function toTrialStartFields({
@@ -89,7 +89,7 @@ function toTrialStartFields({
 
 /** Returns the fields that the journal stores about a trial's incoming and outgoing calls. */
 export function toCallStatsJournalFields(trial: TrialMonitor): TrialEntryFields {
-  const kept = ({ before, wasSuspect }: CallSignals) => ({ wasSuspect, ...omitUndefined({ before }) })
+  const kept = ({ before, wasSuspect }: CallHealthSignals) => ({ wasSuspect, ...omitUndefined({ before }) })
   return { ...kept(trial), outgoing: kept(trial.outgoing) }
 }
 
@@ -159,14 +159,18 @@ const writesMax = 16
 /**
  * Writes to the journal how long the trial has lasted. This happens once a minute, or less often if the health policy allows long trials.
  */
-export function maybePersistTrialDuration(turn: StepContext, { version }: VersionProgress, trial: TrialMonitor): void {
-  const { state, now } = turn
+export function maybePersistTrialDuration(
+  context: StepContext,
+  { version }: VersionProgress,
+  trial: TrialMonitor
+): void {
+  const { state, now } = context
   const { timeoutMs, idleCommitMs } = resolveTrialHealthPolicy(state, version)
   const firstMs = Math.min(idleCommitMs, timeoutMs === 0 ? Infinity : timeoutMs)
   const dueMonoMs = trial.writtenMonoMs + Math.max(writeEveryMsMin, trial.doubt === undefined ? firstMs / writesMax : 0)
-  if (now.monoMs < dueMonoMs) return wakeAtMonotonicTime(turn, dueMonoMs)
+  if (now.monoMs < dueMonoMs) return wakeAtMonotonicTime(context, dueMonoMs)
   trial.writtenMonoMs = now.monoMs
-  appendTrialEntry(turn, version, toDurationFields(trial, now.monoMs))
+  appendTrialEntry(context, version, toDurationFields(trial, now.monoMs))
 }
 
 function toDurationFields({ begunMonoMs, doubtedMs }: TrialMonitor, monoMs: number): TrialEntryFields {

@@ -1,5 +1,5 @@
 import { upgradeSharesState, type ClassUpgrade } from '../../descriptor/descriptor.js'
-import { formatRaiseTimeoutHint } from '../../time-limits.js'
+import { formatHintToRaiseTimeout } from '../../time-limits.js'
 import { formatDuration, stripFullStop } from '../../format.js'
 import type { Now } from '../../now.js'
 import { serviceTraitsOf } from '../../service-traits.js'
@@ -13,8 +13,8 @@ import {
   hasElevatedErrorRate,
   resetTrialCallCounts,
   wasPreviousVersionInCrashLoop,
+  type CallHealthSignals,
   type CallReport,
-  type CallSignals,
   type FailedCall,
   type TrialMonitor
 } from '../../health/evaluate-health.js'
@@ -23,7 +23,7 @@ import { resetCrashCounts } from '../../hosting/supervise.js'
 import type { CoreEvent } from '../../state/input.js'
 import { isSwitchingPhase } from '../../phase.js'
 import { isCheckWaivedByOperator, type PeerState, type VersionProgress } from '../../state/state.js'
-import { findHeldVersionOnPath, findOperatorStop, findVersionStop } from '../../state/stop.js'
+import { findHeldVersionOnPath, findOperatorRestriction, findReasonToStopVersion } from '../../state/stop.js'
 import {
   appendTrialEntry,
   maybePersistTrialDuration,
@@ -53,14 +53,14 @@ import {
   type Reason,
   type ReasonOrText
 } from '../../reason.js'
-import { findRollOutSettings, resolveVersionOrUpdateHealthPolicy } from '../../state/roll-out-settings.js'
+import { findRollOutSettings, resolveHealthPolicyForVersionOrUpdate } from '../../state/roll-out-settings.js'
 import { describeFirstStartInterruptions, firstStartWaitReason, recordFirstStartState } from './first-start.js'
 import { setUpdatePhase } from '../progress/update-progress.js'
 import { describeInconclusiveVersion } from '../../problems/command-blockers.js'
 import {
+  autoRollbackCutoffWhileInconclusiveMs,
   evaluateFailingRoutes,
   evaluateResponseStats,
-  inconclusiveAutoRollbackLimitMs,
   type InconclusiveTrial
 } from '../../health/inconclusive.js'
 
@@ -72,42 +72,42 @@ import {
  * - If the version is healthy, the peer commits it after `stableMs`, provided that the trust and health gates are open (P1). The commit
  *   also waits for enough successful calls, but at most for `idleCommitMs`.
  */
-export function advanceTrial(turn: StepContext): void {
-  const { state, now } = turn
+export function advanceTrial(context: StepContext): void {
+  const { state, now } = context
   const progress = state.versions.get(state.running)
   if (progress?.phase !== 'trial' || progress.trial === undefined || state.lineage === undefined) return
   if (isSwitchingToLater(state)) return
   const { trial } = progress
-  countInconclusiveTime(turn, trial)
-  evaluateTrial(turn, progress, trial)
+  countInconclusiveTime(context, trial)
+  evaluateTrial(context, progress, trial)
   if (progress.trial === trial && (progress.firstStart ?? 'running') !== 'running')
-    handleInterruption(turn, progress, trial)
+    handleInterruption(context, progress, trial)
   if (progress.trial !== trial) return
   const missing = findCommitBlocker(state, progress, trial, now)
   if (missing === undefined) {
-    setPhase(turn, state.running, 'committed')
-    return startMonitoringAfterCommit(turn, state.running, trial)
+    setPhase(context, state.running, 'committed')
+    return startMonitoringAfterCommit(context, state.running, trial)
   }
   const rollbackBlocker = findAutoRollbackBlocker(state, progress.version, trial)
   progress.reason = rollbackBlocker === undefined ? missing : withRollbackBlocker(rollbackBlocker, missing)
-  maybePersistTrialDuration(turn, progress, trial)
+  maybePersistTrialDuration(context, progress, trial)
   const { timeoutMs, idleCommitMs } = resolveTrialHealthPolicy(state, progress.version)
   for (const atMs of [timeoutMs, idleCommitMs].map(ms => trial.begunMonoMs + ms))
-    if (atMs > now.monoMs) wakeAtMonotonicTime(turn, atMs)
+    if (atMs > now.monoMs) wakeAtMonotonicTime(context, atMs)
 }
 
 /**
  * Handles a new version whose first start was interrupted, so that its data may be only partly migrated (R25). The peer either rolls back
  * to the snapshot, or lets the operator decide.
  */
-function handleInterruption(turn: StepContext, progress: VersionProgress, watch: TrialMonitor): void {
-  const { state } = turn
+function handleInterruption(context: StepContext, progress: VersionProgress, watch: TrialMonitor): void {
+  const { state } = context
   const { version } = progress
   if (watch.failure !== undefined || watch.outage !== undefined) return
   const [back, cause] = [findRollbackMode(state, version), describeFirstStartInterruptions(progress)]
   if (mayUndoFirstStart(state, progress) && (back === 'none' || rollsBackAutomatically(state, version, watch)))
-    beginRollback(turn, version, cause)
-  else holdTrial(turn, progress, watch, cause)
+    beginRollback(context, version, cause)
+  else holdTrial(context, progress, watch, cause)
 }
 
 /**
@@ -115,13 +115,13 @@ function handleInterruption(turn: StepContext, progress: VersionProgress, watch:
  * for the end of that migration, so without a rollback it would start on half-migrated data. Does nothing if no rollback is allowed.
  * Returns whether the rollback has begun.
  */
-export function maybeRollBackFirstStartForRepair(turn: StepContext, repair: number): boolean {
-  const { state } = turn
+export function maybeRollBackBeforeRepair(context: StepContext, repair: number): boolean {
+  const { state } = context
   const progress = state.versions.get(state.running)
   if (progress?.phase !== 'trial' || progress.firstStart !== 'running' || !mayUndoFirstStart(state, progress))
     return false
-  recordFirstStartState(turn, progress, 'undone')
-  beginRollback(turn, state.running, {
+  recordFirstStartState(context, progress, 'undone')
+  beginRollback(context, state.running, {
     code: 'replaced',
     words: `version ${repair} supersedes it during its first start`
   })
@@ -149,25 +149,25 @@ function withRollbackBlocker(rollbackBlocker: ReasonOrText, missing: ReasonOrTex
 }
 
 /** Marks a trial as failed if it is unhealthy or has timed out. A failure can start a rollback, so the caller must check the phase afterwards. */
-export function evaluateTrial(turn: StepContext, progress: VersionProgress, watch: TrialMonitor): void {
-  const { state, now } = turn
-  const policy = resolveVersionOrUpdateHealthPolicy(state, progress)
+export function evaluateTrial(context: StepContext, progress: VersionProgress, watch: TrialMonitor): void {
+  const { state, now } = context
+  const policy = resolveHealthPolicyForVersionOrUpdate(state, progress)
   const isKept = isCheckWaivedByOperator(progress, 'health')
   // A version that does not change the class cannot be unhealthy.
   const cause = findRollOutSettings(state, progress) === undefined || isKept ? undefined : evaluateHealth(watch, policy)
-  if (cause !== undefined) failTrial(turn, progress, cause)
+  if (cause !== undefined) failTrial(context, progress, cause)
   if (progress.phase !== 'trial' || describeFailedTrial(state, progress, watch) !== undefined) return
   const stableMonoMs = progress.watchedMonoMs + stableMsOf(state, progress)
-  if (now.monoMs < stableMonoMs) wakeAtMonotonicTime(turn, stableMonoMs)
+  if (now.monoMs < stableMonoMs) wakeAtMonotonicTime(context, stableMonoMs)
   const missing = findLocalCommitBlocker(state, progress, watch, now)
   if (missing === undefined && findInconclusiveReason(progress) !== undefined && !watch.wasInTime) {
     watch.wasInTime = true
-    appendTrialEntry(turn, progress.version, { wasInTime: true })
+    appendTrialEntry(context, progress.version, { wasInTime: true })
   }
   const isLate = policy.timeoutMs > 0 && now.monoMs - watch.begunMonoMs >= policy.timeoutMs
   if (missing === undefined || !isLate || isKept || watch.wasInTime) return
-  const words = `it could not be committed within ${formatDuration(policy.timeoutMs)} ${formatRaiseTimeoutHint('limitFactor', 'the timeout of --health')}`
-  failTrial(turn, progress, { code: 'trialTimeout', words, withOutput: `${words}: ${fullTextOf(missing)}` })
+  const words = `it could not be committed within ${formatDuration(policy.timeoutMs)} ${formatHintToRaiseTimeout('limitFactor', 'the timeout of --health')}`
+  failTrial(context, progress, { code: 'trialTimeout', words, withOutput: `${words}: ${fullTextOf(missing)}` })
 }
 
 /** Explains why a version on trial cannot be committed yet. Returns undefined if it is ready. */
@@ -225,7 +225,7 @@ function findLocalCommitBlocker(
     return undefined
   const evidence = findTrialCommitBlocker(
     watch,
-    resolveVersionOrUpdateHealthPolicy(state, progress),
+    resolveHealthPolicyForVersionOrUpdate(state, progress),
     now.monoMs - watch.begunMonoMs
   )
   return evidence && embedReasonInSentence(evidence, clause => `not committed yet: ${clause}`)
@@ -233,7 +233,8 @@ function findLocalCommitBlocker(
 
 function stableMsOf(state: PeerState, progress: VersionProgress): number {
   return (
-    (findRollOutSettings(state, progress)?.stableMs ?? 0) + resolveVersionOrUpdateHealthPolicy(state, progress).waitMs
+    (findRollOutSettings(state, progress)?.stableMs ?? 0) +
+    resolveHealthPolicyForVersionOrUpdate(state, progress).waitMs
   )
 }
 
@@ -246,7 +247,7 @@ function findExternalCommitBlocker(state: PeerState, progress: VersionProgress, 
   const held = findHeldVersionOnPath(state, version)
   if (held !== undefined) {
     const back = canRollBack(state, version) ? `, and \`instar halt --local ${version}\` rolls it back` : ''
-    return `not committed yet: ${findOperatorStop(state, held)?.reason}${back}`
+    return `not committed yet: ${findOperatorRestriction(state, held)?.reason}${back}`
   }
   const gate = [evaluateHealthGate(state, version, now, progress), evaluateTrustGate(state, version, now)].find(
     each => !each.open
@@ -259,8 +260,8 @@ function findExternalCommitBlocker(state: PeerState, progress: VersionProgress, 
  * @param isUnstarted whether the trial has failed because the new program does not start. In that case, the rollback is cancelled if the
  *   old program does not start either
  */
-export function failTrial(turn: StepContext, progress: VersionProgress, cause: Reason, isUnstarted = false): void {
-  const { log, lineage } = turn.state
+export function failTrial(context: StepContext, progress: VersionProgress, cause: Reason, isUnstarted = false): void {
+  const { log, lineage } = context.state
   const { version, trial: watch } = progress
   if (watch === undefined || watch.outage !== undefined) return
   const { hasDatabases } = serviceTraitsOf(lineage && findClassUpgrade(log, lineage, version))
@@ -270,8 +271,15 @@ export function failTrial(turn: StepContext, progress: VersionProgress, cause: R
     isCheckWaivedByOperator(progress, 'health') ||
     watch.failure !== undefined
   )
-    return endFailedTrial(turn, progress, cause, isUnstarted)
-  watch.outage = { cause, isUnstarted, sinceMonoMs: turn.now.monoMs, step: 'asking', effect: undefined, nextMonoMs: 0 }
+    return endFailedTrial(context, progress, cause, isUnstarted)
+  watch.outage = {
+    cause,
+    isUnstarted,
+    sinceMonoMs: context.now.monoMs,
+    step: 'asking',
+    effect: undefined,
+    nextMonoMs: 0
+  }
 }
 
 /**
@@ -279,25 +287,29 @@ export function failTrial(turn: StepContext, progress: VersionProgress, cause: R
  * the decision to the operator, because a rollback would make even more calls fail.
  */
 export function endFailedTrial(
-  turn: StepContext,
+  context: StepContext,
   progress: VersionProgress,
   cause: Reason,
   isUnstarted: boolean
 ): void {
-  const { state } = turn
+  const { state } = context
   const { version, trial: watch } = progress
   if (watch === undefined) return
   if (rollsBackAutomatically(state, version, watch)) {
-    beginRollback(turn, version, cause)
+    beginRollback(context, version, cause)
     if (isUnstarted && progress.phase === 'rollingBack') progress.unstartedTrial = watch
     return
   }
-  if (watch.failure === undefined) holdTrial(turn, progress, watch, cause)
+  if (watch.failure === undefined) holdTrial(context, progress, watch, cause)
 }
 
-function holdTrial(turn: StepContext, progress: VersionProgress, watch: TrialMonitor, cause: Reason): void {
+function holdTrial(context: StepContext, progress: VersionProgress, watch: TrialMonitor, cause: Reason): void {
   watch.failure = progress.cause = cause
-  appendTrialEntry(turn, progress.version, omitUndefined({ failure: fullTextOf(cause), reason: toStoredReason(cause) }))
+  appendTrialEntry(
+    context,
+    progress.version,
+    omitUndefined({ failure: fullTextOf(cause), reason: toStoredReason(cause) })
+  )
 }
 
 function rollsBackAutomatically(state: PeerState, version: number, watch: TrialMonitor): boolean {
@@ -322,10 +334,10 @@ function describeHeldTrial(state: PeerState, version: number, cause: Reason): Re
 export const operatorRollbackReason: Reason = { code: 'operator', words: 'an operator requested a rollback' }
 
 /** Starts to roll back from a trial if the upgrade allows it (§8). Otherwise the peer keeps the version and reports the failure. */
-export function beginRollback(turn: StepContext, version: number, cause: Reason): void {
-  const { state } = turn
+export function beginRollback(context: StepContext, version: number, cause: Reason): void {
+  const { state } = context
   const update = state.update.versions.get(version)
-  if (update?.phase === 'trial') return setUpdatePhase(turn, update, 'rollingBack', cause)
+  if (update?.phase === 'trial') return setUpdatePhase(context, update, 'rollingBack', cause)
   const progress = state.versions.get(version)
   if (progress?.phase !== 'trial' || version !== state.running || state.lineage === undefined) return
   // No rollback is needed if the peer is already upgrading to a later version with a fix (§4).
@@ -334,7 +346,7 @@ export function beginRollback(turn: StepContext, version: number, cause: Reason)
   // back then, also mark that first start as undone, which returns to the snapshot. Only the operator may discard writes that the authors
   // have promised to keep.
   const { code } = cause.code === 'operator' ? (progress.trial?.failure ?? cause) : cause
-  if (code === 'interrupted') recordFirstStartState(turn, progress, 'undone')
+  if (code === 'interrupted') recordFirstStartState(context, progress, 'undone')
   // A version that did not change the class can always be rolled back, because only the version number changes.
   if (!canRollBack(state, version)) {
     progress.cause = cause
@@ -345,16 +357,16 @@ export function beginRollback(turn: StepContext, version: number, cause: Reason)
     return
   }
   // Reset the restart backoff, so that the old version starts at once even if the new version has kept crashing.
-  resetCrashCounts(turn)
-  setPhase(turn, version, 'rollingBack', { cause, reason: cause })
+  resetCrashCounts(context)
+  setPhase(context, version, 'rollingBack', { cause, reason: cause })
 }
 
 /**
  * Handles and reports a failed attempt to roll back (R18). The new version keeps serving until a retry succeeds. A failure caused by the
  * machine rather than the code does not increase the attempt count.
  */
-export function handleRollbackFailure(turn: StepContext, cause: Reason, isResourceShortage: boolean): void {
-  const { state } = turn
+export function handleRollbackFailure(context: StepContext, cause: Reason, isResourceShortage: boolean): void {
+  const { state } = context
   const progress = state.versions.get(state.running)
   if (progress?.phase !== 'rollingBack') return
   if (!isResourceShortage) progress.attempt++
@@ -366,18 +378,19 @@ export function handleRollbackFailure(turn: StepContext, cause: Reason, isResour
   if (isRetried) return
   const { version, phase, attempt } = progress
   const chainId = chainIdPrefixOf(state.log, version) ?? ''
-  turn.entries.push({ type: 'phase', version, chainId, phase, attempt, cause: withOutput, reason })
+  context.entries.push({ type: 'phase', version, chainId, phase, attempt, cause: withOutput, reason })
 }
 
 /** Cancels a rollback and continues the trial, if neither the new program nor the old program starts. Returns whether the rollback was cancelled. */
-export function maybeCancelRollbackAndResumeTrial(turn: StepContext): boolean {
-  const { state, now } = turn
+export function maybeCancelRollbackAndResumeTrial(context: StepContext): boolean {
+  const { state, now } = context
   const progress = state.versions.get(state.running)
   const trial = progress?.unstartedTrial
-  if (progress === undefined || trial === undefined || findVersionStop(state, state.running) !== undefined) return false
-  setPhase(turn, state.running, 'trial')
+  if (progress === undefined || trial === undefined || findReasonToStopVersion(state, state.running) !== undefined)
+    return false
+  setPhase(context, state.running, 'trial')
   Object.assign(progress, { trial, cause: undefined, watchedMonoMs: now.monoMs })
-  appendTrialEntry(turn, state.running, toCompactTrialEntry(trial, now, progress))
+  appendTrialEntry(context, state.running, toCompactTrialEntry(trial, now, progress))
   state.host.startingMonoMs = now.monoMs
   state.host.downSince = state.running
   return true
@@ -399,20 +412,20 @@ function canRollBack(state: PeerState, version: number): boolean {
 }
 
 /** Records that the version on trial has written data that the previous version cannot read (§8). */
-export function recordUnreadableData(turn: StepContext, plan: number, cause: Reason): void {
-  const { versions, running, host } = turn.state
+export function recordUnreadableData(context: StepContext, plan: number, cause: Reason): void {
+  const { versions, running, host } = context.state
   const progress = versions.get(running)
   // The report can arrive before the host switch finishes and the trial begins. Keep it until then.
   if (host.switching?.plan.plan === plan) host.switching.unreadable = cause
   if (host.plan?.plan !== plan || progress?.phase !== 'trial' || progress.trial === undefined) return
   if (progress.trial.unreadable !== undefined) return
   progress.trial.unreadable = cause
-  appendTrialEntry(turn, running, { unreadable: fullTextOf(cause) })
+  appendTrialEntry(context, running, { unreadable: fullTextOf(cause) })
 }
 
 /** Stores the latest call statistics of a version. Also writes the baseline of a trial to the journal, once. */
-export function recordCallStats(turn: StepContext, fact: Extract<CoreEvent, { fact: 'health' }>): void {
-  const { state } = turn
+export function recordCallStats(context: StepContext, fact: Extract<CoreEvent, { fact: 'health' }>): void {
+  const { state } = context
   const { version, outgoing = { figures: emptyCallStats } } = fact
   const progress = state.versions.get(version)
   if (progress !== undefined && version > state.running) {
@@ -421,20 +434,20 @@ export function recordCallStats(turn: StepContext, fact: Extract<CoreEvent, { fa
   }
   const watch = progress?.trial ?? state.afterCommit?.watch
   if (version !== findMonitoredVersion(state)?.version || watch === undefined) return
-  recordTrialCallStats(turn, watch, fact)
-  if (progress?.trial === undefined) evaluateHealthAfterCommit(turn, version, watch)
+  recordTrialCallStats(context, watch, fact)
+  if (progress?.trial === undefined) evaluateHealthAfterCommit(context, version, watch)
 }
 
 /** Stores a report on the calls of a trial. */
 export function recordTrialCallStats(
-  turn: StepContext,
+  context: StepContext,
   watch: TrialMonitor,
   fact: Extract<CoreEvent, { fact: 'health' }>
 ): void {
-  const { state } = turn
+  const { state } = context
   const { version, round, outgoing = { figures: emptyCallStats } } = fact
   /** Stores the report on incoming or outgoing calls, and returns whether the journal needs an update. */
-  const record = <Call>(signals: CallSignals<Call>, report: CallReport<Call>): boolean => {
+  const record = <Call>(signals: CallHealthSignals<Call>, report: CallReport<Call>): boolean => {
     const { before, wasSuspect } = signals
     // If the peer was killed during its switch, it has lost the baseline (the old version's call statistics). Assume a baseline without
     // errors. That may cause a rollback, which is safer than a commit without any comparison.
@@ -446,23 +459,23 @@ export function recordTrialCallStats(
     }
     return signals.before !== before || signals.wasSuspect !== wasSuspect
   }
-  recordResponseStats(turn, watch, fact)
+  recordResponseStats(context, watch, fact)
   if (round === watch.round) watch.answered = fact.answered
   if ([record(watch, fact), record(watch.outgoing, outgoing)].includes(true))
-    appendTrialEntry(turn, version, toCallStatsJournalFields(watch))
+    appendTrialEntry(context, version, toCallStatsJournalFields(watch))
 }
 
 function toCallSignals<Call>({
   figures,
   lastError,
   before = emptyCallStats
-}: CallReport<Call>): Partial<CallSignals<Call>> {
+}: CallReport<Call>): Partial<CallHealthSignals<Call>> {
   return { figures, lastError, before }
 }
 
 /** Counts a crash against the version on trial, and starts its `stableMs` period again. Does nothing if the trial ignores crashes. */
-export function recordTrialCrash(turn: StepContext, cause: Reason, call?: FailedCall, isFirstStart = false): void {
-  const { state } = turn
+export function recordTrialCrash(context: StepContext, cause: Reason, call?: FailedCall, isFirstStart = false): void {
+  const { state } = context
   const trial = state.versions.get(state.running)?.trial
   if (
     trial === undefined ||
@@ -472,8 +485,8 @@ export function recordTrialCrash(turn: StepContext, cause: Reason, call?: Failed
     return
   if (wasPreviousVersionInCrashLoop(trial) || resolveTrialHealthPolicy(state, state.running).off) return
   trial.lastCrash = { cause, call, ...(isFirstStart && { isFirstStart }) }
-  appendTrialEntry(turn, state.running, { crashes: ++trial.crashes })
-  restartStablePeriod(turn)
+  appendTrialEntry(context, state.running, { crashes: ++trial.crashes })
+  restartStablePeriod(context)
 }
 
 /**
@@ -486,30 +499,30 @@ export function restartStablePeriod({ state, now }: StepContext): void {
 }
 
 /** Restarts the trial's health checks after a `resume`. */
-export function restartTrialChecks(turn: StepContext, progress: VersionProgress): void {
+export function restartTrialChecks(context: StepContext, progress: VersionProgress): void {
   const { trial, version } = progress
-  if (progress.phase !== 'trial' || trial === undefined) return restartMonitoringAfterCommit(turn, version)
+  if (progress.phase !== 'trial' || trial === undefined) return restartMonitoringAfterCommit(context, version)
   resetTrialCallCounts(trial)
-  acceptFailingRoute(turn, progress)
+  acceptFailingRoute(context, progress)
   trial.crashes = 0
   trial.probes.missed = 0
-  trial.begunMonoMs = turn.now.monoMs
+  trial.begunMonoMs = context.now.monoMs
   trial.failure = undefined
   progress.cause = undefined
-  progress.watchedMonoMs = turn.now.monoMs
-  appendTrialEntry(turn, version, { failure: '', lastedMs: 0, crashes: 0, ...toCallStatsJournalFields(trial) })
+  progress.watchedMonoMs = context.now.monoMs
+  appendTrialEntry(context, version, { failure: '', lastedMs: 0, crashes: 0, ...toCallStatsJournalFields(trial) })
 }
 
 /** Applies the operator's approval to a trial: clears its failure, and stops evaluating its health. */
-export function approveTrial(turn: StepContext, progress: VersionProgress): void {
+export function approveTrial(context: StepContext, progress: VersionProgress): void {
   const { trial, version } = progress
-  if (findFailureAfterCommit(turn.state)?.version === version) stopMonitoringAfterCommit(turn)
+  if (findFailureAfterCommit(context.state)?.version === version) stopMonitoringAfterCommit(context)
   if (progress.phase !== 'trial' || trial === undefined) return
   progress.approval.add('keepTrial')
-  if (progress.firstStart === 'interrupted') recordFirstStartState(turn, progress, undefined)
+  if (progress.firstStart === 'interrupted') recordFirstStartState(context, progress, undefined)
   trial.failure = trial.outage = undefined
   progress.cause = undefined
-  appendTrialEntry(turn, version, { approved: true, failure: '' })
+  appendTrialEntry(context, version, { approved: true, failure: '' })
 }
 
 /**
@@ -517,22 +530,22 @@ export function approveTrial(turn: StepContext, progress: VersionProgress): void
  * journal. Also writes the previous version's response statistics, which are the baseline for the comparison.
  */
 function recordResponseStats(
-  turn: StepContext,
+  context: StepContext,
   trial: TrialMonitor,
   report: Extract<CoreEvent, { fact: 'health' }>
 ): void {
   const { version, round, answers, answersBefore, failingRoutes = [] } = report
-  const { off, minCalls } = resolveTrialHealthPolicy(turn.state, version)
+  const { off, minCalls } = resolveTrialHealthPolicy(context.state, version)
   if (trial.answersBefore === undefined && answersBefore !== undefined) {
     trial.answersBefore = answersBefore
-    appendTrialEntry(turn, version, { answersBefore })
+    appendTrialEntry(context, version, { answersBefore })
   }
   if (off || round !== trial.round || answers === undefined || trial.answersBefore === undefined) return
-  const failing = failingRoutes.filter(route => !isRouteFailureAccepted(turn.state, version, route))
+  const failing = failingRoutes.filter(route => !isRouteFailureAccepted(context.state, version, route))
   const doubt =
     evaluateResponseStats(answers, trial.answersBefore, minCalls, trial.doubt) ??
     evaluateFailingRoutes(failing, trial.doubt)
-  setInconclusive(turn, version, trial, doubt)
+  setInconclusive(context, version, trial, doubt)
 }
 
 /**
@@ -545,15 +558,15 @@ function isRouteFailureAccepted(state: Readonly<PeerState>, version: number, rou
 }
 
 function setInconclusive(
-  turn: StepContext,
+  context: StepContext,
   version: number,
   trial: TrialMonitor,
   doubt: InconclusiveTrial | undefined
 ): void {
   if (doubt === trial.doubt) return
-  countInconclusiveTime(turn, trial)
+  countInconclusiveTime(context, trial)
   trial.doubt = doubt
-  appendTrialEntry(turn, version, { doubt: doubt ?? false })
+  appendTrialEntry(context, version, { doubt: doubt ?? false })
 }
 
 /** Adds the elapsed time to `doubtedMs`, the total time for which the trial has been inconclusive. */
@@ -572,7 +585,7 @@ function findAutoRollbackBlocker(
   version: number,
   trial: TrialMonitor
 ): ReasonOrText | undefined {
-  if (trial.unreadable !== undefined || trial.doubtedMs < inconclusiveAutoRollbackLimitMs) return trial.unreadable
+  if (trial.unreadable !== undefined || trial.doubtedMs < autoRollbackCutoffWhileInconclusiveMs) return trial.unreadable
   const upgrade = state.lineage && findClassUpgrade(state.log, state.lineage, version)
   if (upgrade === undefined || upgrade.back === 'none') return undefined
   return effectiveRollbackMode(state, version, upgrade) !== 'exact' || !upgradeSharesState(upgrade)
@@ -584,16 +597,16 @@ function findAutoRollbackBlocker(
  * After a `resume`, clears an inconclusive result that was caused by a single failing route. Waiting for a successful call to that route
  * could take days, because the route may be rarely used.
  */
-function acceptFailingRoute(turn: StepContext, { version, trial }: VersionProgress): void {
-  if (trial?.doubt?.kind === 'failingRoute') setInconclusive(turn, version, trial, undefined)
+function acceptFailingRoute(context: StepContext, { version, trial }: VersionProgress): void {
+  if (trial?.doubt?.kind === 'failingRoute') setInconclusive(context, version, trial, undefined)
 }
 
 /**
  * Makes other peers stop waiting for an inconclusive trial, after the authors have signed a `resume`. If the trial later becomes
  * inconclusive again, other peers wait again.
  */
-export function markInconclusiveTrialNonBlocking(turn: StepContext, progress: VersionProgress): void {
+export function markInconclusiveTrialNonBlocking(context: StepContext, progress: VersionProgress): void {
   const { version, trial } = progress
-  acceptFailingRoute(turn, progress)
-  if (trial?.doubt !== undefined) setInconclusive(turn, version, trial, { ...trial.doubt, isExcused: true })
+  acceptFailingRoute(context, progress)
+  if (trial?.doubt !== undefined) setInconclusive(context, version, trial, { ...trial.doubt, isExcused: true })
 }

@@ -17,12 +17,12 @@ import { requestSlot } from '../../gates/limit-gate.js'
 import { crashLoopThreshold, recentCrashes } from '../../health/crashes.js'
 import { createTrialMonitor, emptyCallStats, type TrialMonitor } from '../../health/evaluate-health.js'
 import { listPendingUpdates, type PublishedUpdate } from '../../hosting/instar-releases.js'
-import { isChangingVersion, isUpdatingInstar } from '../../hosting/availability.js'
+import { isUpdatingInstar, isUpgradeUnfinished } from '../../hosting/availability.js'
 import { type Phase, isFailurePhase } from '../../phase.js'
 import type { GateState } from '../../state/gate.js'
 import type { CoreEvent, LoadOutcome } from '../../state/input.js'
-import { findInstarUpdateStop, isVersionOnHold } from '../../state/stop.js'
-import type { PeerState, UpdateProgress } from '../../state/state.js'
+import { findReasonToStopInstarUpdate, isVersionOnHold } from '../../state/stop.js'
+import type { InstarUpdateProgress, PeerState } from '../../state/state.js'
 import { type StepContext, wakeAtMonotonicTime } from '../../state/step-context.js'
 import { classesAtVersion, findInstarUpdate } from '../../version-log/version-log.js'
 import { formatDuration } from '../../format.js'
@@ -37,7 +37,7 @@ import {
   type ReasonOrText
 } from '../../reason.js'
 import { ensureProgramSettled } from '../../gates/settled-check.js'
-import { formatRaiseTimeoutHint } from '../../time-limits.js'
+import { formatHintToRaiseTimeout } from '../../time-limits.js'
 import { findFirstClosedGate } from '../../gates/all-gates.js'
 import { evaluateHealthGate } from '../../gates/health-gate.js'
 import { scheduleOf } from '../../gates/schedule-gate.js'
@@ -49,22 +49,22 @@ import { omitUndefined } from '../../primitives/defined.js'
 import { hasService } from '../../roster/entry.js'
 
 /** Advances the pending updates of Instar. Call it before `reconcileSlots`. */
-export function advanceInstarUpdates(turn: StepContext): void {
-  const { state } = turn
+export function advanceInstarUpdates(context: StepContext): void {
+  const { state } = context
   const { versions, launch } = state.update
-  if (launch.trial !== undefined) return evaluateCandidate(turn, ensureUpdateProgress(turn, launch.trial.version))
+  if (launch.trial !== undefined) return evaluateCandidate(context, ensureUpdateProgress(context, launch.trial.version))
   const pending = listPendingUpdates(state)
   for (const version of versions.keys()) if (!pending.some(each => each.version === version)) versions.delete(version)
   const { platform } = state.config.updates ?? {}
   if (platform === undefined || isUpdatingInstar(state)) return
   const next = pending.findLast(each => findUpdateBlocker(state, each, platform) === undefined)
   for (const update of pending) {
-    const progress = ensureUpdateProgress(turn, update.version)
+    const progress = ensureUpdateProgress(context, update.version)
     if (isFailurePhase(progress.phase)) continue
-    if (update === next) prepareUpdate(turn, progress, update, update.files[platform] ?? '')
+    if (update === next) prepareUpdate(context, progress, update, update.files[platform] ?? '')
     else {
       const { phase, reason } = describeOtherUpdate(next, findUpdateBlocker(state, update, platform))
-      setUpdatePhase(turn, progress, phase)
+      setUpdatePhase(context, progress, phase)
       progress.reason = reason
     }
   }
@@ -80,7 +80,7 @@ function findUpdateBlocker(
   { version, release, files }: PublishedUpdate,
   platform: string
 ): UpdateStatus | undefined {
-  const stop = findInstarUpdateStop(state, version)
+  const stop = findReasonToStopInstarUpdate(state, version)
   if (stop !== undefined) return stop
   if (files[platform] === undefined)
     return { phase: 'halted', reason: `Instar ${release} has no archive for ${platform}` }
@@ -100,11 +100,16 @@ function describeOtherUpdate(next: PublishedUpdate | undefined, blocker: UpdateS
  * Fetches the new release of Instar, and restarts the peer once all gates are open. Even the rehearsal waits for the gates, because it runs
  * outside the sandbox.
  */
-function prepareUpdate(turn: StepContext, progress: UpdateProgress, update: PublishedUpdate, bundle: string): void {
-  const { state, now } = turn
+function prepareUpdate(
+  context: StepContext,
+  progress: InstarUpdateProgress,
+  update: PublishedUpdate,
+  bundle: string
+): void {
+  const { state, now } = context
   const { version, release } = update
-  const { status, cause } = ensureBundle(turn, bundle)
-  setUpdatePhase(turn, progress, status === 'ready' ? 'waiting' : 'fetching')
+  const { status, cause } = ensureBundle(context, bundle)
+  setUpdatePhase(context, progress, status === 'ready' ? 'waiting' : 'fetching')
   if (status !== 'ready') {
     progress.reason =
       cause === undefined
@@ -118,72 +123,72 @@ function prepareUpdate(turn: StepContext, progress: UpdateProgress, update: Publ
       Object.assign(progress, { reason: gate.why, wait: toAnnouncedWait(gate) })
     return gate.open
   }
-  accumulateRollOutPauseTime(turn, progress)
+  accumulateRollOutPauseTime(context, progress)
   if (now.monoMs < progress.retryMonoMs) {
     const why = progress.cause ?? 'no cause is known'
     Object.assign(progress, {
       reason: embedReasonInSentence(why, clause => `this machine cannot install it now: ${clause}`),
       wait: undefined
     })
-    return wakeAtMonotonicTime(turn, progress.retryMonoMs)
+    return wakeAtMonotonicTime(context, progress.retryMonoMs)
   }
-  maybeEvaluateSchedule(turn, progress)
+  maybeEvaluateSchedule(context, progress)
   // Do not return merely because too many members of a group are down (the `limit` gate). `requestSlot` must still run below, or this peer
   // would lose its position in the queue of members that want to go down.
   const gate = findFirstClosedGate(state, progress, now)
-  if (gate !== undefined && (gate.gate !== 'limit' || isChangingVersion(state)) && !isOpen(gate)) return
+  if (gate !== undefined && (gate.gate !== 'limit' || isUpgradeUnfinished(state)) && !isOpen(gate)) return
   if (!progress.isRehearsed) {
     Object.assign(progress, { reason: `Instar ${release} is tested on a copy of the peer's data`, wait: undefined })
-    return maybeStartUpdateTask(turn, progress, { step: 'rehearse', version, release, bundle })
+    return maybeStartUpdateTask(context, progress, { step: 'rehearse', version, release, bundle })
   }
-  if (lacksProbeBaseline(turn, progress)) return
-  if (state.host.switching !== undefined || state.update.work !== undefined || !isOpen(requestSlot(turn, 'restart')))
+  if (lacksProbeBaseline(context, progress)) return
+  if (state.host.switching !== undefined || state.update.work !== undefined || !isOpen(requestSlot(context, 'restart')))
     return
-  if (!ensureProgramSettled(turn, progress)) return
+  if (!ensureProgramSettled(context, progress)) return
   progress.before = {
-    hadContact: listFetchSources(turn).length > 0,
+    hadContact: listFetchSources(context).length > 0,
     wasServing: state.host.status === 'up' && recentCrashes(state, now.monoMs).length === 0,
     hasAnsweredProbe: progress.probe.before === 'answered',
     ...state.update.calls
   }
-  setUpdatePhase(turn, progress, 'activating')
-  maybeStartUpdateTask(turn, progress, { step: 'restart', version, release, bundle })
+  setUpdatePhase(context, progress, 'activating')
+  maybeStartUpdateTask(context, progress, { step: 'restart', version, release, bundle })
 }
 
 /** Commits or rolls back the trial of an update. It runs in the process of the new release. */
-function evaluateCandidate(turn: StepContext, progress: UpdateProgress): void {
-  const { state } = turn
+function evaluateCandidate(context: StepContext, progress: InstarUpdateProgress): void {
+  const { state } = context
   const { version } = progress
   const update = findInstarUpdate(state.log, version)
   if (state.update.work?.task.step === 'commit') return
   if (progress.phase !== 'rollingBack') {
-    setUpdatePhase(turn, progress, 'trial')
-    const cause = findStartFailure(turn, progress)
-    const isStopped = findInstarUpdateStop(state, version) !== undefined || isVersionOnHold(state, version)
+    setUpdatePhase(context, progress, 'trial')
+    const cause = findStartFailure(context, progress)
+    const isStopped = findReasonToStopInstarUpdate(state, version) !== undefined || isVersionOnHold(state, version)
     if (cause === undefined && update?.release === state.config.instar && !isStopped)
-      maybeCommit(turn, progress, update.stableMs)
+      maybeCommit(context, progress, update.stableMs)
     // `cause` is undefined if a halt or the operator's hold has stopped the update, because the release has not failed in that case.
-    else setUpdatePhase(turn, progress, 'rollingBack', cause)
+    else setUpdatePhase(context, progress, 'rollingBack', cause)
   }
   if (progress.phase !== 'rollingBack') return
   if (state.update.work?.task.step !== 'leave') state.update.work = undefined
-  maybeStartUpdateTask(turn, progress, { step: 'leave', version })
+  maybeStartUpdateTask(context, progress, { step: 'leave', version })
 }
 
 /**
  * Returns why the new release of Instar has failed its start, or undefined if it has not. The start fails if the peer reaches no other
  * member, or if the service does not start. Each of these counts only if it worked under the previous release.
  */
-function findStartFailure(turn: StepContext, { before }: UpdateProgress): Reason | undefined {
-  const { state, now } = turn
+function findStartFailure(context: StepContext, { before }: InstarUpdateProgress): Reason | undefined {
+  const { state, now } = context
   const { host, update, config, startedMonoMs } = state
   const { updateSilenceMs } = config.timing
   const elapsedMs = now.monoMs - startedMonoMs
-  if (elapsedMs < updateSilenceMs) wakeAtMonotonicTime(turn, startedMonoMs + updateSilenceMs)
+  if (elapsedMs < updateSilenceMs) wakeAtMonotonicTime(context, startedMonoMs + updateSilenceMs)
   else if (before?.hadContact === true && !update.hasProof)
     return {
       code: 'trialTimeout',
-      words: `it could not sync with another member and fetch from it within ${formatDuration(updateSilenceMs)} ${formatRaiseTimeoutHint('updateSilenceMs')}`
+      words: `it could not sync with another member and fetch from it within ${formatDuration(updateSilenceMs)} ${formatHintToRaiseTimeout('updateSilenceMs')}`
     }
   // A program's first start can be slow, so allow the longer timeout `transformMs`. Use the shorter timeout once the start has failed more than once.
   const limit = host.failures > 1 ? 'updateSilenceMs' : 'transformMs'
@@ -192,7 +197,7 @@ function findStartFailure(turn: StepContext, { before }: UpdateProgress): Reason
   if (before?.wasServing !== true || !isLate || (host.crashes > 0 && host.failures <= 1)) return undefined
   return embedReasonInSentence(
     host.lastError ?? createFailureReason('notStarted', 'it does not start'),
-    clause => `the service does not run under it: ${clause} ${formatRaiseTimeoutHint(limit)}`
+    clause => `the service does not run under it: ${clause} ${formatHintToRaiseTimeout(limit)}`
   )
 }
 
@@ -202,7 +207,7 @@ function findStartFailure(turn: StepContext, { before }: UpdateProgress): Reason
  */
 function refreshTrialMonitor(
   { state: { host, startedMonoMs }, now }: StepContext,
-  progress: UpdateProgress
+  progress: InstarUpdateProgress
 ): TrialMonitor {
   const {
     wasServing = false,
@@ -226,8 +231,11 @@ function refreshTrialMonitor(
 }
 
 /** Stores a report on the service's calls: as the baseline before an update, or as evidence in its trial. */
-export function recordCallStatsForInstarUpdate(turn: StepContext, report: Extract<CoreEvent, { fact: 'calls' }>): void {
-  const { update } = turn.state
+export function recordCallStatsForInstarUpdate(
+  context: StepContext,
+  report: Extract<CoreEvent, { fact: 'calls' }>
+): void {
+  const { update } = context.state
   const { figures: calls, outgoing, answers } = report
   update.calls = { calls, ...omitUndefined({ outgoing: outgoing?.figures, answers }) }
   const { version = 0, trial, before } = update.versions.get(update.launch.trial?.version ?? 0) ?? {}
@@ -236,7 +244,7 @@ export function recordCallStatsForInstarUpdate(turn: StepContext, report: Extrac
   // it has not caused them.
   const { outgoing: _, ...incoming } = report
   const evaluated = before?.outgoing === undefined ? incoming : report
-  recordTrialCallStats(turn, trial, {
+  recordTrialCallStats(context, trial, {
     ...evaluated,
     fact: 'health',
     version,
@@ -251,14 +259,14 @@ export function recordCallStatsForInstarUpdate(turn: StepContext, report: Extrac
  */
 const trialOvertimeMs = 10 * 60_000
 
-function maybeCommit(turn: StepContext, progress: UpdateProgress, stableMs: number): void {
-  const { state, now } = turn
+function maybeCommit(context: StepContext, progress: InstarUpdateProgress, stableMs: number): void {
+  const { state, now } = context
   const { version } = progress
-  const watch = refreshTrialMonitor(turn, progress)
-  evaluateTrial(turn, progress, watch)
+  const watch = refreshTrialMonitor(context, progress)
+  evaluateTrial(context, progress, watch)
   if (progress.phase !== 'trial') return
-  const missing = runUpdateChecks(turn, progress) ?? findCommitBlocker(state, progress, watch, now)
-  if (missing === undefined) return maybeStartUpdateTask(turn, progress, { step: 'commit', version })
+  const missing = runUpdateChecks(context, progress) ?? findCommitBlocker(state, progress, watch, now)
+  if (missing === undefined) return maybeStartUpdateTask(context, progress, { step: 'commit', version })
   progress.reason = missing
   // An inconclusive trial or a paused roll-out stays stalled until a person acts. So roll a stalled update back if a later release is
   // waiting for it. Otherwise the later release would be stalled too.
@@ -269,30 +277,30 @@ function maybeCommit(turn: StepContext, progress: UpdateProgress, stableMs: numb
   const waiting = isStalled ? findWaitingVersion(state, version) : undefined
   if (waiting === undefined) return
   const words = `its trial had not passed when version ${waiting} was waiting for it`
-  setUpdatePhase(turn, progress, 'rollingBack', { code: 'replaced', words })
+  setUpdatePhase(context, progress, 'rollingBack', { code: 'replaced', words })
 }
 
 /** Starts the checks that only an update of Instar needs. Returns the reason to wait if one has not passed yet. */
-function runUpdateChecks(turn: StepContext, progress: UpdateProgress): ReasonOrText | undefined {
-  const { state } = turn
+function runUpdateChecks(context: StepContext, progress: InstarUpdateProgress): ReasonOrText | undefined {
+  const { state } = context
   const { version, before } = progress
   if (state.host.status === 'up' && !state.update.areListenersChecked) {
-    maybeStartUpdateTask(turn, progress, { step: 'checkListeners', version })
+    maybeStartUpdateTask(context, progress, { step: 'checkListeners', version })
     return "it sends the service's check through each listener"
   }
   if (before?.hadContact !== true || state.update.hasProof) return undefined
-  const asked = listFetchSources(turn).filter(({ peer }) => state.asked.has(peer))
+  const asked = listFetchSources(context).filter(({ peer }) => state.asked.has(peer))
   // Skip members that have moved past every version that this peer knows, because they may have deleted all bundles that this peer could
   // request. Members can be that far ahead, because this peer does not yet store versions that need the release of Instar that is on trial.
   const sources = asked.filter(({ peer }) => (state.roster.get(peer)?.announcement.floor ?? 0) <= state.log.length)
-  if (asked.length > 0) maybeStartUpdateTask(turn, progress, { step: 'prove', version, sources })
+  if (asked.length > 0) maybeStartUpdateTask(context, progress, { step: 'prove', version, sources })
   return 'it must sync with another member and fetch from it, to prove that it could receive its own repair'
 }
 
 /** Returns a version that is waiting for the trial of this update to end: a later update of Instar, or a version of the service. */
 function findWaitingVersion(state: PeerState, update: number): number | undefined {
   const later = listPendingUpdates(state).find(
-    ({ version }) => version > update && findInstarUpdateStop(state, version) === undefined
+    ({ version }) => version > update && findReasonToStopInstarUpdate(state, version) === undefined
   )
   const ready = [...state.versions.values()].find(
     ({ version, phase }) => (phase === 'introduced' || phase === 'waiting') && scheduleOf(state, version) !== undefined
@@ -324,11 +332,11 @@ function listFetchSources({ state, now }: StepContext): Array<{ peer: string; bu
 }
 
 /** Records the result of an `updateInstar` effect. A task that stops the peer has a result only if the task fails. */
-export function handleInstarUpdateTaskResult(turn: StepContext, id: number, outcome: LoadOutcome): void {
-  const { update, config } = turn.state
+export function handleInstarUpdateTaskResult(context: StepContext, id: number, outcome: LoadOutcome): void {
+  const { update, config } = context.state
   if (update.work?.id !== id) return
   const { task } = update.work
-  const progress = ensureUpdateProgress(turn, task.version)
+  const progress = ensureUpdateProgress(context, task.version)
   update.work = undefined
   if (outcome.ok) {
     if (task.step === 'rehearse') Object.assign(progress, { isRehearsed: true, cause: undefined })
@@ -338,9 +346,9 @@ export function handleInstarUpdateTaskResult(turn: StepContext, id: number, outc
     return
   }
   if (!outcome.transient)
-    return setUpdatePhase(turn, progress, progress.phase === 'trial' ? 'rollingBack' : 'failed', outcome.cause)
-  if (task.step === 'restart') setUpdatePhase(turn, progress, 'waiting')
+    return setUpdatePhase(context, progress, progress.phase === 'trial' ? 'rollingBack' : 'failed', outcome.cause)
+  if (task.step === 'restart') setUpdatePhase(context, progress, 'waiting')
   if (progress.phase === 'waiting') progress.cause = outcome.cause
   progress.retryMonoMs =
-    turn.now.monoMs + computeBackoffMs(config.timing, task.step === 'prove' ? 1 : ++progress.attempt)
+    context.now.monoMs + computeBackoffMs(config.timing, task.step === 'prove' ? 1 : ++progress.attempt)
 }

@@ -1,5 +1,5 @@
 import { serviceTraitsOf } from '../../service-traits.js'
-import { isExtension, isSkippableInCatchUp, type ClassUpgrade } from '../../descriptor/descriptor.js'
+import { canSkipUpgradeWhileCatchingUp, isExtension, type ClassUpgrade } from '../../descriptor/descriptor.js'
 import { formatDuration } from '../../format.js'
 import { type GateState, openGateState } from '../../state/gate.js'
 import { evaluateHealthGate } from '../../gates/health-gate.js'
@@ -11,7 +11,7 @@ import {
   mayBypassStrategy
 } from '../../gates/schedule-gate.js'
 import { evaluateTrustGate } from '../../gates/trust-gate.js'
-import { countAdmittedPeersInOwnClass, isInRollOut, listMatchingPeers } from '../../gates/peer-queries.js'
+import { countAdmittedPeersInOwnClass, isPeerInSameRollOut, listMatchingPeers } from '../../gates/peer-queries.js'
 import { chainIdPrefixOf, findClassUpgrade } from '../../version-log/version-log.js'
 import { findUnavailableBundle } from '../../hosting/programs.js'
 import { ensureClassBundles } from '../introduce/bundles.js'
@@ -47,57 +47,57 @@ const upgradeStepsMax = 64
 /**
  * Upgrades through several versions in one host switch if possible. If it returns true, the peer must not load those versions one by one.
  */
-export function advanceMultiVersionUpgrade(turn: StepContext): boolean {
-  const { state } = turn
-  commitIntermediateVersions(turn)
+export function advanceMultiVersionUpgrade(context: StepContext): boolean {
+  const { state } = context
+  commitIntermediateVersions(context)
   if (state.oneByOne !== undefined && state.running >= state.oneByOne.last) state.oneByOne = undefined
   if (isUpgradeInProgress(state)) return state.walk?.isBegun === true && state.running === state.walk.from
-  const to = state.lineage === undefined || state.lostCode !== undefined ? undefined : chooseTargetVersion(turn)
+  const to = state.lineage === undefined || state.lostCode !== undefined ? undefined : chooseTargetVersion(context)
   if (to === undefined) {
-    cancelPlannedUpgrade(turn)
+    cancelPlannedUpgrade(context)
     return false
   }
-  if (!runsStandalone(state) && awaitAnnouncements(turn)) {
+  if (!runsStandalone(state) && awaitAnnouncements(context)) {
     progressOf(state, to).reason =
       `it asks the other peers for their versions, for at most ${formatDuration(announcementWaitMs)}`
     return true
   }
   const walk =
-    state.walk?.to === to && state.walk.from === state.running ? state.walk : beginMultiVersionUpgrade(turn, to)
-  const waitsFor = prepareMultiVersionUpgrade(turn, walk)
+    state.walk?.to === to && state.walk.from === state.running ? state.walk : beginMultiVersionUpgrade(context, to)
+  const waitsFor = prepareMultiVersionUpgrade(context, walk)
   const last = progressOf(state, to)
   if (waitsFor !== undefined) last.reason = waitsFor
-  else if (state.host.switching === undefined && (state.host.status === 'up' || isInRestartLoop(turn))) {
+  else if (state.host.switching === undefined && (state.host.status === 'up' || isInRestartLoop(context))) {
     walk.isBegun = true
-    turn.entries.push({ type: 'walk', from: walk.from, version: to, chainId: chainIdPrefixOf(state.log, to) ?? '' })
-    setPhase(turn, to, 'preparing')
+    context.entries.push({ type: 'walk', from: walk.from, version: to, chainId: chainIdPrefixOf(state.log, to) ?? '' })
+    setPhase(context, to, 'preparing')
   }
   return true
 }
 
 /** Prepares a multi-version upgrade. Returns a description of what is still missing, or undefined if the host switch can begin. */
-function prepareMultiVersionUpgrade(turn: StepContext, walk: MultiVersionUpgrade): ReasonOrText | undefined {
-  const { state, now } = turn
+function prepareMultiVersionUpgrade(context: StepContext, walk: MultiVersionUpgrade): ReasonOrText | undefined {
+  const { state, now } = context
   const steps = listVersionSteps(state, walk.to)
   for (const { progress } of steps) {
     progress.reason = `it is part of one switch to version ${walk.to}`
     progress.loading = progress.wait = undefined
   }
   // `filter` calls `ensureClassBundles` for every step, and does not stop at the first missing bundle. So all bundles are fetched in parallel.
-  const run = steps.filter(each => each === steps.at(-1) || !isSkippableInCatchUp(each.upgrade))
-  const missing = run.filter(each => ensureClassBundles(turn, each.upgrade) !== undefined)
+  const run = steps.filter(each => each === steps.at(-1) || !canSkipUpgradeWhileCatchingUp(each.upgrade))
+  const missing = run.filter(each => ensureClassBundles(context, each.upgrade) !== undefined)
   if (missing.length > 0) return `${missing.length} of the ${run.length} bundles needed for it are being fetched`
-  const checked = run.map(each => runPreflightCheck(turn, each.progress, 'upgrade'))
+  const checked = run.map(each => runPreflightCheck(context, each.progress, 'upgrade'))
   const lacking = checked.find(each => typeof each === 'object')
   if (lacking !== undefined) return lacking.lacks
   if (checked.includes('asked')) return 'its machine is being checked'
   if (!walk.isRehearsed) {
-    if (now.monoMs < walk.retryMonoMs) wakeAtMonotonicTime(turn, walk.retryMonoMs)
-    else if (walk.effect === undefined) startRehearsal(turn, walk)
+    if (now.monoMs < walk.retryMonoMs) wakeAtMonotonicTime(context, walk.retryMonoMs)
+    else if (walk.effect === undefined) startRehearsal(context, walk)
     return `the ${steps.length} upgrades leading to it are tried in a test process`
   }
   const gates = steps.map(({ progress, upgrade }) => evaluateCatchUpGate(state, progress, upgrade, now))
-  const gate = gates.find(each => !each.open) ?? requestSlot(turn, walk.to)
+  const gate = gates.find(each => !each.open) ?? requestSlot(context, walk.to)
   return gate.open ? undefined : gate.why
 }
 
@@ -124,14 +124,14 @@ function listVersionSteps(state: PeerState, to: number): VersionStep[] {
 }
 
 /** Returns the highest version that this peer can reach in one switch, or undefined if the switch would cover only one version. */
-function chooseTargetVersion(turn: StepContext): number | undefined {
-  const { state } = turn
+function chooseTargetVersion(context: StepContext): number | undefined {
+  const { state } = context
   if (state.log.length - state.running < 2) return undefined
   let end = state.running
   for (let version = state.running + 1; version <= state.log.length; version++) {
     const progress = state.versions.get(version)
     if (progress?.phase === 'superseded') continue
-    if (progress === undefined || !canIncludeVersion(turn, progress)) break
+    if (progress === undefined || !canIncludeVersion(context, progress)) break
     end = version
   }
   // Do not add versions to an upgrade that is already rehearsed. Later versions can follow in a separate upgrade.
@@ -177,14 +177,14 @@ function keepsRollbackGuarantee(upgrades: readonly ClassUpgrade[]): boolean {
  * Returns whether a multi-version upgrade can include this version, and starts any checks that are needed to decide that. The peer upgrades
  * separately to a version that cannot be included.
  */
-function canIncludeVersion(turn: StepContext, progress: VersionProgress): boolean {
-  const { state, now } = turn
+function canIncludeVersion(context: StepContext, progress: VersionProgress): boolean {
+  const { state, now } = context
   const { version, phase } = progress
   const { oneByOne } = state
   if (oneByOne !== undefined && version >= oneByOne.first && version <= oneByOne.last) return false
   if (isFailurePhase(phase) || isStoppedPhase(phase)) return false
   // If the machine lacked resources for this version before, repeat the full check for an upgrade. Otherwise the check for a download is enough here.
-  if (typeof runPreflightCheck(turn, progress, progress.lack === undefined ? 'fetch' : 'upgrade') === 'object')
+  if (typeof runPreflightCheck(context, progress, progress.lack === undefined ? 'fetch' : 'upgrade') === 'object')
     return false
   const upgrade = state.lineage === undefined ? undefined : findClassUpgrade(state.log, state.lineage, version)
   if (serviceTraitsOf(upgrade).takesSnapshot || state.hasExec === true) return false
@@ -200,8 +200,8 @@ function canIncludeVersion(turn: StepContext, progress: VersionProgress): boolea
   ]
   if (gates.some(each => !each.open) || !isCommittedByMajority(state, version, now)) return false
   if (upgrade === undefined) return true
-  if (!isSkippableInCatchUp(upgrade) && findUnavailableBundle(state, upgrade) !== undefined) return false
-  maybeEvaluateSchedule(turn, progress)
+  if (!canSkipUpgradeWhileCatchingUp(upgrade) && findUnavailableBundle(state, upgrade) !== undefined) return false
+  maybeEvaluateSchedule(context, progress)
   // Include a version that waits only for a `rolling` schedule, because that wait ends by itself. Exclude a version that waits for an
   // approval or a date.
   const isRolling = upgrade.schedule.strategy.type === 'rolling'
@@ -220,7 +220,7 @@ export function isCommittedByMajority(state: PeerState, version: number, now: No
     version,
     peer =>
       peer.isOwnClass &&
-      isInRollOut(state, peer, version) &&
+      isPeerInSameRollOut(state, peer, version) &&
       peer.committed >= version &&
       !announcesVersionSkip(peer.announcement, version)
   )
@@ -244,14 +244,18 @@ function evaluateCatchUpGate(
  * Checks whether a version's schedule allows the multi-version upgrade that includes this version. Returns undefined if no such upgrade
  * includes the version.
  */
-export function evaluateMultiVersionGate(state: PeerState, progress: VersionProgress, now: Now): GateState | undefined {
+export function evaluateScheduleInMultiVersionUpgrade(
+  state: PeerState,
+  progress: VersionProgress,
+  now: Now
+): GateState | undefined {
   const step = listVersionSteps(state, state.walk?.to ?? 0).find(each => each.progress === progress)
   return step && evaluateCatchUpGate(state, progress, step.upgrade, now)
 }
 
-function beginMultiVersionUpgrade(turn: StepContext, to: number): MultiVersionUpgrade {
-  const { state } = turn
-  cancelPlannedUpgrade(turn)
+function beginMultiVersionUpgrade(context: StepContext, to: number): MultiVersionUpgrade {
+  const { state } = context
+  cancelPlannedUpgrade(context)
   const walk: MultiVersionUpgrade = {
     from: state.running,
     to,
@@ -266,29 +270,29 @@ function beginMultiVersionUpgrade(turn: StepContext, to: number): MultiVersionUp
     if (phase === 'introducing' && version <= highest) continue
     // The multi-version upgrade now covers this version, so cancel the version's own rehearsal.
     if (phase === 'rehearsing' && effect !== undefined) {
-      turn.effects.push({ effect: 'cancelRehearsal', id: effect })
+      context.effects.push({ effect: 'cancelRehearsal', id: effect })
       progressOf(state, version).effect = undefined
     }
-    setPhase(turn, version, 'known')
+    setPhase(context, version, 'known')
   }
   return walk
 }
 
 /** Cancels a multi-version upgrade whose host switch has not begun yet. */
-function cancelPlannedUpgrade(turn: StepContext): void {
-  const { state } = turn
+function cancelPlannedUpgrade(context: StepContext): void {
+  const { state } = context
   const { walk } = state
   if (walk === undefined) return
-  if (walk.effect !== undefined) turn.effects.push({ effect: 'cancelRehearsal', id: walk.effect })
+  if (walk.effect !== undefined) context.effects.push({ effect: 'cancelRehearsal', id: walk.effect })
   for (const { progress } of listVersionSteps(state, walk.to))
     if (progress.phase === 'known') progress.reason = undefined
   state.walk = undefined
 }
 
-function startRehearsal(turn: StepContext, walk: MultiVersionUpgrade): void {
-  const { state } = turn
-  walk.effect = allocateEffectId(turn)
-  turn.effects.push({
+function startRehearsal(context: StepContext, walk: MultiVersionUpgrade): void {
+  const { state } = context
+  walk.effect = allocateEffectId(context)
+  context.effects.push({
     effect: 'rehearse',
     id: walk.effect,
     version: walk.to,
@@ -302,12 +306,12 @@ function startRehearsal(turn: StepContext, walk: MultiVersionUpgrade): void {
 }
 
 /** After a multi-version upgrade is committed, marks the versions in between as committed too. */
-function commitIntermediateVersions(turn: StepContext): void {
-  const { state } = turn
+function commitIntermediateVersions(context: StepContext): void {
+  const { state } = context
   const phase = state.versions.get(state.running)?.phase
   if (phase === 'trial' || phase === 'rollingBack') return
   for (const passed of [...state.versions.values()]) {
     if (passed.version < state.running && comparePhases(passed.phase, 'trial') < 0)
-      setPhase(turn, passed.version, 'committed')
+      setPhase(context, passed.version, 'committed')
   }
 }

@@ -1,11 +1,11 @@
 import { computeBackoffMs } from '../../config.js'
 import type { DataCountRequest } from '../../health/data-count.js'
-import { planKeepsState } from '../../host-plan/host-plan.js'
+import { planLeavesStateUnchanged } from '../../host-plan/host-plan.js'
 import { buildHostPlan, hostGoalForVersion } from '../../hosting/goal.js'
 import { isInRestartLoop } from '../../hosting/supervise.js'
 import { omitUndefined } from '../../primitives/defined.js'
 import { buildDataCountRequest, mergeWithPreviousDataCount } from '../../state/data-counts.js'
-import { explainReplayOrCountFailure, unmeasuredRehearsalDefaults } from '../../state/rehearsal-summary.js'
+import { explainDataLossOrReplayFailure, rehearsalSummaryWithoutMeasurements } from '../../state/rehearsal-summary.js'
 import { buildSampleReplayRequest, findReasonToSkipReplay, recordRehearsalResult } from '../../state/replays.js'
 import type { LoadOutcome, RehearsalOutcome } from '../../state/input.js'
 import type { MultiVersionUpgrade, PeerState } from '../../state/state.js'
@@ -30,14 +30,14 @@ export function isMultiVersionUpgradeStopped(state: Readonly<PeerState>, { from,
 
 /** Handles the result of loading all steps of a multi-version upgrade in a test process, on an empty state. */
 export function handleMultiVersionCodeLoadResult(
-  turn: StepContext,
+  context: StepContext,
   walk: MultiVersionUpgrade,
   outcome: LoadOutcome
 ): void {
   walk.effect = undefined
-  if (outcome.ok) walk.isRehearsed = !maybeRehearseOnCopy(turn, walk, outcome.hasReadEntry === true)
-  else if (outcome.transient && outcome.needsConfig !== true) retryLater(turn, walk)
-  else failMultiVersionUpgrade(turn, walk, outcome.step)
+  if (outcome.ok) walk.isRehearsed = !maybeRehearseOnCopy(context, walk, outcome.hasReadEntry === true)
+  else if (outcome.transient && outcome.needsConfig !== true) retryLater(context, walk)
+  else failMultiVersionUpgrade(context, walk, outcome.step)
 }
 
 function retryLater({ state, now }: StepContext, walk: MultiVersionUpgrade): void {
@@ -48,19 +48,19 @@ function retryLater({ state, now }: StepContext, walk: MultiVersionUpgrade): voi
  * Starts a rehearsal on a copy of the real state, if there is data to count or to replay. The versions in this upgrade have passed their
  * trials at other peers. But their transforms may still lose data that only this peer has (R28).
  */
-function maybeRehearseOnCopy(turn: StepContext, walk: MultiVersionUpgrade, hasReadEntry: boolean): boolean {
-  const { state } = turn
+function maybeRehearseOnCopy(context: StepContext, walk: MultiVersionUpgrade, hasReadEntry: boolean): boolean {
+  const { state } = context
   const version = walk.to
   const plan = buildHostPlan(state, hostGoalForVersion(state, version), 0)
   const counts = findCountRequest(state, walk)
   const replays = (findReasonToSkipReplay(state, version) === undefined && !state.resumed.has(version)) || undefined
   const request = counts
     ? { counts }
-    : replays && buildSampleReplayRequest(state, version, hasReadEntry && planKeepsState(plan))
+    : replays && buildSampleReplayRequest(state, version, hasReadEntry && planLeavesStateUnchanged(plan))
   // Skip the rehearsal if the host keeps restarting, because only a running host can copy the state.
-  if (request === undefined || isInRestartLoop(turn)) return false
-  walk.effect = allocateEffectId(turn)
-  turn.effects.push({
+  if (request === undefined || isInRestartLoop(context)) return false
+  walk.effect = allocateEffectId(context)
+  context.effects.push({
     effect: 'rehearseState',
     id: walk.effect,
     version,
@@ -86,28 +86,28 @@ function findCountRequest(state: PeerState, { to }: MultiVersionUpgrade): DataCo
  * version at a time instead. The peer then stops before the version that is at fault.
  */
 export function handleMultiVersionRehearsalResult(
-  turn: StepContext,
+  context: StepContext,
   walk: MultiVersionUpgrade,
   outcome: RehearsalOutcome
 ): void {
   walk.effect = undefined
   // Retry a transient failure, because a peer that has just come back online may still be starting its host.
-  if (!outcome.ok && outcome.transient && walk.attempt < copyRetriesMax) return retryLater(turn, walk)
-  if (!outcome.ok) return failMultiVersionUpgrade(turn, walk, undefined)
-  const count = mergeWithPreviousDataCount(outcome.rehearsed.count, undefined, findCountRequest(turn.state, walk))
+  if (!outcome.ok && outcome.transient && walk.attempt < copyRetriesMax) return retryLater(context, walk)
+  if (!outcome.ok) return failMultiVersionUpgrade(context, walk, undefined)
+  const count = mergeWithPreviousDataCount(outcome.rehearsed.count, undefined, findCountRequest(context.state, walk))
   const { stateVersion, atMs, replay } = outcome.rehearsed
   const { routes: _, ...kept } = replay ?? { reads: 0, differences: [] }
   // Keep the results of the data count and the replay, because the peer reports what it has tested. Drop the measured durations and sizes,
   // because they cover several versions together.
   const passed = {
-    ...unmeasuredRehearsalDefaults,
+    ...rehearsalSummaryWithoutMeasurements,
     stateVersion,
     atMs,
     ...omitUndefined({ count, replay: replay && kept })
   }
-  if (explainReplayOrCountFailure(passed) !== undefined) return failMultiVersionUpgrade(turn, walk, undefined)
+  if (explainDataLossOrReplayFailure(passed) !== undefined) return failMultiVersionUpgrade(context, walk, undefined)
   walk.isRehearsed = true
-  recordRehearsalResult(turn, progressOf(turn.state, walk.to), passed)
+  recordRehearsalResult(context, progressOf(context.state, walk.to), passed)
 }
 
 /**
@@ -115,10 +115,14 @@ export function handleMultiVersionRehearsalResult(
  * and may still combine the others. If not, the peer upgrades one version at a time. The failure is not persisted, so the peer may retry
  * the multi-version upgrade after a restart.
  */
-export function failMultiVersionUpgrade(turn: StepContext, walk: MultiVersionUpgrade, step: number | undefined): void {
-  const { state } = turn
+export function failMultiVersionUpgrade(
+  context: StepContext,
+  walk: MultiVersionUpgrade,
+  step: number | undefined
+): void {
+  const { state } = context
   state.oneByOne = step === undefined ? { first: walk.from + 1, last: walk.to } : { first: step, last: step }
-  if (walk.isBegun) abortMultiVersionUpgrade(turn, walk)
+  if (walk.isBegun) abortMultiVersionUpgrade(context, walk)
   else state.walk = undefined
 }
 
@@ -127,6 +131,6 @@ export function failMultiVersionUpgrade(turn: StepContext, walk: MultiVersionUpg
  * continues to do so (phase `introduced`). Resetting the phase would unload the version's simulation object, and delete the data that only
  * this version stores.
  */
-export function abortMultiVersionUpgrade(turn: StepContext, { to }: MultiVersionUpgrade): void {
-  setPhase(turn, to, progressOf(turn.state, to).readyMs === undefined ? 'known' : 'introduced')
+export function abortMultiVersionUpgrade(context: StepContext, { to }: MultiVersionUpgrade): void {
+  setPhase(context, to, progressOf(context.state, to).readyMs === undefined ? 'known' : 'introduced')
 }

@@ -2,7 +2,7 @@ import { serviceTraitsOf } from '../../service-traits.js'
 import { formatDuration } from '../../format.js'
 import { isSameJson } from '../../codec/json.js'
 import { omitUndefined } from '../../primitives/defined.js'
-import { mayBeUndeclaredWorker } from '../../descriptor/program.js'
+import { seemsToUseNoPort } from '../../descriptor/program.js'
 import { evaluateHealthGate } from '../../gates/health-gate.js'
 import { requestSlot } from '../../gates/limit-gate.js'
 import { planSwitchPreconditions, recordSettledCheck } from '../../gates/settled-check.js'
@@ -10,18 +10,18 @@ import { evaluateTrustGate } from '../../gates/trust-gate.js'
 import type { HostPlan, SwitchStage } from '../../host-plan/host-plan.js'
 import { classAtVersion, findClassUpgrade } from '../../version-log/version-log.js'
 import { ensureBundle } from '../introduce/bundles.js'
-import { computeBackoffMs, isFinalFailure, type Timing } from '../../config.js'
+import { computeBackoffMs, isUpgradeFailurePermanent, type Timing } from '../../config.js'
 import { isTwinBeingBuilt } from '../introduce/introduce.js'
 import { buildHostPlan, isSameHostPlan, listPlanBundles } from '../../hosting/goal.js'
 import { failIntroduction } from '../../hosting/probation.js'
 import type { CoreEvent, SwitchOutcome } from '../../state/input.js'
 import { isStoppedPhase, isSwitchingPhase, type Phase } from '../../phase.js'
 import { recordRollback, recordUpgradeTo } from './record-upgrade.js'
-import { findHeldVersionOnPath, findVersionStop } from '../../state/stop.js'
+import { findHeldVersionOnPath, findReasonToStopVersion } from '../../state/stop.js'
 import { needsUnrunnableVersion } from '../../hosting/programs.js'
 import { currentHostGoal, recordHostCrash, restartPendingIntroductions } from '../../hosting/supervise.js'
 import { assumeFirstStartInterrupted, beginFirstStart } from '../trial/first-start.js'
-import { trialCrashesMax } from '../../health/evaluate-health.js'
+import { crashesToFailTrial } from '../../health/evaluate-health.js'
 import {
   failTrial,
   handleRollbackFailure,
@@ -29,7 +29,7 @@ import {
   recordUnreadableData,
   restartStablePeriod
 } from '../trial/trial.js'
-import { type HostGoal, type HostState, type SwitchPurpose } from '../../state/host-state.js'
+import { type DesiredHostVersions, type HostState, type SwitchPurpose } from '../../state/host-state.js'
 import type { PeerState } from '../../state/state.js'
 import {
   allocateEffectId,
@@ -44,7 +44,7 @@ import {
   failMultiVersionUpgrade,
   isMultiVersionUpgradeStopped
 } from './multi-version-upgrade.js'
-import { diagnoseRehearsalFromSwitch } from '../introduce/rehearse-state.js'
+import { detectRehearsalFalseAlarm } from '../introduce/rehearse-state.js'
 import { createFailureReason, embedReasonInSentence, fullTextOf, type ReasonOrText } from '../../reason.js'
 
 /**
@@ -52,41 +52,41 @@ import { createFailureReason, embedReasonInSentence, fullTextOf, type ReasonOrTe
  * a time (§10). The running process is kept if it can already serve those versions, for example after an upgrade that does not change the
  * class.
  */
-export function reconcileHost(turn: StepContext): void {
-  const { state, now } = turn
+export function reconcileHost(context: StepContext): void {
+  const { state, now } = context
   const { host } = state
   if (state.damage !== undefined) return
   if (host.switching !== undefined) {
-    cancelIfUnwanted(turn)
+    cancelIfUnwanted(context)
     return
   }
-  const goal = applyGatesToGoal(turn)
+  const goal = applyGatesToGoal(context)
   if (goal === undefined) return
   const plan = buildHostPlan(state, goal, host.lastPlan + 1)
   if (host.status === 'up' && !host.isSpent && host.plan !== undefined && isSameHostPlan(plan, host.plan)) {
-    if (!isSameJson(goal, host.goal)) turn.changesCount++
+    if (!isSameJson(goal, host.goal)) context.changesCount++
     host.goal = goal
-    handleGoalReached(turn, goal)
+    handleGoalReached(context, goal)
     return
   }
   // The program stays stopped while its trial waits for a database to come back. The switch for a rollback or a repair still goes ahead.
   if (goal.object === state.running && state.versions.get(state.running)?.trial?.outage !== undefined) return
   if (now.monoMs < host.retryMonoMs) {
-    wakeAtMonotonicTime(turn, host.retryMonoMs)
+    wakeAtMonotonicTime(context, host.retryMonoMs)
     return
   }
   if (needsUnrunnableVersion(state, plan)) return
-  const missing = listPlanBundles(plan).filter(bundle => ensureBundle(turn, bundle).status !== 'ready')
+  const missing = listPlanBundles(plan).filter(bundle => ensureBundle(context, bundle).status !== 'ready')
   if (missing.length > 0) return
-  if (restartsForConfig(state, goal, plan) && !requestSlot(turn, 'restart').open) return
-  startHostSwitch(turn, goal, plan)
+  if (restartsForConfig(state, goal, plan) && !requestSlot(context, 'restart').open) return
+  startHostSwitch(context, goal, plan)
 }
 
 /**
  * Whether the next switch restarts a working service only because its configuration has changed. Such a restart must first ask the peer's
  * groups for permission to go down. Returns false for upgrades and rollbacks, because they already have that permission.
  */
-function restartsForConfig(state: PeerState, goal: HostGoal, { configChanges }: HostPlan): boolean {
+function restartsForConfig(state: PeerState, goal: DesiredHostVersions, { configChanges }: HostPlan): boolean {
   const { status, isSpent, plan } = state.host
   if (status === 'down' || isSpent || plan?.configChanges === configChanges || goal.object !== state.running)
     return false
@@ -98,9 +98,9 @@ function restartsForConfig(state: PeerState, goal: HostGoal, { configChanges }: 
 /**
  * Returns the versions that the host must serve. A new version is left out while the trust or health check forbids running its code (P1).
  */
-function applyGatesToGoal(turn: StepContext): HostGoal | undefined {
-  const { state, now } = turn
-  const goal = currentHostGoal(turn)
+function applyGatesToGoal(context: StepContext): DesiredHostVersions | undefined {
+  const { state, now } = context
+  const goal = currentHostGoal(context)
   if (goal === undefined) return undefined
   const introducing = state.versions.get(goal.high)
   if (introducing?.phase !== 'introducing' || goal.high === goal.object) return goal
@@ -108,8 +108,8 @@ function applyGatesToGoal(turn: StepContext): HostGoal | undefined {
   return isOpen ? goal : { ...goal, high: Math.max(goal.object, goal.high - 1) }
 }
 
-function startHostSwitch(turn: StepContext, goal: HostGoal, planned: HostPlan): void {
-  const { state, now } = turn
+function startHostSwitch(context: StepContext, goal: DesiredHostVersions, planned: HostPlan): void {
+  const { state, now } = context
   const { host } = state
   const { purpose, version } = classifySwitch(state, goal)
   // Only an upgrade may wait for the running program to finish its work. All other switches must finish quickly, because a rollback cannot
@@ -118,12 +118,15 @@ function startHostSwitch(turn: StepContext, goal: HostGoal, planned: HostPlan): 
     purpose === 'upgrade' ? planSwitchPreconditions(state, progressOf(state, goal.object), now) : undefined
   const plan = { ...planned, ...omitUndefined({ patience }) }
   host.lastPlan = plan.plan
-  const effect = allocateEffectId(turn)
+  const effect = allocateEffectId(context)
   host.switching = { effect, goal, plan, purpose, version, stage: undefined, isCancelled: false }
-  turn.effects.push({ effect: 'switchHost', id: effect, plan, purpose, version })
+  context.effects.push({ effect: 'switchHost', id: effect, plan, purpose, version })
 }
 
-function classifySwitch(state: PeerState, goal: HostGoal): { purpose: SwitchPurpose; version: number | undefined } {
+function classifySwitch(
+  state: PeerState,
+  goal: DesiredHostVersions
+): { purpose: SwitchPurpose; version: number | undefined } {
   const before = state.host.goal
   if (goal.rollBack) return { purpose: 'rollBack', version: state.running }
   if (goal.object > state.running) return { purpose: 'upgrade', version: goal.object }
@@ -139,8 +142,8 @@ function classifySwitch(state: PeerState, goal: HostGoal): { purpose: SwitchPurp
  * Cancels the host's current switch if the target version has been stopped in the meantime, for example by a halt. Also cancels a switch
  * that only loads a new version, if a rollback has begun. A cancelled switch ends at its next safe point (§10, P1).
  */
-function cancelIfUnwanted(turn: StepContext): void {
-  const { state } = turn
+function cancelIfUnwanted(context: StepContext): void {
+  const { state } = context
   const { switching } = state.host
   if (switching?.version === undefined || switching.isCancelled) return
   const { purpose, version } = switching
@@ -149,18 +152,18 @@ function cancelIfUnwanted(turn: StepContext): void {
   const walk = activeMultiVersionUpgrade(state, version)
   const isUnwanted =
     purpose === 'upgrade'
-      ? findVersionStop(state, version) !== undefined ||
+      ? findReasonToStopVersion(state, version) !== undefined ||
         findHeldVersionOnPath(state, version) !== undefined ||
         (walk !== undefined && isMultiVersionUpgradeStopped(state, walk))
       : (phase !== undefined && isStoppedPhase(phase)) || state.versions.get(state.running)?.phase === 'rollingBack'
   if (!isUnwanted) return
   switching.isCancelled = true
-  turn.effects.push({ effect: 'cancelSwitch', id: switching.effect })
+  context.effects.push({ effect: 'cancelSwitch', id: switching.effect })
 }
 
 /** Advances the phase of each version that was waiting for the host process to serve it. */
-function handleGoalReached(turn: StepContext, goal: HostGoal): void {
-  const { state } = turn
+function handleGoalReached(context: StepContext, goal: DesiredHostVersions): void {
+  const { state } = context
   for (const progress of [...state.versions.values()]) {
     const { version, phase } = progress
     if (phase === 'introducing' && version <= goal.high && version > goal.object) {
@@ -169,17 +172,17 @@ function handleGoalReached(turn: StepContext, goal: HostGoal): void {
         progress.reason = `its state is being built while the old version runs${slow}`
         continue
       }
-      progress.watchedMonoMs = turn.now.monoMs
+      progress.watchedMonoMs = context.now.monoMs
       progress.attempt = 0
       // Skip the probation if the version has no future simulation object. Without one, none of the new code runs before the upgrade, so
       // there is nothing to observe.
       const hasNewCode =
         state.lineage !== undefined && findClassUpgrade(state.log, state.lineage, version)?.future !== undefined
-      setPhase(turn, version, hasNewCode ? 'probation' : 'introduced')
+      setPhase(context, version, hasNewCode ? 'probation' : 'introduced')
     } else if (isSwitchingPhase(phase) && phase !== 'rollingBack' && version === goal.object) {
-      recordUpgradeTo(turn, version)
+      recordUpgradeTo(context, version)
     } else if (phase === 'rollingBack' && goal.rollBack) {
-      recordRollback(turn, version)
+      recordRollback(context, version)
     }
   }
 }
@@ -192,24 +195,24 @@ const phaseOfStage: Readonly<Partial<Record<SwitchStage, Phase>>> = {
 
 /** Updates the version's phase as the host switch progresses, so that other peers can see the progress. */
 export function recordSwitchStage(
-  turn: StepContext,
+  context: StepContext,
   { id, stage, awaitsTransfers }: Extract<CoreEvent, { fact: 'switchStage' }>
 ): void {
-  const { switching } = turn.state.host
+  const { switching } = context.state.host
   if (switching?.effect !== id) return
   switching.stage = stage
   if (switching.purpose !== 'upgrade' || switching.version === undefined) return
   const phase = phaseOfStage[stage]
-  if (phase !== undefined) setPhase(turn, switching.version, phase)
+  if (phase !== undefined) setPhase(context, switching.version, phase)
   else if (awaitsTransfers === true) {
     const limit = formatDuration(switching.plan.patience?.transfersMs ?? 0)
-    progressOf(turn.state, switching.version).reason =
+    progressOf(context.state, switching.version).reason =
       `it lets running uploads and downloads finish, for at most ${limit}`
   }
 }
 
-export function handleSwitchOutcome(turn: StepContext, outcome: SwitchOutcome): void {
-  const { state } = turn
+export function handleSwitchOutcome(context: StepContext, outcome: SwitchOutcome): void {
+  const { state } = context
   const { host } = state
   const { switching } = host
   if (switching === undefined) return
@@ -219,7 +222,7 @@ export function handleSwitchOutcome(turn: StepContext, outcome: SwitchOutcome): 
   // it again.
   if (outcome.ok || !outcome.restored || switching.purpose === 'renew') host.isSpent = false
   const upgraded = switching.purpose === 'upgrade' ? state.versions.get(switching.version ?? 0) : undefined
-  if (upgraded !== undefined) diagnoseRehearsalFromSwitch(turn, upgraded, outcome)
+  if (upgraded !== undefined) detectRehearsalFalseAlarm(context, upgraded, outcome)
   if (outcome.stateVersion !== undefined) {
     host.stateVersion = outcome.stateVersion
     host.steps = outcome.steps
@@ -230,25 +233,26 @@ export function handleSwitchOutcome(turn: StepContext, outcome: SwitchOutcome): 
     host.plan = switching.plan
     host.building = new Set(outcome.building)
     host.lastError = undefined
-    host.upMonoMs = turn.now.monoMs
+    host.upMonoMs = context.now.monoMs
     // A trial requires a period of stable running. Count that period only from the host's first successful start.
     if (host.startingMonoMs !== undefined && host.failures > 0) {
-      restartStablePeriod(turn)
+      restartStablePeriod(context)
       host.failures = 0
     }
     host.startingMonoMs = host.downSince = undefined
     for (const version of state.foreign) if (version > switching.goal.high) state.foreign.delete(version)
-    if (!host.began) turn.entries.push({ type: 'began' })
+    if (!host.began) context.entries.push({ type: 'began' })
     host.began = true
-    if (upgraded !== undefined && outcome.isMigrating) beginFirstStart(turn, upgraded, outcome.writesOutside === true)
-    handleGoalReached(turn, switching.goal)
-    if (switching.unreadable !== undefined) recordUnreadableData(turn, switching.plan.plan, switching.unreadable)
+    if (upgraded !== undefined && outcome.isMigrating)
+      beginFirstStart(context, upgraded, outcome.writesOutside === true)
+    handleGoalReached(context, switching.goal)
+    if (switching.unreadable !== undefined) recordUnreadableData(context, switching.plan.plan, switching.unreadable)
     return
   }
   // The program has begun new work while the switch was being prepared. That is no failure, and the program still serves.
   if (upgraded !== undefined && outcome.cause.code === 'unsettled' && outcome.restored) {
-    recordSettledCheck(turn, { of: 'checkProgram', ok: false, result: 'behind', cause: outcome.cause })
-    return setPhase(turn, upgraded.version, 'introduced')
+    recordSettledCheck(context, { of: 'checkProgram', ok: false, result: 'behind', cause: outcome.cause })
+    return setPhase(context, upgraded.version, 'introduced')
   }
   host.lastError = outcome.cause
   if (outcome.programFailed === true && !outcome.restored && !looksLikeWorker(host, switching.plan, outcome))
@@ -257,9 +261,9 @@ export function handleSwitchOutcome(turn: StepContext, outcome: SwitchOutcome): 
       withOutput: `${fullTextOf(outcome.cause)} If it needs a server that is down, bring it back; the peer keeps trying.`
     }
   if (!outcome.restored) host.status = 'down'
-  handleSwitchFailure(turn, switching, outcome)
+  handleSwitchFailure(context, switching, outcome)
   if (outcome.needsConfig !== true) return
-  restartPendingIntroductions(turn)
+  restartPendingIntroductions(context)
   // The operator changed the service's configuration during the switch, so retry without a delay.
   if (switching.plan.configChanges !== host.configChanges) host.retryMonoMs = 0
 }
@@ -271,15 +275,15 @@ type SwitchFailure = Extract<SwitchOutcome, { ok: false }>
  * a program already contains specific advice.
  */
 function looksLikeWorker(host: HostState, { object: { program } }: HostPlan, { cause }: SwitchFailure): boolean {
-  return !host.began && cause.code === 'programLate' && program !== undefined && mayBeUndeclaredWorker(program)
+  return !host.began && cause.code === 'programLate' && program !== undefined && seemsToUseNoPort(program)
 }
 
 function handleSwitchFailure(
-  turn: StepContext,
+  context: StepContext,
   switching: NonNullable<HostState['switching']>,
   outcome: SwitchFailure
 ): void {
-  const { state, now } = turn
+  const { state, now } = context
   const { timing } = state.config
   const { host } = state
   const { purpose, version } = switching
@@ -290,25 +294,25 @@ function handleSwitchFailure(
       switching.plan.object.version !== codeVersionAt(state, state.running)
     // If the stored state is already at the new version, the upgrade has happened and can no longer be cancelled (R13).
     const walk = activeMultiVersionUpgrade(state, version)
-    if (moved) assumeFirstStartInterrupted(turn, progressOf(state, version))
-    if (moved) recordUpgradeTo(turn, version)
-    else if (walk !== undefined && switching.isCancelled) abortMultiVersionUpgrade(turn, walk)
-    else if (walk !== undefined) failMultiVersionUpgrade(turn, walk, outcome.step)
-    else if (switching.isCancelled) setPhase(turn, version, 'introduced')
+    if (moved) assumeFirstStartInterrupted(context, progressOf(state, version))
+    if (moved) recordUpgradeTo(context, version)
+    else if (walk !== undefined && switching.isCancelled) abortMultiVersionUpgrade(context, walk)
+    else if (walk !== undefined) failMultiVersionUpgrade(context, walk, outcome.step)
+    else if (switching.isCancelled) setPhase(context, version, 'introduced')
     else if (isOldVersionDownToo(state, switching.plan)) {
       if (outcome.transient !== true) host.downSince = version
-      handleUpgradeFailure(turn, version, toTransientFailure(outcome))
-    } else handleUpgradeFailure(turn, version, outcome)
+      handleUpgradeFailure(context, version, toTransientFailure(outcome))
+    } else handleUpgradeFailure(context, version, outcome)
   } else if (switching.isCancelled) {
     // The phase needs no update here: the halt or failure that cancelled the switch has already set it.
-  } else if (purpose === 'introduce' && version !== undefined && hasAllBundles(turn, switching.plan)) {
-    if (isFinalFailure(timing, ++progressOf(state, version).attempt, outcome))
-      failIntroduction(turn, version, outcome.cause)
+  } else if (purpose === 'introduce' && version !== undefined && hasAllBundles(context, switching.plan)) {
+    if (isUpgradeFailurePermanent(timing, ++progressOf(state, version).attempt, outcome))
+      failIntroduction(context, version, outcome.cause)
   }
   // If the stored state is already at the old version, the rollback has succeeded. Only the host still needs to start.
   const isStuck = purpose === 'rollBack' && outcome.stateVersion !== switching.plan.object.version
-  if (isStuck && !(outcome.programFailed === true && maybeCancelRollbackAndResumeTrial(turn)))
-    handleRollbackFailure(turn, outcome.cause, isResourceShortage && outcome.restoreFailed !== true)
+  if (isStuck && !(outcome.programFailed === true && maybeCancelRollbackAndResumeTrial(context)))
+    handleRollbackFailure(context, outcome.cause, isResourceShortage && outcome.restoreFailed !== true)
   // The database already contains the old version's data, and the attempt to restore the new version's data has failed. Only the old
   // version can run on this database, so try the rollback again.
   const left = state.versions.get(state.running)
@@ -317,11 +321,11 @@ function handleSwitchFailure(
     host.failures++
     // A program's start timeout begins only when the machine has the resources to start it.
     if (isResourceShortage && host.startingMonoMs !== undefined) host.startingMonoMs = now.monoMs
-    const isExcused = isResourceShortage || isStillStarting(turn, switching.plan, outcome)
+    const isExcused = isResourceShortage || isStillStarting(context, switching.plan, outcome)
     // If the service is down for an external cause, retry often. The service then starts soon after the missing resource or server is back.
     const delayMsMax = isExcused && host.status === 'down' ? externalFaultRetryMsMax : Infinity
     host.retryMonoMs = now.monoMs + Math.min(delayMsMax, computeBackoffMs(timing, host.failures))
-    if (purpose === 'start' && !isExcused) handleStartFailure(turn, switching.plan, outcome)
+    if (purpose === 'start' && !isExcused) handleStartFailure(context, switching.plan, outcome)
   }
 }
 
@@ -354,21 +358,24 @@ function toTransientFailure(outcome: SwitchFailure): SwitchFailure {
  * Handles a failed start of the host. After two failed starts, the newest uncommitted version in the host counts as failed. That applies
  * even if the version's health checks are off.
  */
-function handleStartFailure(turn: StepContext, plan: HostPlan, outcome: SwitchFailure): void {
+function handleStartFailure(context: StepContext, plan: HostPlan, outcome: SwitchFailure): void {
   const { cause } = outcome
-  const { host, versions, running, config } = turn.state
+  const { host, versions, running, config } = context.state
   // If the program itself failed to start, do not blame a simulation object, which cannot cause that failure.
   const future = outcome.programFailed === true ? undefined : plan.future.at(-1)?.revision
-  if (future === undefined) recordHostCrash(turn, cause)
+  if (future === undefined) recordHostCrash(context, cause)
   // Compute the backoff only from the crashes that count towards a crash loop. Leave out the failed starts within the start timeout,
   // because they would lengthen the backoff. The peer would then detect the crash loop later, and it cannot install a repair before that.
   if (outcome.programFailed === true && host.loopCrashes > 0)
-    host.retryMonoMs = Math.min(host.retryMonoMs, turn.now.monoMs + computeBackoffMs(config.timing, host.loopCrashes))
+    host.retryMonoMs = Math.min(
+      host.retryMonoMs,
+      context.now.monoMs + computeBackoffMs(config.timing, host.loopCrashes)
+    )
   const progress = versions.get(future ?? running)
   if (
     progress === undefined ||
-    host.failures < trialCrashesMax ||
-    !isFinalFailure(config.timing, host.failures, outcome)
+    host.failures < crashesToFailTrial ||
+    !isUpgradeFailurePermanent(config.timing, host.failures, outcome)
   )
     return
   if (future === undefined) {
@@ -377,15 +384,15 @@ function handleStartFailure(turn: StepContext, plan: HostPlan, outcome: SwitchFa
     // Normally, the rollback is cancelled if the old program does not start either (`isUnstarted`). Do not request that for a lossless
     // (`exact`) rollback. Such a rollback keeps the new program's files, and those files may be the reason why the old program does not
     // start.
-    return failTrial(turn, progress, reason, outcome.programFailed === true && plan.rollback?.by !== 'exact')
+    return failTrial(context, progress, reason, outcome.programFailed === true && plan.rollback?.by !== 'exact')
   }
-  failIntroduction(turn, future, cause)
+  failIntroduction(context, future, cause)
   progress.isSuspected = true
 }
 
 /** Whether all bundles of a plan are on the disk. If one is missing, a failed start must not be blamed on the version. */
-function hasAllBundles(turn: StepContext, plan: HostPlan): boolean {
-  return listPlanBundles(plan).every(bundle => turn.state.bundles.get(bundle)?.status === 'ready')
+function hasAllBundles(context: StepContext, plan: HostPlan): boolean {
+  return listPlanBundles(plan).every(bundle => context.state.bundles.get(bundle)?.status === 'ready')
 }
 
 function codeVersionAt(state: PeerState, version: number): number {
@@ -393,22 +400,23 @@ function codeVersionAt(state: PeerState, version: number): number {
 }
 
 /** Marks the version as `failed`, or retries the upgrade after a delay if the machine was at fault. */
-function handleUpgradeFailure(turn: StepContext, version: number, outcome: SwitchFailure): void {
+function handleUpgradeFailure(context: StepContext, version: number, outcome: SwitchFailure): void {
   const { cause } = outcome
-  const { timing } = turn.state.config
-  const progress = progressOf(turn.state, version)
+  const { timing } = context.state.config
+  const progress = progressOf(context.state, version)
   // The database has made the upgrade fail. Retry with a long backoff, because each attempt stops the service for a complete database dump.
   // Also repeat the rehearsal, so that it checks the database before the next attempt.
   if (outcome.databaseFailed === true) {
-    const retryMonoMs = turn.now.monoMs + computeBackoffMs({ ...timing, retryMaxMs: 3_600_000 }, progress.attempt + 1)
+    const retryMonoMs =
+      context.now.monoMs + computeBackoffMs({ ...timing, retryMaxMs: 3_600_000 }, progress.attempt + 1)
     Object.assign(progress.rehearsal, { passed: undefined, cause, retryMonoMs })
   }
-  if (isFinalFailure(timing, ++progress.attempt, outcome))
-    return setPhase(turn, version, 'failed', { cause, reason: cause })
+  if (isUpgradeFailurePermanent(timing, ++progress.attempt, outcome))
+    return setPhase(context, version, 'failed', { cause, reason: cause })
   const delayMs = computeBackoffMs(timing, progress.attempt)
-  progress.retryMonoMs = turn.now.monoMs + delayMs
-  setPhase(turn, version, 'introduced', { cause })
-  setPhase(turn, version, 'waiting', { reason: describeUpgradeRetry(timing, progress.attempt, cause) })
+  progress.retryMonoMs = context.now.monoMs + delayMs
+  setPhase(context, version, 'introduced', { cause })
+  setPhase(context, version, 'waiting', { reason: describeUpgradeRetry(timing, progress.attempt, cause) })
 }
 
 export function describeUpgradeRetry(timing: Timing, attempt: number, cause: ReasonOrText): ReasonOrText {

@@ -1,4 +1,4 @@
-import { announcedAwaitedPeersMax, type AnnouncedWait } from '../../announcement/announcement.js'
+import { type AnnouncedWaitReason, awaitedPeersPerVersionMax } from '../../announcement/announcement.js'
 import { omitUndefined } from '../../primitives/defined.js'
 import { formatDuration } from '../../format.js'
 import { listSchedulingFunctions, type Schedule } from '../../descriptor/schedule.js'
@@ -28,7 +28,7 @@ import { maybeMeasureMachineResources, recheckResourceShortage, runPreflightChec
 import { recordUpgradeTo } from './record-upgrade.js'
 import { isInRestartLoop } from '../../hosting/supervise.js'
 import { lacksProbeBaseline } from '../trial/probe.js'
-import { isStuckRollingBack, maybeRollBackFirstStartForRepair } from '../trial/trial.js'
+import { isStuckRollingBack, maybeRollBackBeforeRepair } from '../trial/trial.js'
 import type { PeerState, VersionProgress } from '../../state/state.js'
 import {
   allocateEffectId,
@@ -42,19 +42,19 @@ import { buildScheduleInputs, scheduleThrottleMs } from '../schedule/schedule-in
 import { recordAwaitedPeers } from '../schedule/schedule-peers.js'
 import { embedReasonInSentence, type ReasonOrText } from '../../reason.js'
 import { findRollOutSettings } from '../../state/roll-out-settings.js'
-import { findOperatorStop } from '../../state/stop.js'
+import { findOperatorRestriction } from '../../state/stop.js'
 
 /**
  * Begins the upgrade to the next version if all four checks (trust, health, limit and schedule) allow it. Otherwise records the reason for
  * the delay (§1, R16, R18).
  */
-export function maybeBeginUpgrade(turn: StepContext): void {
-  const { state, now } = turn
+export function maybeBeginUpgrade(context: StepContext): void {
+  const { state, now } = context
   const version = nextUpgradeVersion(state)
   if (version === undefined || state.lineage === undefined) return
   const progress = progressOf(state, version)
   if (progress.phase !== 'introduced' && progress.phase !== 'waiting') return
-  const waitBecause = (reason: ReasonOrText): void => setPhase(turn, version, 'waiting', { reason })
+  const waitBecause = (reason: ReasonOrText): void => setPhase(context, version, 'waiting', { reason })
   // During a trial, only a version that repairs the running one is allowed to replace it (§4).
   const isRepair = listVersionsSupersededBy(state, version).includes(state.running)
   const runs = state.versions.get(state.running)?.phase
@@ -64,36 +64,36 @@ export function maybeBeginUpgrade(turn: StepContext): void {
   if (runs === 'rollingBack' && !(isRepair && isStuckRollingBack(state)))
     return waitBecause(`it waits until version ${state.running}, which failed its trial, is rolled back`)
   if (now.monoMs < progress.retryMonoMs) {
-    wakeAtMonotonicTime(turn, progress.retryMonoMs)
+    wakeAtMonotonicTime(context, progress.retryMonoMs)
     return waitBecause(describeUpgradeRetry(state.config.timing, progress.attempt, progress.cause ?? 'unknown'))
   }
-  maybeEvaluateSchedule(turn, progress)
+  maybeEvaluateSchedule(context, progress)
   // Keep reporting the resource shortage while the schedule is being evaluated, so that the status text does not flicker.
   if (progress.lack !== undefined && progress.effect !== undefined) return
-  const rehearsal = rehearseBeforeUpgrade(turn, progress)
+  const rehearsal = rehearseBeforeUpgrade(context, progress)
   const closed = findFirstClosedGate(state, progress, now)
   const gate = closed?.gate === 'limit' ? undefined : closed
   const reason = rehearsal ?? (gate === undefined ? undefined : withExpectedPause(state, progress, gate.why))
   if (reason !== undefined) {
-    recheckResourceShortage(turn, progress, 'upgrade')
+    recheckResourceShortage(context, progress, 'upgrade')
     const wait = rehearsal === undefined && gate !== undefined ? { wait: toAnnouncedWait(gate) } : {}
-    setPhase(turn, version, 'waiting', { reason, ...wait })
+    setPhase(context, version, 'waiting', { reason, ...wait })
     return
   }
   const { host } = state
   // A host process that can no longer write cannot build the new state. Do not even try the upgrade, because repeated attempts would keep
   // the peer from replacing that process.
   if (host.isSpent) return waitBecause('the host process cannot write, and is replaced first')
-  if (host.switching === undefined && host.status === 'down' && !isInRestartLoop(turn)) {
+  if (host.switching === undefined && host.status === 'down' && !isInRestartLoop(context)) {
     const cause = host.lastError ?? 'it is starting'
     return waitBecause(
       embedReasonInSentence(cause, clause => `the host process is down: ${clause}; the upgrade waits for it`)
     )
   }
   if (host.switching !== undefined) return
-  if (lacksProbeBaseline(turn, progress))
+  if (lacksProbeBaseline(context, progress))
     return waitBecause('it probes the running version first, to compare the two versions')
-  beginUpgrade(turn, progress)
+  beginUpgrade(context, progress)
 }
 
 /**
@@ -103,68 +103,68 @@ export function maybeBeginUpgrade(turn: StepContext): void {
  * - The peer's groups have given it permission to go down.
  * - The program has no work in progress.
  */
-function beginUpgrade(turn: StepContext, progress: VersionProgress): void {
-  const { state, now } = turn
+function beginUpgrade(context: StepContext, progress: VersionProgress): void {
+  const { state, now } = context
   const { host } = state
   const { version } = progress
   // Check the machine's resources late, so that the measurement is fresh. A shortage during the switch would make the upgrade fail.
-  const checked = runPreflightCheck(turn, progress, 'upgrade')
+  const checked = runPreflightCheck(context, progress, 'upgrade')
   if (checked === 'asked') return
   if (checked !== 'clear') {
-    setPhase(turn, version, 'waiting', { reason: checked.lacks })
+    setPhase(context, version, 'waiting', { reason: checked.lacks })
     return
   }
   if (scheduleOf(state, version) === undefined) {
-    recordUpgradeTo(turn, version)
+    recordUpgradeTo(context, version)
     return
   }
-  const limit = requestSlot(turn, version)
-  if (!limit.open) return setPhase(turn, version, 'waiting', { reason: limit.why, wait: toAnnouncedWait(limit) })
-  if (!ensureProgramSettled(turn, progress))
-    return setPhase(turn, version, 'waiting', { reason: settledCheckPendingText })
-  if (maybeRollBackFirstStartForRepair(turn, version)) return
-  setPhase(turn, version, 'preparing', describeExpectedPause(state, progress))
+  const limit = requestSlot(context, version)
+  if (!limit.open) return setPhase(context, version, 'waiting', { reason: limit.why, wait: toAnnouncedWait(limit) })
+  if (!ensureProgramSettled(context, progress))
+    return setPhase(context, version, 'waiting', { reason: settledCheckPendingText })
+  if (maybeRollBackBeforeRepair(context, version)) return
+  setPhase(context, version, 'preparing', describeExpectedPause(state, progress))
   // The restart backoff applies only to the old version's host, so the new version's host starts immediately.
   if (host.status === 'down') host.retryMonoMs = now.monoMs
 }
 
 /** Evaluates the schedule again when an input changes, or at the time that the schedule's last decision requested (R15). */
-export function maybeEvaluateSchedule(turn: StepContext, progress: VersionProgress): void {
-  const { state, now } = turn
+export function maybeEvaluateSchedule(context: StepContext, progress: VersionProgress): void {
+  const { state, now } = context
   const upgrade = findRollOutSettings(state, progress)
   if (upgrade === undefined || progress.effect !== undefined) return
   // If the operator forbids loading the version's code, do not evaluate the schedule. A scheduling function is part of that code.
-  if (findOperatorStop(state, progress.version)?.keepsCodeOut === true) return
+  if (findOperatorRestriction(state, progress.version)?.keepsCodeOut === true) return
   const { schedule } = upgrade
   const overdueMs = effectiveDeadlineMs(state, schedule, progress.version)
   // Set no wake-up for a deadline that has passed. If something else still blocks the upgrade, the peer would wake up in a tight loop.
-  if (now.wallMs < overdueMs) wakeAtWallClockTime(turn, overdueMs)
-  wakeAtWallClockTime(turn, nextMaintenanceWindowMs(state, now))
+  if (now.wallMs < overdueMs) wakeAtWallClockTime(context, overdueMs)
+  wakeAtWallClockTime(context, nextMaintenanceWindowMs(state, now))
   // After a restart, wait for fresh announcements. While this peer was down, another peer may have taken its position in a wave, and the
   // stored announcements would not show that.
-  if (hasWaves(schedule.strategy) && state.epoch > 1 && state.roster.size > 0 && awaitAnnouncements(turn)) return
+  if (hasWaves(schedule.strategy) && state.epoch > 1 && state.roster.size > 0 && awaitAnnouncements(context)) return
   const last = progress.schedule
   if (last !== undefined && last.rosterRevision === state.rosterRevision && isDecisionUnexpired(last, now)) {
-    wakeAtWallClockTime(turn, last.lookAgainAtMs)
-    wakeAtMonotonicTime(turn, last.lookAgainMonoMs)
+    wakeAtWallClockTime(context, last.lookAgainAtMs)
+    wakeAtMonotonicTime(context, last.lookAgainMonoMs)
     return
   }
-  if (last !== undefined && now.monoMs < last.keptUntilMonoMs) return wakeAtMonotonicTime(turn, last.keptUntilMonoMs)
-  if (last !== undefined && isDecisionUnexpired(last, now) && isEvaluationThrottled(turn)) {
-    wakeAtWallClockTime(turn, last.lookAgainAtMs)
-    wakeAtMonotonicTime(turn, Math.min(last.lookAgainMonoMs, state.schedulesRestMonoMs))
+  if (last !== undefined && now.monoMs < last.keptUntilMonoMs) return wakeAtMonotonicTime(context, last.keptUntilMonoMs)
+  if (last !== undefined && isDecisionUnexpired(last, now) && isEvaluationThrottled(context)) {
+    wakeAtWallClockTime(context, last.lookAgainAtMs)
+    wakeAtMonotonicTime(context, Math.min(last.lookAgainMonoMs, state.schedulesRestMonoMs))
     return
   }
   // Do not let an outdated `upgrade` decision start the upgrade while the schedule is being re-evaluated.
   if (last?.decision === 'upgrade') progress.schedule = undefined
-  if (listSchedulingFunctions(schedule.strategy).length > 0 && !prepareSchedulingFunctions(turn, progress, schedule))
+  if (listSchedulingFunctions(schedule.strategy).length > 0 && !prepareSchedulingFunctions(context, progress, schedule))
     return
   state.schedulesRestMonoMs = now.monoMs + scheduleThrottleMs(state)
-  progress.effect = allocateEffectId(turn)
+  progress.effect = allocateEffectId(context)
   progress.evaluating = state.rosterRevision
   const inputs = buildScheduleInputs(state, progress, upgrade, now)
   progress.evaluatingCounts = inputs.counts
-  turn.effects.push({ effect: 'evaluateSchedule', id: progress.effect, schedule, inputs })
+  context.effects.push({ effect: 'evaluateSchedule', id: progress.effect, schedule, inputs })
 }
 
 function isEvaluationThrottled({ state, now, effects }: StepContext): boolean {
@@ -177,13 +177,13 @@ function isEvaluationThrottled({ state, now, effects }: StepContext): boolean {
 const stateSizeAgeMsMax = 60_000
 
 /** Fetches the code of custom scheduling functions and measures the state's size for them. Returns whether the functions should run now. */
-function prepareSchedulingFunctions(turn: StepContext, progress: VersionProgress, schedule: Schedule): boolean {
-  if (mayBypassStrategy(turn.state, progress, schedule, turn.now)) return false
+function prepareSchedulingFunctions(context: StepContext, progress: VersionProgress, schedule: Schedule): boolean {
+  if (mayBypassStrategy(context.state, progress, schedule, context.now)) return false
   // Evaluate the schedule even after a failed download, so that the resulting error shows the operator which bundle is missing.
-  const isFetched = ensureScheduleBundles(turn, schedule).every(
+  const isFetched = ensureScheduleBundles(context, schedule).every(
     ({ status, attempt }) => status === 'ready' || attempt > 0
   )
-  return maybeMeasureMachineResources(turn, progress.version, stateSizeAgeMsMax) && isFetched
+  return maybeMeasureMachineResources(context, progress.version, stateSizeAgeMsMax) && isFetched
 }
 
 /** Whether the schedule's last decision has not expired yet. */
@@ -195,10 +195,14 @@ function isDecisionUnexpired(last: NonNullable<VersionProgress['schedule']>, now
  * Stores the decision of the schedule. If the evaluation failed, the decision is "wait", with the failure as its reason. The peer then
  * evaluates the schedule again after a delay, which doubles with each failure (R15).
  */
-export function recordScheduleDecision(turn: StepContext, progress: VersionProgress, outcome: ScheduleOutcome): void {
+export function recordScheduleDecision(
+  context: StepContext,
+  progress: VersionProgress,
+  outcome: ScheduleOutcome
+): void {
   const rosterRevision = progress.evaluating
   progress.effect = undefined
-  const { wallMs, monoMs } = turn.now
+  const { wallMs, monoMs } = context.now
   if (outcome.ok) {
     const { decision, reason } = outcome.decision
     const {
@@ -210,11 +214,11 @@ export function recordScheduleDecision(turn: StepContext, progress: VersionProgr
     const cause = { kind, ...omitUndefined({ untilMs }) }
     const lookAgainAtMs = nextEvaluationMs(outcome.decision, wallMs)
     const lookAgainMonoMs = monoMs + Math.max(0, lookAgainAtMs - wallMs)
-    const schedule = findRollOutSettings(turn.state, progress)?.schedule
+    const schedule = findRollOutSettings(context.state, progress)?.schedule
     const hasFunction = schedule !== undefined && listSchedulingFunctions(schedule.strategy).length > 0
     // Keep a custom scheduling function's decision valid for a while. In a large network, the next announcement would otherwise invalidate
     // the decision at once.
-    const keptUntilMonoMs = monoMs + (hasFunction ? decisionCacheMs(turn.state, decision) : 0)
+    const keptUntilMonoMs = monoMs + (hasFunction ? decisionCacheMs(context.state, decision) : 0)
     const times = { lookAgainAtMs, lookAgainMonoMs, keptUntilMonoMs }
     const peers = { waitsFor, blockedBy, counts: progress.evaluatingCounts }
     progress.schedule = { decision, reason, ...times, ...peers, failuresCount: 0, rosterRevision, cause }
@@ -223,15 +227,15 @@ export function recordScheduleDecision(turn: StepContext, progress: VersionProgr
     const isCounted =
       kind !== 'failures' &&
       waitsFor.length > 0 &&
-      canHaveMembers(turn.state, progress) &&
-      waitsOnlyForStrategy(turn, progress)
-    recordAwaitedPeers(turn.state, progress.waited, isCounted ? waitsFor : [], monoMs)
+      canHaveMembers(context.state, progress) &&
+      waitsOnlyForStrategy(context, progress)
+    recordAwaitedPeers(context.state, progress.waited, isCounted ? waitsFor : [], monoMs)
   } else {
     // Pause the timeouts for the peers that this peer waits for. The scheduling function is probably failing at those peers too, so the
     // delay is not their fault.
-    recordAwaitedPeers(turn.state, progress.waited, [], monoMs)
+    recordAwaitedPeers(context.state, progress.waited, [], monoMs)
     const failuresCount = (progress.schedule?.failuresCount ?? 0) + 1
-    const delayMs = computeBackoffMs(turn.state.config.timing, failuresCount)
+    const delayMs = computeBackoffMs(context.state.config.timing, failuresCount)
     progress.schedule = {
       decision: 'wait',
       reason: embedReasonInSentence(
@@ -269,12 +273,12 @@ function canHaveMembers(state: PeerState, progress: VersionProgress): boolean {
  * Converts the reason for a blocked upgrade to the form used in announcements. Other peers use it to trace which peer is waiting for which
  * (R18).
  */
-export function toAnnouncedWait({ waitsFor, cause: { kind, untilMs } }: ClosedGate): AnnouncedWait {
+export function toAnnouncedWait({ waitsFor, cause: { kind, untilMs } }: ClosedGate): AnnouncedWaitReason {
   return {
     kind,
     ...omitUndefined({
       untilMs: untilMs === undefined || untilMs < 0 ? undefined : Math.round(untilMs),
-      for: waitsFor.length === 0 ? undefined : takeFirst(waitsFor, announcedAwaitedPeersMax)
+      for: waitsFor.length === 0 ? undefined : takeFirst(waitsFor, awaitedPeersPerVersionMax)
     })
   }
 }

@@ -1,5 +1,5 @@
 import { hash, randomUUID } from 'node:crypto'
-import { CallError, toVisibleCallerName } from '@instar/core'
+import { CallError, toCallerNameSeenByService } from '@instar/core'
 import type { WatchedQueryResult } from '@instar/simulator-runtime/host'
 import type { CallerQuota } from '../../access/quota.js'
 import type { Subscription, SubscriptionDelivery, WatchRequest, WatchResult } from './subscription.js'
@@ -74,7 +74,9 @@ export class Subscriber implements Subscription {
     if (inputs.includes('random')) return this.ownKey
     const { caller, headers: list = [] } = this.request
     const values = headers.map(name => list.filter((_, at) => at % 2 === 1 && list[at - 1]?.toLowerCase() === name))
-    return this.query + JSON.stringify([inputs.includes('caller') && toVisibleCallerName(caller), headers, values])
+    return (
+      this.query + JSON.stringify([inputs.includes('caller') && toCallerNameSeenByService(caller), headers, values])
+    )
   }
 
   /**

@@ -19,11 +19,11 @@ import type { Driver } from '@instar/driver'
 import type { BundleStore } from '@instar/network/store'
 import { snapshotStoreOf, type FolderVolumes } from '@instar/program'
 import { listSetAsideData } from '@instar/simulator-runtime/host'
-import type { GarbageItem, GarbageReport } from '../schema/control-types.js'
+import type { GarbageCollectionReport, GarbageItem } from '../schema/control-types.js'
 import {
+  convertOldStateToDiskItem,
   listMatchingPaths,
   measurePathBytes,
-  oldStateToDiskItem,
   type CleanupResult,
   type DiskCleaner,
   type UnneededDiskItem
@@ -54,7 +54,7 @@ export class GarbageCollector {
    * Removes unused bundles, states and files now, and reports what was removed and what stays. With `dryRun`, it only reports.
    * @throws InstarError BadInput if a cleanup is not possible now; Stopped if `signal` aborts (the cleanup itself continues)
    */
-  async collect({ dryRun }: { readonly dryRun: boolean }, signal: AbortSignal): Promise<GarbageReport> {
+  async collect({ dryRun }: { readonly dryRun: boolean }, signal: AbortSignal): Promise<GarbageCollectionReport> {
     const { state, wallMs, monoMs, cleaner, input } = this.#init
     const blocker = findCleanUpBlocker(state())
     if (blocker !== undefined)
@@ -75,7 +75,7 @@ async function buildGarbageReport(
   retained: RetainedData,
   dryRun: boolean,
   { removed, later, failed }: CleanupResult
-): Promise<GarbageReport> {
+): Promise<GarbageCollectionReport> {
   const state = init.state()
   const why = (each: UnneededDiskItem): GarbageItem => ({
     kind: each.kind,
@@ -97,7 +97,7 @@ async function buildGarbageReport(
   }
 }
 
-function toDeferredGarbage(garbage: GarbageItem, fromMs = 0): GarbageReport['later'][number] {
+function toDeferredGarbage(garbage: GarbageItem, fromMs = 0): GarbageCollectionReport['later'][number] {
   const young =
     garbage.kind === 'bundle'
       ? 'but it arrived less than an hour ago, and a version that is being published may need it'
@@ -146,7 +146,7 @@ async function listRetainedStates(
   const { keepMs } = effectivePolicy(state()).oldStates
   return states
     .map(each => ({
-      ...oldStateToDiskItem(each),
+      ...convertOldStateToDiskItem(each),
       because: `the policy keeps it until ${toIsoTime(each.sinceMs + keepMs)}`
     }))
     .filter(({ name }) => !garbageNames.has(name))

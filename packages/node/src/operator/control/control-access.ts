@@ -3,10 +3,10 @@ import { constants, readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import {
   errorCodeOf,
+  firstReleaseOfMinorVersion,
   InstarError,
   isMoreThanOneMinorVersionAhead,
-  satisfiesRuntime,
-  toReleaseSeries
+  satisfiesInstarRequirement
 } from '@instar/core'
 import { replaceFileAtomically, withDiskErrors } from '@instar/disk'
 import { findControlSocket } from './control-socket.js'
@@ -70,9 +70,10 @@ export const instarReleaseHeader = 'instar-release'
  */
 export function validateCliRelease(path: string, command: string, peer: string): InstarError | undefined {
   const isCompatible =
-    [command, peer].every(each => satisfiesRuntime('>=0.2.0', each)) && !isMoreThanOneMinorVersionAhead(command, peer)
+    [command, peer].every(each => satisfiesInstarRequirement('>=0.2.0', each)) &&
+    !isMoreThanOneMinorVersionAhead(command, peer)
   if (path === '/v1/stop' || isCompatible) return undefined
-  const remedy = satisfiesRuntime(`>=${toReleaseSeries(peer)}`, command)
+  const remedy = satisfiesInstarRequirement(`>=${firstReleaseOfMinorVersion(peer)}`, command)
     ? 'restart this peer with the new Instar'
     : 'update Instar'
   const message = `The peer runs Instar ${peer}, but this command belongs to Instar ${command}: ${remedy}.`

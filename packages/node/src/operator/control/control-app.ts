@@ -11,7 +11,7 @@ import { streamControlEvents, type ControlEventStream } from './event-stream.js'
 import { streamExec } from './exec-stream.js'
 import { buildControlOpenApi } from './openapi.js'
 import type { PeerControl } from './peer-control.js'
-import { extractCliRelease } from './guard-requests.js'
+import { extractCliReleaseNumber } from './guard-requests.js'
 import type { ControlRoute } from './route.js'
 import { controlRoutes } from './routes/table.js'
 import { streamWatchedResults } from './watch-stream.js'
@@ -108,7 +108,7 @@ function registerRoute(
         params: route.params && parseRequestPart(route.params, request.params, 'path'),
         query: route.query && parseRequestPart(route.query, request.query, 'query'),
         body: extractRequestBody(route, request),
-        release: extractCliRelease(request.raw),
+        release: extractCliReleaseNumber(request.raw),
         signal: createDisconnectSignal(reply)
       })
       if (result instanceof Buffer) reply.type('application/json; charset=utf-8')

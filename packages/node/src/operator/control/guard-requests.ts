@@ -28,7 +28,7 @@ export function guardControlRequests(app: FastifyInstance, authorization: string
     if (foreign === undefined && isOperator(raw.headers.authorization)) {
       unauthorized.delete(raw.socket)
       reply.raw.setHeader(instarReleaseHeader, instarVersion)
-      const mismatch = validateCliRelease(raw.url ?? '', extractCliRelease(raw), instarVersion)
+      const mismatch = validateCliRelease(raw.url ?? '', extractCliReleaseNumber(raw), instarVersion)
       if (mismatch !== undefined) throw mismatch
       return undefined
     }
@@ -45,6 +45,6 @@ export function guardControlRequests(app: FastifyInstance, authorization: string
 }
 
 /** Returns the release of the `instar` command that has sent a request. For other clients, such as curl, it returns this peer's own release. */
-export function extractCliRelease({ headers }: IncomingMessage): string {
+export function extractCliReleaseNumber({ headers }: IncomingMessage): string {
   return String(headers[instarReleaseHeader] ?? instarVersion)
 }

@@ -1,4 +1,4 @@
-import { describeDownload, encodeTicket, findRunningVersionTestCoverage, omitUndefined } from '@instar/core'
+import { describeDownloadProgress, encodeTicket, findTestCoverageOfRunningVersion, omitUndefined } from '@instar/core'
 import type { PeerRpcService } from '@instar/gateway'
 import type { ClassDriver, MethodFaultLog } from '@instar/host'
 import type { ExecRequest, ProgramFailureOutput, RunningExec } from '@instar/program'
@@ -20,7 +20,7 @@ import type { PeerCopy } from '../../backup/copy-peer.js'
 import { sampleClocks } from '../../clock.js'
 import type { PeerMetrics } from '../metrics/peer-metrics.js'
 import { tailLog, type LogQuery } from './log.js'
-import { createFixedChannelError, type PeerConfiguration } from '../settings/options.js'
+import { createChannelFixedByTicketError, type PeerConfiguration } from '../settings/options.js'
 import {
   type RehearsalReport,
   runManualRehearsal,
@@ -28,7 +28,7 @@ import {
 } from '../../engine/state-rehearsals.js'
 import { listPolicyRules, type PolicyRuleStatus } from '../settings/policy-rules.js'
 import { ServiceConfigControl, type ServiceConfigControlInit } from '../settings/config-control.js'
-import { buildPeerPage, withMemberNames } from '../status/known-peers.js'
+import { buildPeerListPage, withMemberNames } from '../status/known-peers.js'
 import { PeerDisplayNames } from '../status/display-names.js'
 import type { StatusReporter } from '../status/status-reporter.js'
 import { buildWhyReport } from '../status/why.js'
@@ -43,14 +43,14 @@ import type {
   ContractRequest,
   DocumentVerdict,
   ExportedAnnouncement,
-  GarbageReport,
+  GarbageCollectionReport,
   HoldTarget,
-  NeighbourTrustHeads,
+  NeighbourTrustDocumentVersions,
   OperatorCallRequest,
   OperatorCallResponse,
   PeerBundleAvailability,
   PeerContractResponse,
-  PeerPageQuery,
+  PeerListPageQuery,
   TrustDocuments,
   TrustDocumentSubmission,
   WatchedResult,
@@ -62,15 +62,15 @@ import type { ControlEvent } from '../schema/events.js'
 import { assertPreviousReleaseSupportsSettings } from '../settings/stored-config.js'
 import type { PolicyChange } from '../schema/policy.js'
 import type { ConfigChange, ConfigReport } from '../schema/service-config.js'
-import type { PeerPage, PeerStatus } from '../schema/status.js'
+import type { PeerListPage, PeerStatus } from '../schema/status.js'
 import type {
   DeadLetterRetryResponse,
+  DeadLetterSelector,
   DeadLetterSummary,
-  DeadLetterTarget,
-  QueuedCallSummary,
-  QueuedCallTarget
+  QueuedCallSelector,
+  QueuedCallSummary
 } from '../schema/outbox.js'
-import type { TimerSummary, TimerTarget } from '../schema/timers.js'
+import type { TimerSelector, TimerSummary } from '../schema/timers.js'
 import type { RollOutHistoryRecorder } from '../roll-out/history.js'
 import {
   buildNetworkOverview,
@@ -138,9 +138,9 @@ export class PeerController {
     return this.#init.reporter.status()
   }
 
-  peers(query: PeerPageQuery): PeerPage {
+  peers(query: PeerListPageQuery): PeerListPage {
     const { engine, overlay, details } = this.#init
-    return withMemberNames(buildPeerPage(engine.state, overlay.connectivity(), sampleClocks(), query), details)
+    return withMemberNames(buildPeerListPage(engine.state, overlay.connectivity(), sampleClocks(), query), details)
   }
 
   /** Sums up the state of the network, and lists its releases. */
@@ -173,8 +173,8 @@ export class PeerController {
     const why = buildWhyReport(engine.state, now, faultRecord.list(), admission.ownAdmission(), { peer, limit })
     if (!why.self) return withSharedFailureOutput(why, engine.state, this.#init.details)
     for (const each of this.#init.exchange.progress().values())
-      why.summary += ` It is ${describeDownload(each)}${each.reason === undefined ? '' : `, but ${each.reason}`}.`
-    why.coverage = findRunningVersionTestCoverage(engine.state)
+      why.summary += ` It is ${describeDownloadProgress(each)}${each.reason === undefined ? '' : `, but ${each.reason}`}.`
+    why.coverage = findTestCoverageOfRunningVersion(engine.state)
     why.exceptions = this.#init.exceptions.list()
     const { output } = this.#init.failed
     return output !== undefined && output.version >= engine.state.running ? { ...why, output } : why
@@ -224,7 +224,7 @@ export class PeerController {
     assertPreviousReleaseSupportsSettings(this.#init.engine.state.update.launch.trial?.previous, { policy: set })
     const { fixedChannel } = this.#init.engine.state.config
     if (fixedChannel !== undefined && (set.channel !== undefined || unset.includes('channel')))
-      throw createFixedChannelError(fixedChannel)
+      throw createChannelFixedByTicketError(fixedChannel)
     this.#init.engine.input({ fact: 'policy', set: omitUndefined(set), unset })
     await this.#init.engine.waitUntilPersisted()
     return this.policy()
@@ -258,7 +258,7 @@ export class PeerController {
   }
 
   /** Removes timers, and returns their number. @throws InstarError `Stopped` if no host is running */
-  async clearTimers(target: TimerTarget): Promise<number> {
+  async clearTimers(target: TimerSelector): Promise<number> {
     const { host, log, reporter } = this.#init
     if (this.#needsNoHost()) return 0
     const cleared = await host.timers().clear('name' in target ? target : { revision: target.version })
@@ -273,7 +273,7 @@ export class PeerController {
   }
 
   /** Removes calls from the outbox, and returns them. @throws InstarError `Stopped` if no host is running */
-  async clearQueuedCalls(target: QueuedCallTarget): Promise<QueuedCallSummary[]> {
+  async clearQueuedCalls(target: QueuedCallSelector): Promise<QueuedCallSummary[]> {
     if (this.#needsNoHost()) return []
     const cleared = await this.#init.host.outbox().clear(target)
     this.#init.reporter.refreshHostStats()
@@ -286,7 +286,7 @@ export class PeerController {
   }
 
   /** Moves dead letters back to the outbox. @throws InstarError `Stopped` if no host is running */
-  async retryDeadLetters(target: DeadLetterTarget, evenIfRun: boolean): Promise<DeadLetterRetryResponse> {
+  async retryDeadLetters(target: DeadLetterSelector, evenIfRun: boolean): Promise<DeadLetterRetryResponse> {
     if (this.#needsNoHost()) return { retried: [], skipped: [] }
     const { retried, skipped } = await this.#init.host.deadLetters().retry({ target, evenIfRun })
     this.#init.reporter.refreshHostStats()
@@ -294,7 +294,7 @@ export class PeerController {
   }
 
   /** Deletes dead letters, and returns them. @throws InstarError `Stopped` if no host is running */
-  async dropDeadLetters(target: DeadLetterTarget): Promise<DeadLetterSummary[]> {
+  async dropDeadLetters(target: DeadLetterSelector): Promise<DeadLetterSummary[]> {
     if (this.#needsNoHost()) return []
     const dropped = await this.#init.host.deadLetters().drop(target)
     this.#init.reporter.refreshHostStats()
@@ -329,7 +329,7 @@ export class PeerController {
    *
    * @throws InstarError `BadInput` if a cleanup is not possible now, for example while the peer is replacing its host process
    */
-  collectGarbage(options: { readonly dryRun: boolean }, signal: AbortSignal): Promise<GarbageReport> {
+  collectGarbage(options: { readonly dryRun: boolean }, signal: AbortSignal): Promise<GarbageCollectionReport> {
     return this.#init.garbage.collect(options, signal)
   }
 
@@ -353,7 +353,7 @@ export class PeerController {
    * Fetches missing trust documents from all connected peers now, and returns one entry for each peer. Call it before you create or publish
    * a proposal. Otherwise the proposal could conflict with documents that this peer has missed.
    */
-  catchUp(signal: AbortSignal): Promise<readonly NeighbourTrustHeads[]> {
+  catchUp(signal: AbortSignal): Promise<readonly NeighbourTrustDocumentVersions[]> {
     return pullDocumentsFromNeighbours(this.#init, signal)
   }
 

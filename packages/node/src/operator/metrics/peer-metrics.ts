@@ -9,7 +9,7 @@ import type { CallStatistics } from '@instar/gateway'
 import type { HostProcessStats, MethodFault } from '@instar/host'
 import type { RejectionCount } from '@instar/network'
 import type { RetryCounters } from '@instar/rpc'
-import { commitCheckMethodName, contractMethodName, openSessionMethodName } from '@instar/simulator-runtime/codec'
+import { commitStatusMethodName, contractMethodName, openSessionMethodName } from '@instar/simulator-runtime/codec'
 import type { FacadeDescription } from '@instar/simulator-runtime/host'
 import type * as Prometheus from '@prometheus-io/client'
 import type { ExpiryStatus, PeerStatus } from '../schema/status.js'
@@ -36,7 +36,7 @@ export interface PeerHealthSummary extends Pick<PeerStatus, 'expiries' | 'proble
 /** The built-in methods that every service has, each with the `kind` that the metrics show for it. */
 const builtInMethodKinds: ReadonlyMap<string, string> = new Map([
   [contractMethodName, 'describe'],
-  [commitCheckMethodName, 'describe'],
+  [commitStatusMethodName, 'describe'],
   [openSessionMethodName, 'session']
 ])
 

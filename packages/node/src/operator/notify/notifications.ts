@@ -5,7 +5,7 @@ import {
   chainIdPrefixOf,
   classAtVersion,
   committedInstarRelease,
-  findOperatorStop,
+  findOperatorRestriction,
   fullTextOf,
   isFailurePhase,
   isNotYetInstalled,
@@ -112,7 +112,7 @@ function findWaitNotification(state: Readonly<PeerState>, progress: VersionProgr
     kind,
     news: createVersionNotification(state, version, 'waits', clause)
   })
-  const [approval, stop] = [describeAwaitedApproval(state, progress), findOperatorStop(state, version)]
+  const [approval, stop] = [describeAwaitedApproval(state, progress), findOperatorRestriction(state, version)]
   if (approval !== undefined) {
     const { kind, news } = waits(stop?.scope ?? 'approval', `waits for \`instar peer approve ${version}\``)
     return { kind, news: { ...news, approval } }

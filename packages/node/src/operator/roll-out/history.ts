@@ -26,8 +26,8 @@ import {
 } from '@instar/core'
 import type { Logger } from 'pino'
 import { timelineStepKindSchema, type RollOutHistory, type TimelineStepKind } from '../schema/roll-out.js'
-import { describeStateDetail, describeSuperseded, toDisplayPhase } from '../status/format-status.js'
-import { isRollOutParticipant, narrowAnnouncementToUpdate } from '../status/update-progress.js'
+import { describeSupersededVersion, describeVersionStateDetail, toDisplayPhase } from '../status/format-status.js'
+import { isRollOutParticipant, narrowAnnouncementToInstarUpdate } from '../status/update-progress.js'
 import pLimit from 'p-limit'
 import * as z from 'zod'
 
@@ -81,17 +81,21 @@ export function readVersionStatus(
   const progress = findAnnouncedProgress(announced, version)
   const listed = versions.find(each => each.version === version)
   if (progress !== undefined && reportsFailure(progress))
-    return { state: 'failed', kind: 'failed', detail: listed === progress ? describeStateDetail(listed) : undefined }
+    return {
+      state: 'failed',
+      kind: 'failed',
+      detail: listed === progress ? describeVersionStateDetail(listed) : undefined
+    }
   const phase =
     (listed && toDisplayPhase(listed)) ?? (version <= Math.max(floor, running.version) ? 'committed' : 'known')
-  const superseded = describeSuperseded(log, version, channelOf(announced))
+  const superseded = describeSupersededVersion(log, version, channelOf(announced))
   if (superseded !== undefined) {
     const detail = running.version === version ? `${superseded}, but still running` : superseded
     return { state: 'stopped', kind: 'stopped', detail }
   }
   const state = toVersionState(phase)
   const kind = phase === 'known' || phase === 'fetching' ? 'downloading' : state
-  return { state, kind, detail: describeStateDetail({ phase, reason: listed?.reason }) ?? '' }
+  return { state, kind, detail: describeVersionStateDetail({ phase, reason: listed?.reason }) ?? '' }
 }
 
 export interface RollOutHistoryRecorderInit {
@@ -254,7 +258,7 @@ export class RollOutHistoryRecorder {
       const before = peers.get(peer) ?? []
       if (before.length === 0 && running > version) continue
       const steps = mergeAnnouncedSteps(before, announced, versionEntryOf(log, version).descriptor, nowMs)
-      const shown = narrowAnnouncementToUpdate(log, announced, version)
+      const shown = narrowAnnouncementToInstarUpdate(log, announced, version)
       const { kind, detail: reason = '' } = readVersionStatus(log, shown, version)
       // Do not record the reason "evaluating". A peer announces it at the end of almost every wait, so it would overwrite the real reason
       // for the wait.

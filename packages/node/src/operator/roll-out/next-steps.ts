@@ -4,7 +4,7 @@ import {
   findHaltOrFork,
   findInstarUpdate,
   findOperatorCommandBlocker,
-  findOperatorStop,
+  findOperatorRestriction,
   findSnapshotRevert,
   findSupersedingVersion,
   hasChannels,
@@ -67,7 +67,7 @@ function* listActionCandidates(
   now: Now
 ): Generator<ActionCandidate> {
   const { version, phase, isUpdate } = progress
-  const scope = findOperatorStop(state, version)?.scope
+  const scope = findOperatorRestriction(state, version)?.scope
   const approval = describeAwaitedApproval(state, progress)
   const isOver = isUpdate ? findSupersedingVersion(state.log, version) !== undefined : isOffUpgradePath(state, version)
   const isPending = isNotYetInstalled(state, progress) && !isOver

@@ -1,6 +1,6 @@
 import {
+  cannotReachVersionInChannel,
   hasService,
-  missesVersion,
   type AnnouncementContent,
   type Now,
   type PeerState,
@@ -9,14 +9,14 @@ import {
   type VersionState
 } from '@instar/core'
 import { splitIntoCohorts } from '../status/cohorts.js'
-import { isRollOutParticipant, narrowAnnouncementToUpdate } from '../status/update-progress.js'
+import { isRollOutParticipant, narrowAnnouncementToInstarUpdate } from '../status/update-progress.js'
 import { readVersionStatus } from './history.js'
 
 /**
  * A member's announcement, and the member's cached position in the order of the waves. Other members are represented by their entries in
  * the roster. This peer has no such entry, so an equivalent object is created for it.
  */
-export interface MemberEntry extends Pick<RosterEntry, 'placed'> {
+export interface CohortMember extends Pick<RosterEntry, 'placed'> {
   readonly announcement: AnnouncementContent & { readonly peer: string }
 }
 
@@ -25,7 +25,7 @@ export interface MemberCohort {
   /** The announcement of the cohort's first member. It represents the whole cohort, because all members announce the same progress. */
   readonly announced: AnnouncementContent
   readonly reachable: boolean
-  readonly entries: readonly MemberEntry[]
+  readonly entries: readonly CohortMember[]
 }
 
 /** A cohort of members that take part in a version's roll-out, with the state of that version at those members. */
@@ -65,11 +65,11 @@ export function toParticipantCohorts(
   return members.flatMap(({ announced: content, reachable, entries }): ParticipantCohort | [] => {
     if (
       hasService(content) &&
-      missesVersion(log, { channel: content.channel, running: content.running.version }, version)
+      cannotReachVersionInChannel(log, { channel: content.channel, running: content.running.version }, version)
     )
       return { announced: content, reachable, entries, listed: undefined, state: 'stopped', missesVersion: true }
     if (!isRollOutParticipant(log, content, version)) return []
-    const announced = narrowAnnouncementToUpdate(log, content, version)
+    const announced = narrowAnnouncementToInstarUpdate(log, content, version)
     const listed = announced.versions.find(each => each.version === version)
     return { announced, reachable, entries, listed, state: readVersionStatus(log, announced, version).state }
   })

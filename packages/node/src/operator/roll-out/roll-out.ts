@@ -4,6 +4,7 @@ import {
   describeInstarUpdate,
   describePhase,
   type Descriptor,
+  effectiveRunningVersion,
   findHaltOrFork,
   findInstarUpdate,
   followsSameChannel,
@@ -21,7 +22,6 @@ import {
   type UpgradeDescription,
   usesChannels,
   versionEntryOf,
-  versionInUse,
   type VersionState,
   versionStates
 } from '@instar/core'
@@ -30,24 +30,24 @@ import type { NetworkOverview, RollOut, RollOutPeer } from '../schema/roll-out.j
 import type { PeerStatus } from '../schema/status.js'
 import {
   describeReachability,
-  describeStateDetail,
-  describeSuperseded,
+  describeSupersededVersion,
   describeVersionProgress,
+  describeVersionStateDetail,
   isAnnouncedWaitOutdated,
-  resolveAnnouncedReason,
+  resolveAnnouncedWaitReason,
   toDisplayPhase,
   untestedVersionText
 } from '../status/format-status.js'
 import { countCohortPeers } from '../status/cohorts.js'
-import { selectFirstSorted } from '../status/select-first.js'
-import { narrowAnnouncementToUpdate } from '../status/update-progress.js'
+import { selectSmallestItems } from '../status/select-first.js'
+import { narrowAnnouncementToInstarUpdate } from '../status/update-progress.js'
 import { readVersionStatus, type RollOutHistoryRecorder } from './history.js'
 import { listOperatorActions, suggestRollOutCommands } from './next-steps.js'
 import {
   listMemberCohorts,
   toParticipantCohorts,
+  type CohortMember,
   type MemberCohort,
-  type MemberEntry,
   type ParticipantCohort
 } from './participants.js'
 import { type CohortInWave, forecastWaves } from './waves.js'
@@ -169,7 +169,7 @@ function countByWave(parts: readonly CohortInWave[]): NonNullable<RollOut['waves
 
 interface SelectedMember {
   readonly part: CohortInWave
-  readonly entry: MemberEntry
+  readonly entry: CohortMember
 }
 
 /**
@@ -185,7 +185,7 @@ function selectUrgentMembers(parts: readonly CohortInWave[], self: string, count
   for (const [, equals] of [...byRank].sort(([a], [b]) => a - b)) {
     const remaining = countMax - selected.length
     if (remaining <= 0) break
-    for (const each of selectFirstSorted(equals.flatMap(select), remaining, (a, b) =>
+    for (const each of selectSmallestItems(equals.flatMap(select), remaining, (a, b) =>
       sortKey(a) < sortKey(b) ? -1 : 1
     ))
       selected.push(each)
@@ -200,25 +200,26 @@ function describeMember(
   version: number
 ): RollOutPeer {
   const { log, config } = peerState
-  const announced = narrowAnnouncementToUpdate(log, entry.announcement, version)
+  const announced = narrowAnnouncementToInstarUpdate(log, entry.announcement, version)
   const { peer } = announced
   const { state, detail = history.failureAt(peer, version) ?? '' } = part.cohort.missesVersion
     ? { state: part.cohort.state, detail: `it has no upgrade path from version ${announced.running.version}` }
     : readVersionStatus(log, announced, version)
   const listed = announced.versions.find(each => each.version === version)
   // For this peer, use its own status, which has more detail than its announcement, such as the progress of a download.
-  const knowsMore = peer === config.peer && state !== 'committed' && describeSuperseded(log, version) === undefined
+  const knowsMore =
+    peer === config.peer && state !== 'committed' && describeSupersededVersion(log, version) === undefined
   const here = knowsMore && status.versions.find(each => each.version === version)
   const reason =
     (here && describeVersionProgress(here)) ||
-    (state === 'waiting' && listed && resolveAnnouncedReason(peerState, listed))
+    (state === 'waiting' && listed && resolveAnnouncedWaitReason(peerState, listed))
   const first = state === 'waiting' ? findBlockingVersion(announced, version) : undefined
   const behind =
-    first && `version ${first.version} comes first (${describeStateDetail(first) ?? describePhase(first.phase)})`
+    first && `version ${first.version} comes first (${describeVersionStateDetail(first) ?? describePhase(first.phase)})`
   return {
     peer,
     class: announced.class,
-    running: versionInUse(log, announced.running.version, announced.instar),
+    running: effectiveRunningVersion(log, announced.running.version, announced.instar),
     state,
     reachable: part.cohort.reachable,
     wave: part.wave,
@@ -273,7 +274,9 @@ function describeWaitTarget(state: Readonly<PeerState>, listed: ParticipantCohor
 }
 
 function describeStop(state: Readonly<PeerState>, version: number): string | undefined {
-  return describeSuperseded(state.log, version) ?? findHaltOrFork(state, version, state.halted.get(version))?.phase
+  return (
+    describeSupersededVersion(state.log, version) ?? findHaltOrFork(state, version, state.halted.get(version))?.phase
+  )
 }
 
 function summariseRollOut(
@@ -292,7 +295,7 @@ function summariseRollOut(
   const stop = describeStop(state, version)
   if (stop !== undefined) {
     const running = rows.filter(({ announced: { instar, running } }) =>
-      update ? instar === update.release : versionInUse(state.log, running.version, instar) === version
+      update ? instar === update.release : effectiveRunningVersion(state.log, running.version, instar) === version
     )
     const where = running.length === 0 ? 'no peer runs it' : `it still runs at ${of(running)}`
     return { outcome: 'stopped', summary: `${name} is ${stop}, and ${where}.` }

@@ -1,26 +1,26 @@
 import {
+  type AvailabilityGroup,
   buildUpgradeWaveOrder,
   channelOf,
   type ClassUpgrade,
   comparePhases,
-  type DownLimitGroup,
   estimateIntroductionMs,
   findClassLineage,
   findClassUpgrade,
   findInstarUpdate,
-  listDownLimitGroups,
+  listAvailabilityGroups,
   omitUndefined,
   type PeerState,
   requiredHealthyDurationMs,
   serviceTraitsOf,
   sortIntoWaves,
-  toPositionedPeer,
+  toPeerWithRollOutPosition,
   versionEntryOf,
   waveOverheadMs,
   type WavePeer
 } from '@instar/core'
 import { countCohortPeers } from '../status/cohorts.js'
-import type { MemberEntry, ParticipantCohort } from './participants.js'
+import type { CohortMember, ParticipantCohort } from './participants.js'
 
 /**
  * The end of a roll-out is not estimated if more than this fraction of a class's peers are in a wait with no predictable end. A wait for an
@@ -36,7 +36,7 @@ export interface CohortInWave {
   readonly cohort: ParticipantCohort
   /** The index of the wave. Each class has its own sequence of waves. The index is 0 for members that are in no wave. */
   readonly wave: number
-  readonly entries: readonly MemberEntry[]
+  readonly entries: readonly CohortMember[]
 }
 
 /**
@@ -80,7 +80,7 @@ export function forecastWaves(
   for (const { upgrade, members } of rollOuts) {
     if (upgrade?.oldClass === undefined) continue
     const { peers, waves } = divide(members, upgrade.schedule)
-    const groups = listDownLimitGroups(slots.signed, serviceTraitsOf(upgrade).isReplicated ? listIds(members) : [])
+    const groups = listAvailabilityGroups(slots.signed, serviceTraitsOf(upgrade).isReplicated ? listIds(members) : [])
     const isIntroduced = members.every(each => toWaveStatus(each) !== 'waiting')
     const punctual = isIntroduced ? [] : peers.filter(each => each.status !== 'late')
     endMs = Math.max(
@@ -93,14 +93,14 @@ export function forecastWaves(
 
 interface ForecastPeer extends WavePeer {
   readonly cohort: ParticipantCohort
-  readonly entry: MemberEntry
+  readonly entry: CohortMember
 }
 
 function addForecastPeers(peers: ForecastPeer[], cohort: ParticipantCohort, chainId: string, isNewest: boolean): void {
   const status = toWaveStatus(cohort)
   cohort.entries.forEach(entry => {
     const { peer, labels = {}, groups } = entry.announcement
-    const placed = toPositionedPeer(peer, chainId, entry.placed)
+    const placed = toPeerWithRollOutPosition(peer, chainId, entry.placed)
     // Cache a peer's position in the order of the waves only for the newest version. The core uses the same cache to decide when to
     // upgrade, so a report on an older version must not overwrite it.
     if (isNewest && placed !== entry.placed) entry.placed = placed
@@ -137,7 +137,7 @@ function earliestStartMs({ listed }: ParticipantCohort): number {
 function estimateEndMs(
   waves: readonly CohortInWave[][],
   { stableMs, program, schedule }: Pick<ClassUpgrade, 'stableMs' | 'program' | 'schedule'>,
-  groups: readonly DownLimitGroup[],
+  groups: readonly AvailabilityGroup[],
   fromMs: number,
   sinceMs: StateSinceLookup
 ): number {

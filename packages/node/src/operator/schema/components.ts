@@ -5,22 +5,22 @@ import {
   deadLetterListSchema,
   deadLetterRetryRequestSchema,
   deadLetterRetryResponseSchema,
-  deadLetterTargetSchema,
+  deadLetterSelectorSchema,
   queuedCallListSchema,
-  queuedCallTargetSchema
+  queuedCallSelectorSchema
 } from './outbox.js'
 import { policyChangeSchema, policySchema } from './policy.js'
 import { networkOverviewSchema, rollOutHistorySchema, rollOutSchema } from './roll-out.js'
 import { configChangeSchema, configReportSchema, restartRequestSchema } from './service-config.js'
-import { neighbourStatusSchema, peerNamesSchema, peerPageSchema, peerStatusSchema } from './status.js'
-import { clearTimersResponseSchema, timerListSchema, timerTargetSchema } from './timers.js'
+import { neighbourStatusSchema, peerListPageSchema, peerNamesSchema, peerStatusSchema } from './status.js'
+import { clearTimersResponseSchema, timerListSchema, timerSelectorSchema } from './timers.js'
 import { whyReportSchema } from './why.js'
 
 /** The schemas of all requests and responses of the control API, by their names in the OpenAPI document. */
 export const controlApiSchemas = {
   PeerStatus: peerStatusSchema,
   NeighbourStatus: neighbourStatusSchema,
-  PeerPage: peerPageSchema,
+  PeerPage: peerListPageSchema,
   Overview: networkOverviewSchema,
   RollOut: rollOutSchema,
   History: rollOutHistorySchema,
@@ -34,20 +34,20 @@ export const controlApiSchemas = {
   ConfigReport: configReportSchema,
   Restart: restartRequestSchema,
   TimerList: timerListSchema,
-  TimerTarget: timerTargetSchema,
+  TimerTarget: timerSelectorSchema,
   TimersCleared: clearTimersResponseSchema,
   QueuedCallList: queuedCallListSchema,
-  QueuedCallTarget: queuedCallTargetSchema,
+  QueuedCallTarget: queuedCallSelectorSchema,
   DeadLetterList: deadLetterListSchema,
-  DeadLetterTarget: deadLetterTargetSchema,
+  DeadLetterTarget: deadLetterSelectorSchema,
   DeadLetterRetry: deadLetterRetryRequestSchema,
   DeadLettersRetried: deadLetterRetryResponseSchema,
   Trial: requests.rollBackRequestSchema,
   Retirement: requests.retireRequestSchema,
   RehearsalRequest: requests.rehearsalRequestSchema,
   Rehearsal: requests.rehearsalResponseSchema,
-  GarbageRequest: requests.garbageRequestSchema,
-  Garbage: requests.garbageReportSchema,
+  GarbageRequest: requests.garbageCollectionRequestSchema,
+  Garbage: requests.garbageCollectionReportSchema,
   PeerCopy: requests.peerCopySchema,
   Submission: requests.trustDocumentSubmissionSchema,
   Announcements: requests.exportedAnnouncementsSchema,

@@ -2,16 +2,16 @@ import type { Json } from '@instar/core'
 import type { ServedContract } from '@instar/simulator-runtime/codec'
 import type { ControlApiBody } from './components.js'
 
-export interface PeerPageQuery {
+export interface PeerListPageQuery {
   /** Returns only peers whose id comes after this text in alphabetical order. */
   readonly after?: string | undefined
   readonly limit: number
 }
 
 /** The result of a cleanup. `later` lists data that will be removed automatically once it is old enough. */
-export type GarbageReport = ControlApiBody<'Garbage'>
+export type GarbageCollectionReport = ControlApiBody<'Garbage'>
 
-export type GarbageItem = GarbageReport['removed'][number]
+export type GarbageItem = GarbageCollectionReport['removed'][number]
 
 export type HoldTarget = number | 'all'
 
@@ -30,7 +30,7 @@ export interface ExportedAnnouncement {
 export type DocumentVerdict = ControlApiBody<'Verdicts'>['verdicts'][number]
 
 /** The versions and hashes of a connected peer's newest trust documents. */
-export type NeighbourTrustHeads = ControlApiBody<'CaughtUp'>['peers'][number]
+export type NeighbourTrustDocumentVersions = ControlApiBody<'CaughtUp'>['peers'][number]
 
 export interface TrustDocuments {
   /** All documents except descriptors, in verification order, starting with the root documents. */

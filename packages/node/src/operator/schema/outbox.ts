@@ -13,7 +13,7 @@ const queuedCallSchema = z.object({
 })
 
 export const queuedCallListSchema = z.object({ calls: z.array(queuedCallSchema) })
-export const queuedCallTargetSchema = z.union([
+export const queuedCallSelectorSchema = z.union([
   z.strictObject({ ids: z.array(z.string()).min(1) }),
   z.strictObject({ peer: z.string() })
 ])
@@ -28,12 +28,12 @@ const deadLetterSchema = queuedCallSchema.omit({ attempts: true }).extend({
 })
 
 export const deadLetterListSchema = z.object({ letters: z.array(deadLetterSchema) })
-export const deadLetterTargetSchema = z.union([
-  ...queuedCallTargetSchema.options,
+export const deadLetterSelectorSchema = z.union([
+  ...queuedCallSelectorSchema.options,
   z.strictObject({ all: z.literal(true) })
 ])
 export const deadLetterRetryRequestSchema = z.strictObject({
-  target: deadLetterTargetSchema,
+  target: deadLetterSelectorSchema,
   evenIfRun: z.boolean().optional().describe('Also sends the calls that may have run. They can then run twice.')
 })
 export const deadLetterRetryResponseSchema = z.object({
@@ -46,10 +46,10 @@ export const deadLetterRetryResponseSchema = z.object({
 /** A dead letter: a queued call that the outbox no longer tries to deliver. */
 export type DeadLetterSummary = z.infer<typeof deadLetterSchema>
 /** Selects dead letters by their ids, by their receiver, or all of them. */
-export type DeadLetterTarget = z.infer<typeof deadLetterTargetSchema>
+export type DeadLetterSelector = z.infer<typeof deadLetterSelectorSchema>
 /** The dead letters that a retry has moved to the outbox, and those that it has skipped. */
 export type DeadLetterRetryResponse = z.infer<typeof deadLetterRetryResponseSchema>
 /** A call that the object has queued with `ctx.after`, and that is not delivered yet. */
 export type QueuedCallSummary = z.infer<typeof queuedCallSchema>
 /** Selects queued calls by their ids, or all calls to one receiver. */
-export type QueuedCallTarget = z.infer<typeof queuedCallTargetSchema>
+export type QueuedCallSelector = z.infer<typeof queuedCallSelectorSchema>

@@ -73,7 +73,7 @@ export const rehearsalResponseSchema = z.object({
     )
 })
 
-export const garbageRequestSchema = z.object({
+export const garbageCollectionRequestSchema = z.object({
   dryRun: z.boolean().optional().describe('List what would be removed, but remove nothing.')
 })
 
@@ -88,7 +88,7 @@ const garbageItemSchema = z.object({
   because: z.string()
 })
 
-export const garbageReportSchema = z.object({
+export const garbageCollectionReportSchema = z.object({
   dryRun: z.boolean(),
   removed: z.array(garbageItemSchema).describe('What was removed, or would be removed.'),
   later: z

@@ -9,11 +9,11 @@ export const configNamePattern = new RegExp(
   String.raw`^(?:(?:folder|database|endpoint|port|kept|mount)\.|(?:env|mount)\.[\w.-]{1,64}\.)?[A-Za-z]\w{0,63}$|${grantNamePattern.source}`
 )
 /** The maximum length of a configuration value, large enough for a certificate chain. */
-export const configCharactersMax = 64 * 1024
+export const configValueLengthMax = 64 * 1024
 
 const name = z.string().regex(configNamePattern)
 
-export const configValuesSchema = z.record(name, z.string().max(configCharactersMax))
+export const configValuesSchema = z.record(name, z.string().max(configValueLengthMax))
 
 export const configChangeSchema = z.strictObject({
   set: configValuesSchema.optional(),

@@ -526,7 +526,7 @@ export const peerStatusSchema = z.object({
   callsPerVersion: z.record(z.string().regex(/^[1-9][0-9]*$/), callCountsSchema)
 })
 
-export const peerPageSchema = z.object({
+export const peerListPageSchema = z.object({
   peers: z.array(neighbourStatusSchema).describe('Sorted by peer id.'),
   next: z.string().optional().describe('The value of `after` for the next page. Absent on the last page.')
 })
@@ -537,7 +537,7 @@ export type NeededOldVersion = z.infer<typeof neededVersionSchema>
 export type HostStatus = z.infer<typeof hostStatusSchema>
 export type PeerCounts = z.infer<typeof peerCountsSchema>
 export type NeighbourStatus = z.infer<typeof neighbourStatusSchema>
-export type PeerPage = z.infer<typeof peerPageSchema>
+export type PeerListPage = z.infer<typeof peerListPageSchema>
 export type AdmissionStatus = z.infer<typeof admissionStatusSchema>
 export type CertificateStatus = z.infer<typeof certificateStatusSchema>
 export type PeerStatus = z.infer<typeof peerStatusSchema>

@@ -13,7 +13,7 @@ const timerSchema = z.object({
 })
 
 export const timerListSchema = z.object({ timers: z.array(timerSchema) })
-export const timerTargetSchema = z.union([
+export const timerSelectorSchema = z.union([
   z.strictObject({ name: z.string() }),
   z.strictObject({ version: z.int().min(1) })
 ])
@@ -22,4 +22,4 @@ export const clearTimersResponseSchema = z.object({ cleared: z.int() })
 /** A timer as the control API lists it: a command that the object will run later. */
 export type TimerSummary = z.infer<typeof timerSchema>
 /** Selects one timer by its name, or all timers of a version. */
-export type TimerTarget = z.infer<typeof timerTargetSchema>
+export type TimerSelector = z.infer<typeof timerSelectorSchema>

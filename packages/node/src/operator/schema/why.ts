@@ -4,7 +4,7 @@ import {
   simulationModels,
   stateKinds,
   versionPhases,
-  waitKinds
+  waitReasonKinds
 } from '@instar/core'
 import * as z from 'zod'
 import { trialReportSchema } from './trial.js'
@@ -16,7 +16,7 @@ const gateExplanationSchema = z.object({
   waitsForCount: z.int().min(0).describe('How many peers the gate waits for.'),
   waitsFor: z.array(z.string()).describe('The first of these peers by id, up to the `limit` of the request.'),
   kind: z
-    .enum(waitKinds)
+    .enum(waitReasonKinds)
     .optional()
     .describe('Why the gate is closed, in machine-readable form. Absent if it is open.'),
   until: z.iso.datetime().optional().describe('When the wait ends, if it depends only on time.'),
@@ -26,7 +26,7 @@ const gateExplanationSchema = z.object({
         peer: z.string(),
         phase: z.enum(versionPhases),
         reason: z.string(),
-        kind: z.enum(waitKinds).optional(),
+        kind: z.enum(waitReasonKinds).optional(),
         until: z.iso.datetime().optional()
       })
     )

@@ -1,5 +1,5 @@
 import { readFile } from 'node:fs/promises'
-import { envSourceFileKeyPrefix, InstarError, toDatabaseBinding } from '@instar/core'
+import { configKeyPrefixForEnvFilePath, InstarError, toDatabaseBinding } from '@instar/core'
 import { pathExists, replaceFileAtomically, withDiskErrors } from '@instar/disk'
 import { extractEndpointName, resolveEndpointSettings } from '@instar/program'
 import type { ConfigValues } from '@instar/simulator-runtime'
@@ -61,7 +61,7 @@ export class ServiceConfigFile {
           'BadInput',
           `${name} must be own:<URL> if only this peer's program uses the database, or else shared:<URL>. An example is own:postgresql://user:password@host/name. Encode special characters in the password, such as %40 for @.`
         )
-    const removed = unset.flatMap(name => [name, envSourceFileKeyPrefix + name])
+    const removed = unset.flatMap(name => [name, configKeyPrefixForEnvFilePath + name])
     const entries = Object.entries(withValues(this.#values, set, envFile)).filter(([name]) => !removed.includes(name))
     const values = Object.fromEntries(entries)
     if (listNames(values).length > valuesMax)
@@ -82,7 +82,7 @@ export class ServiceConfigFile {
 
 function listNames(values: ConfigValues): string[] {
   return Object.keys(values)
-    .filter(name => !name.startsWith(envSourceFileKeyPrefix))
+    .filter(name => !name.startsWith(configKeyPrefixForEnvFilePath))
     .sort()
 }
 
@@ -94,7 +94,7 @@ function listNames(values: ConfigValues): string[] {
 function withValues(stored: ConfigValues, set: ConfigValues, envFile: string | undefined): ConfigValues {
   const values = new Map(Object.entries({ ...stored, ...set }))
   for (const name of Object.keys(set).filter(each => !each.includes('.'))) {
-    const record = envSourceFileKeyPrefix + name
+    const record = configKeyPrefixForEnvFilePath + name
     if (envFile === undefined) values.delete(record)
     else if (!Object.hasOwn(stored, name) || values.has(record)) values.set(record, envFile)
   }

@@ -147,7 +147,7 @@ export async function resolvePeerConfig(options: PeerOptions, seed: string | und
   const next = { ...set, bootstrap: [...(set.bootstrap ?? []), ...invitedBy] }
   const chosen = next.policy?.channel
   if (next.channel !== undefined && chosen !== stored?.policy?.channel && (chosen ?? next.channel) !== next.channel)
-    throw createFixedChannelError(next.channel)
+    throw createChannelFixedByTicketError(next.channel)
   const { listen = defaultListenAddresses, announce = [], bootstrap } = next
   for (const use of ['listen', 'announce', 'bootstrap'] as const) assertUsableAddresses(use, next[use] ?? [])
   if (next.http !== undefined) assertValidHttpSettings(next.http)
@@ -214,7 +214,7 @@ function assertNoServiceOptions({ http, tcp, groups = [] }: StoredConfig): void 
 }
 
 /** Creates the error for an operator who chooses a channel, although the peer's ticket prescribes one. */
-export function createFixedChannelError(channel: string): InstarError {
+export function createChannelFixedByTicketError(channel: string): InstarError {
   return new InstarError(
     'BadInput',
     `This peer has joined with an invitation or ticket that fixes its channel to ${channel}: ask for one with another channel, and run instar join with it.`

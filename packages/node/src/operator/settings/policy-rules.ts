@@ -34,7 +34,7 @@ export function listPolicyRules(state: Readonly<PeerState>, file: object): reado
  * Removes the policy rules that the given release of the `instar` command does not know. The `instar` command of release 0.2.0 fails if it
  * receives an unknown rule.
  */
-export function filterRulesForRelease(
+export function selectRulesKnownToCliRelease(
   release: string,
   rules: readonly PolicyRuleStatus[]
 ): readonly PolicyRuleStatus[] {

@@ -26,7 +26,7 @@ import { applyPeerSettings, type StoredConfig } from './stored-config.js'
  */
 export async function configureStoppedPeer(dataDirectory: string, change?: ConfigChange): Promise<ConfigReport> {
   await assertDirectoryHasPeer(dataDirectory)
-  return configureBeforeStart(dataDirectory, change)
+  return configureStoppedOrNewPeer(dataDirectory, change)
 }
 
 /** Throws unless a data directory contains a peer's identity key. @throws InstarError BadInput if the directory has no peer */
@@ -81,7 +81,7 @@ export async function loadProgramSettings(dataDirectory: string): Promise<Stored
 }
 
 /** Like {@link configureStoppedPeer}, but also for a directory in which no peer has run yet. */
-export async function configureBeforeStart(dataDirectory: string, change?: ConfigChange): Promise<ConfigReport> {
+export async function configureStoppedOrNewPeer(dataDirectory: string, change?: ConfigChange): Promise<ConfigReport> {
   const paths = dataPaths(dataDirectory)
   const locked = change === undefined || change.dryRun === true ? undefined : await openDataDirectory(dataDirectory)
   try {

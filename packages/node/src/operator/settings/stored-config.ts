@@ -26,7 +26,7 @@ const removedSettings = new Map([['timing.hostIdleMs', 'a program needs no host 
 
 /**
  * The settings that were added to `config.json` in Instar 0.3.0 or later, each with the release that added it.
- * `test/releases/formats.test.ts` fails if a setting is missing. Never remove a policy rule from this list, because `filterRulesForRelease`
+ * `test/releases/formats.test.ts` fails if a setting is missing. Never remove a policy rule from this list, because `selectRulesKnownToCliRelease`
  * uses the list to hide new rules from older `instar` commands.
  */
 export const addedSettings: readonly FormatFeature[] = [

@@ -39,7 +39,7 @@ export function buildAdmissionStatus(
 ): AdmissionStatus {
   const { revoked, excluded, groups, support } = effectiveAdmissionRules(trusted)
   const own = admission.ownCertificate()
-  const reason = isUnsyncedNewcomer(state)
+  const reason = isNewPeerAwaitingFirstSync(state)
     ? 'it does not know yet which peers this network admits'
     : explainNotAdmitted(admission.ownAdmission(), state, wallMs)
   return {
@@ -96,7 +96,7 @@ export function findMissingAdmissionPageProblem(trusted: TrustState): string | u
  * Whether this peer is new and has not yet exchanged documents with any other peer. Such a peer may lack the document that lists the
  * admission rules.
  */
-export function isUnsyncedNewcomer(state: Readonly<PeerState>): boolean {
+export function isNewPeerAwaitingFirstSync(state: Readonly<PeerState>): boolean {
   const { log, synced } = state
   return log.length === 0 || (!hasJoined(state) && !synced && !runsStandalone(state))
 }
@@ -125,7 +125,7 @@ export function listAdmissionProblems(
   state: Readonly<PeerState>,
   now: Now
 ): readonly string[] {
-  if (isUnsyncedNewcomer(state)) return []
+  if (isNewPeerAwaitingFirstSync(state)) return []
   const { admitted, certificate, reason = 'NotAdmitted' } = status
   if (!admitted && certificate !== undefined && now.wallMs < Date.parse(certificate.notBefore))
     return [

@@ -10,11 +10,11 @@ import {
   findClassUpgrade,
   findHaltOrFork,
   findOperatorCommandBlocker,
-  findOperatorStop,
+  findOperatorRestriction,
   findRollOutSettings,
   findSnapshotRevert,
   formatDuration,
-  formatStepList,
+  formatMigrationStepNames,
   InstarError,
   isNotYetInstalled,
   lacksScheduleApproval,
@@ -25,7 +25,7 @@ import {
   needsRoundTripTest,
   omitUndefined,
   type PeerState,
-  planPeerMigrationSteps,
+  planMigrationStepsForPeer,
   planVersionSkips,
   toVersionState,
   versionEntryOf,
@@ -58,10 +58,11 @@ export function describeAwaitedApproval(
   const back = here && describeClassUpgrade(here, { old: 'the old version', new: `version ${version}` }).back
   const pause = describeExpectedPause(state, progress, upgrade?.needs?.pauseMs)
   const earlier = upgrade?.migrations?.filter(each => each < version) ?? []
-  const steps = planPeerMigrationSteps(state, version, each => skips.includes(each))?.run.map(each => each.name) ?? []
+  const steps =
+    planMigrationStepsForPeer(state, version, each => skips.includes(each))?.run.map(each => each.name) ?? []
   const migrations = [
     ...earlier.map(each => `the migration of version ${each}`),
-    ...(steps.length === 0 ? [] : [formatStepList(steps)])
+    ...(steps.length === 0 ? [] : [formatMigrationStepNames(steps)])
   ]
   const includes = migrations.join(', then ') || undefined
   const warnings = lineage
@@ -121,7 +122,7 @@ function waitsForApproval(state: Readonly<PeerState>, progress: VersionProgress)
   const isPending = toVersionState(phase) === 'waiting' || (phase === 'halted' && !isUpdate)
   if (!isPending || !isNotYetInstalled(state, progress) || findHaltOrFork(state, version, state.halted.get(version)))
     return false
-  if ((findOperatorStop(state, version)?.scope ?? 'unapproved') !== 'unapproved') return false
+  if ((findOperatorRestriction(state, version)?.scope ?? 'unapproved') !== 'unapproved') return false
   if (findOperatorCommandBlocker(state, 'approve', version) !== undefined) return false
   const revert = findSnapshotRevert(state, version)
   if (revert !== undefined) return !revert.isApproved && revert.hasSnapshot !== false

@@ -16,7 +16,7 @@ import {
  * `isAlike` compares. They can differ in everything else, such as their labels, the texts of their reasons, and the peers that they wait
  * for.
  */
-export interface Cohort {
+export interface PeerCohort {
   /** The announcement of the cohort's first peer, which stands for all its peers. */
   readonly announcement: Announcement
   readonly isAdmitted: boolean
@@ -32,7 +32,7 @@ const comparedCohortsMax = 32
 
 interface CachedCohorts {
   /** The reference is weak, because the cached cohorts would otherwise keep outdated announcements in memory. */
-  readonly cohorts: WeakRef<readonly Cohort[]>
+  readonly cohorts: WeakRef<readonly PeerCohort[]>
   readonly revision: number
   readonly log: PeerState['log']
   readonly fromMs: number
@@ -49,7 +49,7 @@ const cohortCache = new WeakMap<PeerState['roster'], CachedCohorts>()
  * Groups the known peers into cohorts with equivalent announcements. Each peer is in exactly one cohort, but equivalent peers may end up in
  * several cohorts.
  */
-export function splitIntoCohorts(state: Readonly<PeerState>, now: Now): readonly Cohort[] {
+export function splitIntoCohorts(state: Readonly<PeerState>, now: Now): readonly PeerCohort[] {
   const { roster, log } = state
   const { revision, certificatesChangeAtMs: untilMs } = roster
   const last = cohortCache.get(roster)
@@ -57,7 +57,7 @@ export function splitIntoCohorts(state: Readonly<PeerState>, now: Now): readonly
     last?.revision === revision && last.log === log && last.fromMs <= now.wallMs && now.wallMs < last.untilMs
   const cached = isCurrent ? last.cohorts.deref() : undefined
   if (cached !== undefined) return cached
-  const cohorts: Cohort[] = []
+  const cohorts: PeerCohort[] = []
   for (const entry of state.roster.values()) addEntry(cohorts, entry, isAdmitted(state, entry, now))
   cohortCache.set(roster, { cohorts: new WeakRef(cohorts), revision, log, fromMs: now.wallMs, untilMs })
   return cohorts
@@ -68,7 +68,7 @@ export function countCohortPeers(cohorts: ReadonlyArray<{ readonly entries: read
   return cohorts.reduce((sum, { entries }) => sum + entries.length, 0)
 }
 
-function addEntry(cohorts: Cohort[], entry: RosterEntry, isMember: boolean): void {
+function addEntry(cohorts: PeerCohort[], entry: RosterEntry, isMember: boolean): void {
   const { announcement } = entry
   for (let i = Math.max(0, cohorts.length - comparedCohortsMax); i < cohorts.length; i++) {
     const cohort = cohorts[i]

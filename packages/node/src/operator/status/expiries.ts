@@ -16,7 +16,7 @@ import {
 } from '@instar/signer'
 import type { ExpiryStatus } from '../schema/status.js'
 import type { ProblemRecord } from '../schema/problem.js'
-import { selectFirstSorted } from './select-first.js'
+import { selectSmallestItems } from './select-first.js'
 
 // Lists the trust documents, tokens and memberships that expire. An entry is due for renewal a month before it expires, and stays due until
 // a person renews or removes it. The signed timestamp is reported as due only during a roll-out, because at other times it is enough that
@@ -90,7 +90,7 @@ function listExpiringMembers({ roster, config }: Readonly<PeerState>, own: PeerA
     const { fromMs, untilMs } = admission
     limited.push({ peer: announcement.peer, untilMs, aheadMs: computeLeadMs(untilMs - fromMs) })
   }
-  return selectFirstSorted(limited, membersListedMax, (a, b) => a.untilMs - a.aheadMs - (b.untilMs - b.aheadMs))
+  return selectSmallestItems(limited, membersListedMax, (a, b) => a.untilMs - a.aheadMs - (b.untilMs - b.aheadMs))
 }
 
 const consequences: Readonly<Record<ExpiryStatus['kind'], string>> = {

@@ -1,6 +1,6 @@
 // Formats parts of a peer's status as text. The command line prints these texts, and the dashboard gets them through the control API.
 import {
-  describeDownload,
+  describeDownloadProgress,
   describePhase,
   findSupersedingVersion,
   formatDuration,
@@ -26,7 +26,7 @@ export function describeVersionProgress({ phase, reason, code, progress, trial }
   const parts = [
     formatProgress(progress),
     trial && formatTrialCounts(trial),
-    describeStateDetail({ phase, reason, code })
+    describeVersionStateDetail({ phase, reason, code })
   ]
   return parts.filter(text => text !== undefined).join(': ')
 }
@@ -57,12 +57,12 @@ export function isAnnouncedWaitOutdated(
 }
 
 /** Returns the reason that a member has announced, or a generic text if that reason is outdated. */
-export function resolveAnnouncedReason(state: Readonly<PeerState>, announced: AnnouncedWait): string | undefined {
+export function resolveAnnouncedWaitReason(state: Readonly<PeerState>, announced: AnnouncedWait): string | undefined {
   return isAnnouncedWaitOutdated(state, announced) ? 'it waits for its wave' : announced.reason
 }
 
 /** Returns the detail that is shown next to a version's state, such as the reason for a wait. Undefined if there is nothing to add. */
-export function describeStateDetail({
+export function describeVersionStateDetail({
   phase,
   reason,
   code
@@ -74,7 +74,7 @@ export function describeStateDetail({
 }
 
 /** Completes the sentence "The version is …" for a version that a later one has replaced. Undefined for all other versions. */
-export function describeSuperseded(log: VersionLog, version: number, channel?: string): string | undefined {
+export function describeSupersededVersion(log: VersionLog, version: number, channel?: string): string | undefined {
   const by = findSupersedingVersion(log, version, channel)
   if (by === undefined) return undefined
   return `${versionEntryOf(log, by).descriptor.reverts === undefined ? 'superseded' : 'reverted'} by version ${by}`
@@ -84,7 +84,7 @@ function formatProgress(progress: VersionStatus['progress']): string | undefined
   // Show the stage of a switch or a rehearsal only if it has a progress count, because the stage's internal name alone means nothing to users.
   if (progress?.done === undefined) return progress?.stage === 'downloading' ? progress.stage : undefined
   const { stage, done, total, bytes, share, leftMs } = progress
-  if (stage === 'downloading') return describeDownload(progress)
+  if (stage === 'downloading') return describeDownloadProgress(progress)
   if (stage === 'copying') return `${stage}, ${formatSize(done)} so far`
   if (total !== undefined) return `${stage} ${done}/${total}`
   return [

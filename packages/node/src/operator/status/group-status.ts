@@ -1,7 +1,7 @@
 import {
+  type AvailabilityGroup,
   buildSlotView,
-  describeUngroupedReplicas,
-  type DownLimitGroup,
+  explainReplicasWithoutGroup,
   formatGroupName,
   formatShortPeerIds,
   fullTextOf,
@@ -18,7 +18,7 @@ import { formatExcludePeersCommand, isPeerLost } from './silent-peers.js'
  * Lists the groups that limit when this peer may go down. Each entry says how many members may be down at once, and which members are down
  * now. Returns undefined if there are no such groups.
  */
-export function listGroupLimits(state: Readonly<PeerState>, now: Now): PeerStatus['limits'] {
+export function listGroupAvailabilityLimits(state: Readonly<PeerState>, now: Now): PeerStatus['limits'] {
   const view = buildSlotView(state, now)
   return view?.groups.map(group => {
     const lost = listLostMembers(state, group, now)
@@ -36,7 +36,7 @@ export function listGroupProblems(state: Readonly<PeerState>, now: Now, { isOwnO
   const view = buildSlotView(state, now)
   if (view === undefined) return []
   const problems = view.groups.flatMap(group => {
-    if (group.limit === 0) return `This peer cannot upgrade, because ${describeUngroupedReplicas(group)}.`
+    if (group.limit === 0) return `This peer cannot upgrade, because ${explainReplicasWithoutGroup(group)}.`
     const lost = listLostMembers(state, group, now)
     if (isOwnOnly || lost.length < group.limit) return []
     const stopped = `Upgrades of ${formatGroupName(group)} are stopped, because at most ${group.limit} of its members may be down, and this peer gets no response from ${formatShortPeerIds(lost)}.`
@@ -52,12 +52,12 @@ export function listGroupProblems(state: Readonly<PeerState>, now: Now, { isOwnO
 }
 
 /** Formats the command line that takes these members out of a group. */
-export function formatLeaveGroupCommand({ group }: DownLimitGroup, peers: readonly string[]): string {
+export function formatLeaveGroupCommand({ group }: AvailabilityGroup, peers: readonly string[]): string {
   if (group === undefined) return formatExcludePeersCommand('gone', peers)
   return `\`instar member group ${group} ${peers.map(peer => `--remove ${shortenPeerId(peer)}`).join(' ')} --keys <dir>\``
 }
 
-function listLostMembers(state: Readonly<PeerState>, { members }: DownLimitGroup, now: Now): string[] {
+function listLostMembers(state: Readonly<PeerState>, { members }: AvailabilityGroup, now: Now): string[] {
   return members.filter(peer => {
     if (peer === state.config.peer) return false
     const entry = state.roster.get(peer)

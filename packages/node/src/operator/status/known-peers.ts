@@ -17,22 +17,22 @@ import {
   type PeerState,
   reportsFailure,
   type RosterEntry,
-  satisfiesRuntime,
+  satisfiesInstarRequirement,
   silenceDurationMs
 } from '@instar/core'
 import type { PeerConnectivity } from '@instar/network'
 import { toCertificateStatus } from './admission-status.js'
-import { countCohortPeers, splitIntoCohorts, type Cohort } from './cohorts.js'
+import { countCohortPeers, splitIntoCohorts, type PeerCohort } from './cohorts.js'
 import type { MemberDetailsFetcher } from './member-details.js'
-import type { PeerPageQuery } from '../schema/control-types.js'
-import type { NeighbourStatus, PeerCounts, PeerPage, VersionStatus } from '../schema/status.js'
+import type { PeerListPageQuery } from '../schema/control-types.js'
+import type { NeighbourStatus, PeerCounts, PeerListPage, VersionStatus } from '../schema/status.js'
 import {
   isRollOutParticipant,
   listAnnouncedVersionsAndUpdates,
   listDisplayedVersions,
   toVersionInUseField
 } from './update-progress.js'
-import { resolveAnnouncedReason, toDisplayPhase } from './format-status.js'
+import { resolveAnnouncedWaitReason, toDisplayPhase } from './format-status.js'
 
 /** The maximum number of peers listed in the status. The rest are only counted, to keep the status small. */
 const listedPeersMax = 40
@@ -70,12 +70,12 @@ export function summariseKnownPeers(
   now: Now,
   contacts: PeerConnectivity,
   awaited: ReadonlySet<string>,
-  cohorts: readonly Cohort[] = splitIntoCohorts(state, now)
+  cohorts: readonly PeerCohort[] = splitIntoCohorts(state, now)
 ): KnownPeersSummary {
   const { roster } = state
   const { connected } = contacts
   const isWaitedFor = createIsAwaited(state, awaited)
-  const isFailing = ({ announcement }: Cohort | RosterEntry): boolean =>
+  const isFailing = ({ announcement }: PeerCohort | RosterEntry): boolean =>
     listAnnouncedVersions(state, announcement).some(reportsFailure) || announcesCrashLoop(announcement)
   const lookUp = (peers: readonly string[]) => peers.flatMap(peer => roster.get(peer) ?? [])
   const neighbours = lookUp([...connected])
@@ -166,7 +166,7 @@ function listAnnouncedVersions(
 function addCohortToSpread(
   spread: ReadonlyMap<number, Spread>,
   state: Readonly<PeerState>,
-  { announcement, entries }: Cohort
+  { announcement, entries }: PeerCohort
 ): void {
   const [{ running }, versions] = [announcement, listAnnouncedVersions(state, announcement)]
   for (const [version, counts] of spread) {
@@ -174,7 +174,9 @@ function addCohortToSpread(
     if (!isOwn || !isRollOutParticipant(state.log, announcement, version)) continue
     const progress = versions.find(each => each.version === version)
     const update = findInstarUpdate(state.log, version)
-    const isRun = update ? satisfiesRuntime(`>=${update.release}`, announcement.instar) : running.version >= version
+    const isRun = update
+      ? satisfiesInstarRequirement(`>=${update.release}`, announcement.instar)
+      : running.version >= version
     if (isRun && progress?.code !== 'skipped') counts.running += entries.length
     if (isRun || running.version >= version || progress !== undefined) counts.known += entries.length
     if (progress !== undefined && reportsFailure(progress)) counts.failing += entries.length
@@ -197,12 +199,12 @@ function selectListedPeers(byKind: ReadonlyMap<PeerCategory, readonly RosterEntr
 }
 
 /** Returns one page of the known peers, sorted by id. */
-export function buildPeerPage(
+export function buildPeerListPage(
   state: Readonly<PeerState>,
   contacts: PeerConnectivity,
   now: Now,
-  { after = '', limit }: PeerPageQuery
-): PeerPage {
+  { after = '', limit }: PeerListPageQuery
+): PeerListPage {
   const ids = listSortedIds(state.roster, now, after === '')
   const start = countMatchingPrefix(ids, peer => peer <= after)
   const page = ids.slice(start, start + limit)
@@ -293,7 +295,7 @@ function toNeighbourStatus(
     }),
     versions: listAnnouncedVersions(state, announcement).map(each => {
       const { version, code, doubt, failsCalls } = each
-      const reason = resolveAnnouncedReason(state, each)
+      const reason = resolveAnnouncedWaitReason(state, each)
       const phase = toDisplayPhase(each)
       return {
         version,

@@ -18,17 +18,17 @@ import {
   listVersionBundles,
   type Now,
   type PeerState,
-  type PeerWait,
   type Problem,
-  selectStuckPeerWaits,
+  selectWaitsForStuckPeers,
   stripFullStop,
   takeFirst,
   toIsoTime,
-  type VersionProgress
+  type VersionProgress,
+  type WaitForPeer
 } from '@instar/core'
 import type { BundleFetchProgress } from '@instar/network'
-import { countCohortPeers, splitIntoCohorts, type Cohort } from './cohorts.js'
-import { formatRevokeCommand, reportedPeerShareMin } from './silent-peers.js'
+import { countCohortPeers, splitIntoCohorts, type PeerCohort } from './cohorts.js'
+import { formatRevokeFailedPeersCommand, peerFractionWarningThreshold } from './silent-peers.js'
 import type { ProblemRecord } from '../schema/problem.js'
 
 /** The status may start warning about a pending upgrade this long before the upgrade's deadline. */
@@ -94,10 +94,10 @@ export function listBundleDownloadProblems(
 export function listStuckPeerProblems(
   state: Readonly<PeerState>,
   now: Now,
-  waits: readonly PeerWait[],
-  cohorts: readonly Cohort[] = splitIntoCohorts(state, now)
+  waits: readonly WaitForPeer[],
+  cohorts: readonly PeerCohort[] = splitIntoCohorts(state, now)
 ): ProblemRecord[] {
-  const stuck = selectStuckPeerWaits(state, now, waits).map(({ version, peer }) => {
+  const stuck = selectWaitsForStuckPeers(state, now, waits).map(({ version, peer }) => {
     const { reason } = state.roster.get(peer)?.announcement.versions.find(each => each.reason !== undefined) ?? {}
     return { version, peer, cause: reason }
   })
@@ -111,14 +111,14 @@ export function listStuckPeerProblems(
 
 /**
  * Returns the live members in this peer's channel that cannot upgrade because of a local problem, such as a full disk. They are sorted by
- * id. The list is empty if they make up less than the fraction `reportedPeerShareMin` of the channel's live members.
+ * id. The list is empty if they make up less than the fraction `peerFractionWarningThreshold` of the channel's live members.
  */
-function findBlockedMembers(state: Readonly<PeerState>, cohorts: readonly Cohort[]) {
+function findBlockedMembers(state: Readonly<PeerState>, cohorts: readonly PeerCohort[]) {
   const members = cohorts.filter(each => each.isAdmitted && each.isLive && followsSameChannel(state, each.announcement))
   const blocked = members
     .filter(each => findAnnouncedBlocker(each.announcement) !== undefined)
     .flatMap(each => each.entries)
-  if (blocked.length < reportedPeerShareMin * countCohortPeers(members)) return []
+  if (blocked.length < peerFractionWarningThreshold * countCohortPeers(members)) return []
   return blocked.sort(compareByPeerId).flatMap(each => findAnnouncedBlocker(each.announcement) ?? [])
 }
 
@@ -153,7 +153,7 @@ function listRemoteFailureProblems(state: Readonly<PeerState>, version: number, 
         })
       const code = there?.failsCalls === true ? 'failsCallsElsewhere' : 'failedElsewhere'
       const record = toProblemRecord(state, { code, version, peers, cause: sanitiseAnnouncedReason(there?.reason) })
-      const text = `${record.text} If the reports are false, ${formatRevokeCommand(version, [...peers])} excludes all of them.`
+      const text = `${record.text} If the reports are false, ${formatRevokeFailedPeersCommand(version, [...peers])} excludes all of them.`
       return record.remedies?.length === 0 ? record : { ...record, text }
     })
   )

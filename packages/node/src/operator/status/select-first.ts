@@ -1,5 +1,5 @@
 /** Returns the first `count` items in stable sort order, without sorting all of them. If `count` is small, it needs about one comparison per item. */
-export function selectFirstSorted<Item extends object>(
+export function selectSmallestItems<Item extends object>(
   items: Iterable<Item>,
   count: number,
   compare: (a: Item, b: Item) => number

@@ -1,4 +1,4 @@
-import { findRunningVersionTestCoverage, isLive, omitUndefined, reportsFailure, type PeerState } from '@instar/core'
+import { findTestCoverageOfRunningVersion, isLive, omitUndefined, reportsFailure, type PeerState } from '@instar/core'
 import type { PeerSupportDetails, SharedFailureOutput } from '@instar/network'
 import type { WhyReport } from '../schema/why.js'
 import type { MemberDetailsFetcher } from './member-details.js'
@@ -24,7 +24,7 @@ export function buildSharedFailureOutput(
   })
   return {
     reasons: reasons.slice(0, reasonsMax),
-    ...omitUndefined({ differences: differences?.text, coverage: findRunningVersionTestCoverage(state) }),
+    ...omitUndefined({ differences: differences?.text, coverage: findTestCoverageOfRunningVersion(state) }),
     exceptions,
     ...(output !== undefined && output.version >= running && { output })
   }

@@ -5,22 +5,22 @@ import {
   needsSyncWithTicketPeer,
   type Now,
   type PeerState,
-  type PeerWait,
   type RetirementStatus,
   type RosterEntry,
   shortenPeerId,
-  silenceDurationMs
+  silenceDurationMs,
+  type WaitForPeer
 } from '@instar/core'
 import type { PeerConnectivity } from '@instar/network'
 import { formatDialFailures } from '@instar/rpc'
 import { toProblemRecords, type ProblemRecord } from '../schema/problem.js'
-import { countCohortPeers, splitIntoCohorts, type Cohort } from './cohorts.js'
+import { countCohortPeers, splitIntoCohorts, type PeerCohort } from './cohorts.js'
 
 // The status reports a silent peer if this peer is waiting for it. Other silent peers are reported only if there are many, because some
 // machines are always down in a large network.
 
 /** Silent or blocked peers that delay no upgrade are reported only if they make up at least this fraction of the admitted peers. */
-export const reportedPeerShareMin = 0.01
+export const peerFractionWarningThreshold = 0.01
 
 /** Whether a peer has been silent for longer than a quick restart takes. Only then is its silence a problem. */
 export function isPeerLost({ config }: Readonly<PeerState>, entry: RosterEntry, now: Now): boolean {
@@ -32,9 +32,9 @@ export function listSilentPeerProblems(
   state: Readonly<PeerState>,
   now: Now,
   contacts: PeerConnectivity,
-  { waits, needs }: { readonly waits: readonly PeerWait[]; readonly needs: readonly RetirementStatus[] },
+  { waits, needs }: { readonly waits: readonly WaitForPeer[]; readonly needs: readonly RetirementStatus[] },
   { isOwnOnly = false } = {},
-  cohorts: readonly Cohort[] = splitIntoCohorts(state, now)
+  cohorts: readonly PeerCohort[] = splitIntoCohorts(state, now)
 ): ProblemRecord[] {
   const { failures } = contacts
   if (!hasJoined(state))
@@ -91,7 +91,7 @@ function describeIsolation(
 
 function findBlockedUpgradeProblem(
   { versions, announced }: Readonly<PeerState>,
-  waits: readonly PeerWait[],
+  waits: readonly WaitForPeer[],
   silent: SilentSinceByPeer
 ): SilentPeerProblem[] {
   const held = waits.filter(({ peer }) => silent.has(peer))
@@ -133,7 +133,7 @@ function findManySilentProblem(
   silent: SilentSinceByPeer,
   awaited: readonly SilentPeerProblem[]
 ): SilentPeerProblem[] {
-  if (silent.size < Math.max(1, reportedPeerShareMin * admittedCount)) return []
+  if (silent.size < Math.max(1, peerFractionWarningThreshold * admittedCount)) return []
   const named = new Set(awaited.flatMap(each => each.peers))
   const peers = [...silent.keys()].filter(peer => !named.has(peer))
   if (peers.length === 0) return []
@@ -161,7 +161,7 @@ export function formatExcludePeersCommand(command: 'gone' | 'revoke', peers: rea
 /**
  * Formats a command line that revokes the peers where a version failed. It lists `peers` if there are few, and otherwise uses `--failed`.
  */
-export function formatRevokeCommand(version: number, peers?: readonly string[]): string {
+export function formatRevokeFailedPeersCommand(version: number, peers?: readonly string[]): string {
   return peers !== undefined && peers.length <= commandPeersMax
     ? formatExcludePeersCommand('revoke', peers)
     : `\`instar member revoke --failed ${version} --keys <dir>\``

@@ -1,5 +1,5 @@
 import {
-  areBothVersionsDown,
+  areOldAndNewVersionsDown,
   buildChannelField,
   buildTrialReport,
   chainIdPrefixOf,
@@ -12,7 +12,6 @@ import {
   effectivePolicy,
   findApprovalBlocker,
   findClassLineage,
-  findCommittedUntestedVersion,
   findDivergedVersion,
   findFailureAfterCommit,
   findFirstUnsupportedVersion,
@@ -21,9 +20,10 @@ import {
   findInstarUpdate,
   findLastDataCount,
   findLastReplay,
-  findOperatorStop,
-  findUnapprovedFirstVersion,
+  findOperatorRestriction,
+  findRejoinVersionNeedingApproval,
   findUnrunnableVersion,
+  findVersionAwaitingHealthVerdict,
   followedChannel,
   fullTextOf,
   hasJoined,
@@ -34,10 +34,10 @@ import {
   isVersionOfOtherChannel,
   listAppliedMigrationSteps,
   listAppliedOptionalSteps,
-  listPeerWaits,
   listReachableMembers,
   listServedOldVersions,
   listVersionBundles,
+  listWaitsForPeers,
   lowestRunnableVersion,
   mayBeMigratingData,
   needsSyncWithTicketPeer,
@@ -61,13 +61,13 @@ import type { BannedPeer, BundleFetchProgress, PeerConnectivity } from '@instar/
 import type { TwinBuildProgress } from '@instar/simulator-runtime/host'
 import type { HostStatus, PeerStatus, VersionStatus } from '../schema/status.js'
 import { splitIntoCohorts } from './cohorts.js'
-import { listGroupLimits, listGroupProblems } from './group-status.js'
+import { listGroupAvailabilityLimits, listGroupProblems } from './group-status.js'
 import { listBundleDownloadProblems, listRollOutProblems, listStuckPeerProblems } from './roll-out-problems.js'
 import { extractVersionFlags, summariseKnownPeers, type KnownPeersSummary } from './known-peers.js'
 import { listSilentPeerProblems } from './silent-peers.js'
 import type { StateRehearsalCoordinator } from '../../engine/state-rehearsals.js'
 import { describeNeededOldVersion } from './needed-versions.js'
-import { describeSuperseded, toDisplayPhase } from './format-status.js'
+import { describeSupersededVersion, toDisplayPhase } from './format-status.js'
 import { listHaltAndForkProblems } from './halts-and-forks.js'
 import { listDisplayedVersions, toVersionInUseField } from './update-progress.js'
 import { describeAwaitedApproval } from './awaited-approval.js'
@@ -104,7 +104,7 @@ export function buildPeerStatus(state: Readonly<PeerState>, from: StatusSources,
   const diverged = findDivergedVersion(state)
   const loop = detectCrashLoop(state, now.monoMs)
   const bad = findFailureAfterCommit(state)
-  const held = { waits: listPeerWaits(state, now), needs: listServedOldVersions(state, now) }
+  const held = { waits: listWaitsForPeers(state, now), needs: listServedOldVersions(state, now) }
   const needed = held.needs.map(need => describeNeededOldVersion(state, now, from.callers, need))
   const awaited = new Set([...held.waits, ...needed.flatMap(({ peers }) => peers)].map(({ peer }) => peer))
   const cohorts = splitIntoCohorts(state, now)
@@ -124,7 +124,7 @@ export function buildPeerStatus(state: Readonly<PeerState>, from: StatusSources,
         ? (config.className ?? 'not chosen')
         : classAtVersion(log, lineage, state.running).className,
     groups: [...config.groups],
-    ...omitUndefined({ limits: listGroupLimits(state, now) }),
+    ...omitUndefined({ limits: listGroupAvailabilityLimits(state, now) }),
     labels: { ...config.labels },
     ...buildChannelField(state),
     ...omitUndefined({ channelWait: describeMissingUpgradePath(state) }),
@@ -144,7 +144,7 @@ export function buildPeerStatus(state: Readonly<PeerState>, from: StatusSources,
     ...omitUndefined({ served: served && ([...served] as [number, number]), diverged }),
     ...toStepsFields(state),
     ...omitUndefined({
-      untested: findCommittedUntestedVersion(state),
+      untested: findVersionAwaitingHealthVerdict(state),
       failsCalls: bad && { ...bad, cause: fullTextOf(bad.cause) }
     }),
     ...omitUndefined({
@@ -224,7 +224,7 @@ function buildVersionStatus(
   const { passed } = progress.rehearsal
   const listed = findInstarUpdate(state.log, version) === undefined ? state.announced : state.announced?.updates
   const announced = listed?.versions.find(each => each.version === version)
-  const local = findOperatorStop(state, version)
+  const local = findOperatorRestriction(state, version)
   const stop = local?.scope === 'unapproved' ? undefined : local
   // An operator can block a version with a hold or with a policy rule. Show that block only while it still has an effect. A policy rule has
   // no effect on an upgrade that has already begun.
@@ -269,12 +269,14 @@ export function resolveDisplayPhase(
     return { phase, reason: createSkipReason(skippedFor).words + failure }
   }
   const { log, running } = state
-  const failure = areBothVersionsDown(state, version) ? cause : undefined
+  const failure = areOldAndNewVersionsDown(state, version) ? cause : undefined
   // If the version is waiting for an approval that the peer would refuse, show the reason for that refusal instead. For example, an earlier
   // version may have to be installed first.
   const blocker = reasonCodeOf(reason) === 'approval' ? findApprovalBlocker(state, version) : undefined
   const replaced =
-    phase === 'committed' && version < running ? describeSuperseded(log, version, followedChannel(state)) : undefined
+    phase === 'committed' && version < running
+      ? describeSupersededVersion(log, version, followedChannel(state))
+      : undefined
   if (replaced !== undefined) return { phase: 'superseded', reason: replaced }
   const why = fullTextOf(failure ?? blocker ?? reason ?? cause)
   return { phase: toDisplayPhase({ phase, code: reasonCodeOf(reason) }), reason: why }
@@ -383,7 +385,7 @@ function explainNotJoined(state: Readonly<PeerState>, now: Now): string {
     return 'It has not joined yet: other peers run a version that it does not know, so it waits for newer trust documents.'
   if (findFirstUnsupportedVersion(state.log, 0, state.config.instar, selectChannelToJoin(state)) !== undefined)
     return 'It has not joined yet: its Instar is too old for the network, so install a newer one.'
-  const unapproved = findUnapprovedFirstVersion(state, now)
+  const unapproved = findRejoinVersionNeedingApproval(state, now)
   if (unapproved !== undefined)
     return `It has not joined again, because its policy requires approval: \`instar peer approve ${unapproved}\` lets it install version ${unapproved}.`
   const block = state.log
@@ -397,7 +399,7 @@ function explainNotJoined(state: Readonly<PeerState>, now: Now): string {
   const since = findClassLineage(state.log, asked ?? known[0] ?? '')?.since ?? 0
   if (since > 0 && isVersionOfOtherChannel(state, since))
     return `It has not joined yet: the channel ${selectChannelToJoin(state)} has no release of its class.`
-  const stop = findOperatorStop(state, since)
+  const stop = findOperatorRestriction(state, since)
   if (stop?.scope === 'version' || stop?.scope === 'above')
     return `It has not joined yet: its class begins at version ${since}, and ${stop.reason}.`
   const problem = asked === undefined ? 'The network has several classes' : `The network has no class ${asked}`

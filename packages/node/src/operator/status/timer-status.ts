@@ -1,6 +1,6 @@
 import { omitUndefined } from '@instar/core'
 import { findTimerRoute } from '@instar/gateway'
-import { anyTimerRevision, membersChangedTimerName, type TimerInfo } from '@instar/simulator-runtime/host'
+import { membersChangedTimerName, runningRevisionPlaceholder, type TimerInfo } from '@instar/simulator-runtime/host'
 import type { TimerSummary } from '../schema/timers.js'
 import type { Engine } from '../../engine/engine.js'
 
@@ -12,7 +12,7 @@ export function toTimerSummary({ revision, nextMs, everyMs, name, method, attemp
     attempts,
     next: new Date(nextMs).toISOString(),
     ...omitUndefined({
-      version: revision === anyTimerRevision ? undefined : revision,
+      version: revision === runningRevisionPlaceholder ? undefined : revision,
       everyMs: everyMs === 0 ? undefined : everyMs
     })
   }
@@ -23,7 +23,7 @@ export function listUnrunnableTimerProblems(engine: Pick<Engine, 'state' | 'rout
   const { status, switching, timerRevisions } = engine.state.host
   if (status === 'down' || switching !== undefined) return []
   return timerRevisions
-    .filter(revision => revision !== anyTimerRevision && findTimerRoute(engine, revision) === undefined)
+    .filter(revision => revision !== runningRevisionPlaceholder && findTimerRoute(engine, revision) === undefined)
     .map(
       version =>
         `The timers of version ${version} cannot run while this peer does not serve that version. \`instar service timers\` shows them, and \`instar service timers --remove --at-version ${version}\` removes them.`

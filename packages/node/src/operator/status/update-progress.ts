@@ -6,12 +6,13 @@ import {
   type AnnouncementContent,
   committedInstarRelease,
   createVersionProgress,
-  extractUpdateProgress,
+  effectiveRunningVersion,
   findFirstUnsupportedVersion,
   findInstarUpdate,
-  findInstarUpdateStop,
+  findReasonToStopInstarUpdate,
   findSupersedingVersion,
   followedChannel,
+  getAnnouncedUpdateProgress,
   hasJoined,
   hasService,
   isFailurePhase,
@@ -23,7 +24,6 @@ import {
   selectChannelToJoin,
   takesPartInRollOut,
   versionEntryOf,
-  versionInUse,
   type VersionLog,
   type VersionProgress
 } from '@instar/core'
@@ -55,7 +55,8 @@ export function listDisplayedVersions(state: Readonly<PeerState>): VersionProgre
       continue
     }
     const own = state.config.updates && state.update.versions.get(version)
-    const { phase, reason } = findInstarUpdateStop(state, version) ?? extractUpdateProgress(announced, update)
+    const { phase, reason } =
+      findReasonToStopInstarUpdate(state, version) ?? getAnnouncedUpdateProgress(announced, update)
     shown.set(version, own ?? { ...createVersionProgress(version, phase, passed?.sinceWallMs ?? createdMs), reason })
   }
   return [...shown.values()].sort((a, b) => a.version - b.version)
@@ -89,7 +90,7 @@ export function isRollOutParticipant(log: VersionLog, announced: AnnouncementCon
  * happens if version `running` is an update of Instar that the peer has not installed yet.
  */
 export function toVersionInUseField(log: VersionLog, running: number, instar: string): { runs?: number } {
-  const runs = versionInUse(log, running, instar)
+  const runs = effectiveRunningVersion(log, running, instar)
   return runs === running ? {} : { runs }
 }
 
@@ -97,13 +98,15 @@ export function toVersionInUseField(log: VersionLog, running: number, instar: st
  * If the version is an update of Instar, returns a copy of the announcement that lists only the progress of that update. Otherwise it
  * returns the announcement unchanged.
  */
-export function narrowAnnouncementToUpdate<Content extends AnnouncementContent>(
+export function narrowAnnouncementToInstarUpdate<Content extends AnnouncementContent>(
   log: VersionLog,
   announced: Content,
   version: number
 ): Content {
   const update = findInstarUpdate(log, version)
-  return update ? { ...announced, versions: [extractUpdateProgress(announced, { ...update, version })] } : announced
+  return update
+    ? { ...announced, versions: [getAnnouncedUpdateProgress(announced, { ...update, version })] }
+    : announced
 }
 
 /**

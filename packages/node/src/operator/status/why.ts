@@ -1,6 +1,7 @@
 import {
   buildOperatorAdvice,
   buildTrialReport,
+  cannotReachVersionInChannel,
   channelOf,
   classAtVersion,
   describeClassUpgrade,
@@ -8,14 +9,15 @@ import {
   describeMissingUpgradePath,
   describePhase,
   describeUpgradeDeadline,
+  effectiveRunningVersion,
   explainWhyNotAdmitted,
   findApprovalBlocker,
   findClassUpgrade,
   findDivergedVersion,
   findGroupWithoutFreeSlot,
+  findHaltOfServiceVersion,
   findInstarUpdate,
-  findOperatorStop,
-  findServiceVersionHalt,
+  findOperatorRestriction,
   findUnrunnableVersion,
   followedChannel,
   formatDuration,
@@ -28,9 +30,8 @@ import {
   isStoppedPhase,
   listApplicableGates,
   listPeersAwaitedBySchedule,
-  listPeerWaits,
   listPendingUpdates,
-  missesVersion,
+  listWaitsForPeers,
   newestVersionInChannel,
   type Now,
   omitUndefined,
@@ -46,19 +47,18 @@ import {
   upgradeSharesState,
   usesChannels,
   versionEntryOf,
-  versionInUse,
   type VersionProgress
 } from '@instar/core'
 import type { MethodFault } from '@instar/host'
 import { explainRollbackFallback } from '@instar/program'
-import { isUnsyncedNewcomer } from './admission-status.js'
+import { isNewPeerAwaitingFirstSync } from './admission-status.js'
 import type { FacadeSummary, FaultSummary, GateExplanation, VersionExplanation, WhyReport } from '../schema/why.js'
 import { formatLeaveGroupCommand } from './group-status.js'
-import { formatMinuteRoundedUp, formatRevokeCommand } from './silent-peers.js'
+import { formatMinuteRoundedUp, formatRevokeFailedPeersCommand } from './silent-peers.js'
 import { resolveDisplayPhase, toTrialStatus } from './status.js'
 import { listAnnouncedVersionsAndUpdates, listDisplayedVersions } from './update-progress.js'
 import { buildWaitChain, toWaitEndTimeField } from './wait-chain.js'
-import { resolveAnnouncedReason, toDisplayPhase } from './format-status.js'
+import { resolveAnnouncedWaitReason, toDisplayPhase } from './format-status.js'
 
 /**
  * Explains why this peer is in its current state. For another peer, the explanation uses what that peer has announced (R18). An upgrade may
@@ -78,7 +78,7 @@ export function buildWhyReport(
     .filter(({ version, phase }) => phase !== 'retired' && !(phase === 'committed' && version === state.running))
     .map(progress => explainOwnVersion(state, progress, now, limit))
   const stranger =
-    own.by === 'nothing' && !isUnsyncedNewcomer(state)
+    own.by === 'nothing' && !isNewPeerAwaitingFirstSync(state)
       ? ` It is not admitted (${own.reason}), so other peers ignore its announcements. They send it no code.`
       : ''
   const { release } = listPendingUpdates(state).at(-1) ?? {}
@@ -157,14 +157,14 @@ function summariseOwnPeer(state: Readonly<PeerState>, versions: readonly Version
   if (diverged !== undefined) return `It is diverged: ${describeDivergence(state, diverged)}.`
   const refused = findUnrunnableVersion(state)
   if (refused?.version === state.running) return refused.words
-  const runs = versionInUse(state.log, state.running, state.config.instar)
+  const runs = effectiveRunningVersion(state.log, state.running, state.config.instar)
   const pending = versions.filter(({ version, phase }) => version > runs && phase !== 'committed')
   const onTrial = state.versions.get(state.running)?.phase === 'trial'
   if (onTrial) return `It runs version ${runs}, which is still on trial.`
   if (pending.length === 0) {
     const wait = describeMissingUpgradePath(state)
     if (wait !== undefined) return `It runs version ${runs}: ${wait}.`
-    const stop = findOperatorStop(state, state.running + 1)
+    const stop = findOperatorRestriction(state, state.running + 1)
     const held = stop === undefined ? '' : ` The next version will wait: ${stop.reason}.`
     return `It runs version ${runs}, the newest that it knows${usesChannels(state) ? ` in the channel ${followedChannel(state)}` : ''}.${held}`
   }
@@ -220,7 +220,7 @@ function describeBlockingVersion(
     if (planVersionSkips(state, version).get(earlier) === version && findApprovalBlocker(state, version) === undefined)
       return `Version ${earlier} comes first. \`instar peer approve ${version}\` skips it.`
     const hasFailed = isFailurePhase(progress.phase) || progress.trial?.failure !== undefined
-    const cause = hasFailed ? 'has failed here' : findServiceVersionHalt(state, earlier) && 'is halted'
+    const cause = hasFailed ? 'has failed here' : findHaltOfServiceVersion(state, earlier) && 'is halted'
     if (cause !== undefined) return buildOperatorAdvice(state, { code: 'blocksLater', version: earlier, cause }).text
     if (earlier > state.running && reason === undefined && state.walk === undefined)
       return `Version ${earlier} comes first (${fullTextOf(progress.reason) ?? describePhase(progress.phase)}).`
@@ -282,9 +282,9 @@ function describeEndOfWait(
     }
   if (gate.gate === 'health')
     return gate.cause.kind === 'failures'
-      ? { ends: `if their reports are false, ${formatRevokeCommand(version, peers)} excludes all of them` }
+      ? { ends: `if their reports are false, ${formatRevokeFailedPeersCommand(version, peers)} excludes all of them` }
       : {}
-  const waits = listPeerWaits(state, now).filter(each => each.version === version)
+  const waits = listWaitsForPeers(state, now).filter(each => each.version === version)
   if (waits.length === 0) return {}
   const untilMs = Math.max(...waits.map(each => each.untilMs))
   return { ends: `for peers that stay silent it waits until ${formatMinuteRoundedUp(untilMs)} at the latest` }
@@ -308,7 +308,7 @@ function explainRemotePeer(state: Readonly<PeerState>, now: Now, peer: string): 
       : ` It is not admitted (${exclusion}): this peer ignores its announcements in decisions.`
   const lastHeardMs = silenceDurationMs(entry, now.monoMs)
   const versions = listAnnouncedVersionsAndUpdates(state.log, announcement).map((each): VersionExplanation => {
-    const [{ version }, reason, phase] = [each, resolveAnnouncedReason(state, each), toDisplayPhase(each)]
+    const [{ version }, reason, phase] = [each, resolveAnnouncedWaitReason(state, each), toDisplayPhase(each)]
     const title = state.log[version - 1]?.descriptor.title ?? 'not known here'
     const phaseText = isFailurePhase(phase)
       ? `It failed there (${describePhase(phase)}).`
@@ -318,12 +318,12 @@ function explainRemotePeer(state: Readonly<PeerState>, now: Now, peer: string): 
   const silence = lastHeardMs === 0 ? 'it is up' : `it has been silent for ${formatDuration(lastHeardMs)}`
   const channel = announcement.channel === undefined ? '' : `follows the channel ${announcement.channel}, `
   const runs = hasService(announcement)
-    ? `version ${versionInUse(state.log, announcement.running.version, announcement.instar)}`
+    ? `version ${effectiveRunningVersion(state.log, announcement.running.version, announcement.instar)}`
     : 'no service'
   const position = { channel: announcement.channel, running: announcement.running.version }
   const newest = newestVersionInChannel(state.log, channelOf(position)) ?? 0
   const missed =
-    hasService(announcement) && missesVersion(state.log, position, newest)
+    hasService(announcement) && cannotReachVersionInChannel(state.log, position, newest)
       ? ` It has no upgrade path to version ${newest}, the newest of the channel ${channelOf(position)}.`
       : ''
   const summary = `It has announced that it ${channel}runs ${runs} and knows versions up to ${announcement.newest}; ${silence}.${missed}${stranger}`

@@ -16,7 +16,7 @@ import { createVersionLog } from '../../../../core/test/descriptors.js'
 import { buildNetworkOverview, buildRollOutReport } from '../../../src/operator/roll-out/roll-out.js'
 import { splitIntoCohorts } from '../../../src/operator/status/cohorts.js'
 import { listStuckPeerProblems } from '../../../src/operator/status/roll-out-problems.js'
-import { buildPeerPage, summariseKnownPeers } from '../../../src/operator/status/known-peers.js'
+import { buildPeerListPage, summariseKnownPeers } from '../../../src/operator/status/known-peers.js'
 import { sampleStatus } from '../control/fake-peer-control.js'
 
 const log = structuredClone(createVersionLog(2))
@@ -83,7 +83,7 @@ test.each([
 ] as const)('if the awaited member is in the phase %s, "%s" is shown as "%s"', (phase, reason, shown) => {
   const knowledge = know([[phase], ['waiting', { listed: { reason, wait: { kind: 'peers', for: ['m0'] } } }]])
   expect(buildRollOutReport(knowledge, 2).peers.find(each => each.peer === 'm1')?.detail).toBe(shown)
-  expect(buildPeerPage(knowledge.state, contacts, now, { limit: 2 }).peers[1]?.versions[0]?.reason).toBe(shown)
+  expect(buildPeerListPage(knowledge.state, contacts, now, { limit: 2 }).peers[1]?.versions[0]?.reason).toBe(shown)
 })
 
 const listedVariants: Array<NonNullable<Variant['listed']>> = [

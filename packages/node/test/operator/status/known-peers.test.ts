@@ -9,7 +9,7 @@ import {
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { createAnnouncementContent } from '../../../../network/test/peers.js'
-import { buildPeerPage, summariseKnownPeers } from '../../../src/operator/status/known-peers.js'
+import { buildPeerListPage, summariseKnownPeers } from '../../../src/operator/status/known-peers.js'
 import { PeerDisplayNames } from '../../../src/operator/status/display-names.js'
 import { certifiedAdmission } from '../../../../core/test/claims.js'
 
@@ -112,7 +112,7 @@ test('long announcements and many failing peers neither fill the status nor hide
   const { peers } = summariseKnownPeers(state, now, contactsOf(...neighbours), noneAwaited)
   expect(JSON.stringify(peers).length).toBeLessThan(64 * 1024)
   expect(peers.map(({ peer }) => peer)).toContain(neighbours[0])
-  expect(buildPeerPage(state, noContacts, now, { limit: 1 }).peers[0]?.versions[15]).toMatchObject({ reason })
+  expect(buildPeerListPage(state, noContacts, now, { limit: 1 }).peers[0]?.versions[15]).toMatchObject({ reason })
 })
 
 test('the pages together contain each peer once, sorted by id', () => {
@@ -122,7 +122,7 @@ test('the pages together contain each peer once, sorted by id', () => {
     const seen: string[] = []
     let after: string | undefined
     do {
-      const { peers, next } = buildPeerPage(state, noContacts, now, { after, limit })
+      const { peers, next } = buildPeerListPage(state, noContacts, now, { after, limit })
       expect(peers.length).toBeGreaterThan(0)
       expect(peers.length).toBeLessThanOrEqual(limit)
       seen.push(...peers.map(({ peer }) => peer))
@@ -136,7 +136,7 @@ test('shows a past failure of a version that is still pending here, so that `ins
   const state = stateOf()
   const pastFailures = [{ version: 2, phase: 'rolledBack' as const }]
   hear(state, 'ahead', 1, { announces: { ...inPhase('superseded').announces, pastFailures } })
-  const versionsShown = () => buildPeerPage(state, noContacts, now, { limit: 1 }).peers[0]?.versions
+  const versionsShown = () => buildPeerListPage(state, noContacts, now, { limit: 1 }).peers[0]?.versions
   expect(versionsShown()).toEqual(pastFailures)
   expect(summariseKnownPeers(state, now, noContacts, noneAwaited).peerCounts.failing).toBe(1)
   // Version 2 is on trial here, so the failure still blocks its commit, although the repair is known.

@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { selectFirstSorted } from '../../../src/operator/status/select-first.js'
+import { selectSmallestItems } from '../../../src/operator/status/select-first.js'
 
 test('selects the same items as a stable sort', () => {
   const counts = fc.constantFrom(1, 2, 7, Infinity)
@@ -8,7 +8,7 @@ test('selects the same items as a stable sort', () => {
     fc.property(fc.array(fc.nat(9), { size: 'medium' }), counts, (keys, count) => {
       const items = keys.map((key, index) => ({ key, index }))
       const compare = (a: { key: number }, b: { key: number }): number => a.key - b.key
-      expect(selectFirstSorted(items, count, compare)).toEqual(items.toSorted(compare).slice(0, count))
+      expect(selectSmallestItems(items, count, compare)).toEqual(items.toSorted(compare).slice(0, count))
     })
   )
 })

@@ -1,6 +1,5 @@
 import {
   appendVersion,
-  baseVersionInChannel,
   channelsOf,
   classesAtVersion,
   computeBundleId,
@@ -13,15 +12,16 @@ import {
   endpointsOf,
   formatCount,
   formatDuration,
+  formatMigrationStepNames,
   formatSize,
-  formatStepList,
   InstarError,
   isDirectEndpoint,
   isIntroducedInWaves,
   listUpgradeModules,
   parseBundleManifest,
   parseDescriptor,
-  sortSteps,
+  previousVersionInChannel,
+  sortMigrationStepNames,
   sourceVersionOf,
   sourceVersionsOf,
   totalBundleBytes,
@@ -236,7 +236,7 @@ function describeChannels(descriptor: Descriptor): readonly string[] {
     ...(channels === undefined
       ? []
       : channelsOf(descriptor).map(
-          each => `for the channel ${each}, after version ${baseVersionInChannel(descriptor, each)}`
+          each => `for the channel ${each}, after version ${previousVersionInChannel(descriptor, each)}`
         )),
     ...includes.map(each => `contains the changes of version ${each}`)
   ]
@@ -250,10 +250,10 @@ function describeSteps({
   had
 }: MigrationSteps & { readonly className: string }): readonly string[] {
   const line = (names: readonly string[], text: string) =>
-    names.length === 0 ? [] : [`  ${text} ${formatStepList(names)}`]
+    names.length === 0 ? [] : [`  ${text} ${formatMigrationStepNames(names)}`]
   return [
     `MIGRATIONS of ${className}: a peer runs each needed step that has not yet run on its data`,
-    ...line(sortSteps(Object.keys(files)), 'has and needs'),
+    ...line(sortMigrationStepNames(Object.keys(files)), 'has and needs'),
     ...line(gone, 'needs from earlier releases'),
     ...line(accepted, 'also reads data that was converted by'),
     ...Object.entries(had).map(([file, earlier]) => `  ${file} does NOT run on data on which ${earlier} has run`)

@@ -4,7 +4,7 @@
 import type { StandardSchemaV1 } from '@standard-schema/spec'
 import type { Convert } from '../change.js'
 import {
-  findFieldByFieldShapes,
+  findObjectShapesConvertedByField,
   isSameValidator,
   listLinksRecursively,
   type NestedShapeLink,
@@ -70,7 +70,7 @@ export class ConverterCompiler {
   }
 
   #create(link: ShapeLink, direction: ConversionDirection): ValueConverter {
-    const objects = findFieldByFieldShapes(link)
+    const objects = findObjectShapesConvertedByField(link)
     if (objects !== undefined) return this.#createForObject(link, objects, direction)
     if (link.change !== undefined) return this.#authorsConverter(link, direction) ?? identityConverter
     if (link.old.kind === 'list' && link.new.kind === 'list') return this.#createForList(link, direction)

@@ -17,12 +17,12 @@ import { compareTopLevelTypes, UnexplainedDifferencesError, type ContractTypeCom
 import { listLinksRecursively, ShapeLinker, type OldAndNew, type ShapeLink } from './link.js'
 import {
   collectArgumentValidators,
-  createCallDowngrader,
+  createNewToOldCallConverter,
   deriveSimulationObject,
   pairContractMethods,
-  type CallDowngrader,
   type DerivedMethodOptions,
-  type MethodPair
+  type MethodPair,
+  type NewToOldCallConverter
 } from './methods.js'
 import { assertValidChanges, assertValidDeriveOptions } from './options.js'
 import { inspectContract, type ContractShape } from './shapes/inspect.js'
@@ -31,7 +31,7 @@ import {
   createStoredTypeLookup,
   deriveEntriesTransform,
   deriveReverseTransform,
-  describeReverseLosses,
+  describeDataLostInRollback,
   linkStoredTypes,
   type StoredTypeLookup
 } from './stored.js'
@@ -44,10 +44,10 @@ export {
 } from './differences.js'
 
 /** Metadata about how the code of an upgrade was derived. The build and `instar upgrade check` read it. */
-export interface Derivation {
+export interface DerivedUpgradeMetadata {
   /** The methods that both versions have. A method is left out if the author has written both its past and its future simulation by hand. */
   readonly methods: readonly MethodPair[]
-  readonly toOldCall: CallDowngrader
+  readonly toOldCall: NewToOldCallConverter
   /** Set if the author converts the state with a hand-written transform, instead of the `stored` option. */
   readonly hasOwnTransform?: true
   /** The names listed in the upgrade's `stored` option. */
@@ -67,7 +67,7 @@ export interface Derivation {
 export interface DerivedSimulations {
   readonly future: SimulationDefinition
   readonly past: SimulationDefinition
-  readonly derivation: Derivation
+  readonly derivation: DerivedUpgradeMetadata
 }
 
 /** The options of `defineUpgrade` from which the upgrade's code is derived. An upgrade of a program has no `stored` option. */
@@ -101,7 +101,7 @@ export function deriveUpgrade(
     ...derived,
     derivation: { ...derived.derivation, stored: roots.map(each => each.name), findStored },
     entries: deriveEntriesTransform(findStored),
-    reverse: { entries: deriveReverseTransform(findStored), loses: describeReverseLosses(roots) }
+    reverse: { entries: deriveReverseTransform(findStored), loses: describeDataLostInRollback(roots) }
   }
 }
 
@@ -132,7 +132,7 @@ function deriveSimulations(
     deriveSimulationObject(role, methods, inputs, { ...options, convert: converters.convert })
   const derivation = {
     methods,
-    toOldCall: createCallDowngrader(methods, inputs),
+    toOldCall: createNewToOldCallConverter(methods, inputs),
     stored: [],
     findStored: () => undefined,
     removed: linker.changes.flatMap(each => Object.keys(each.removed ?? {})),
@@ -162,13 +162,13 @@ function listRefusableCommands(
  * The types of a contract as JSON, so that two processes can compare their contracts. `shapes` lists all types, and a number elsewhere
  * refers to the type at that index.
  */
-export interface ContractTypes {
+export interface SerialisedContractTypes {
   readonly methods: ContractShape<number>
   readonly shapes: readonly object[]
 }
 
 /** Returns the types of a contract in a form that can be sent as JSON. Never throws. */
-export function serialiseContractTypes(contract: Contract): ContractTypes {
+export function serialiseContractTypes(contract: Contract): SerialisedContractTypes {
   const methods = inspectContract(contract)
   const shapes = listShapesRecursively(...Object.values(methods).flatMap(each => [each.input, each.output]))
   const numbers = new Map(shapes.map((shape, i) => [shape, i]))
@@ -181,9 +181,9 @@ export function serialiseContractTypes(contract: Contract): ContractTypes {
 
 /** Compares the methods of two contracts. If the result has additions and no differences, the new contract is an extension of the old one. */
 export function compareContractTypes(
-  old: ContractTypes,
-  next: ContractTypes
-): ContractTypeComparison & Pick<Derivation, 'refusable'> {
+  old: SerialisedContractTypes,
+  next: SerialisedContractTypes
+): ContractTypeComparison & Pick<DerivedUpgradeMetadata, 'refusable'> {
   const shapes = { old: toContractShape(old), new: toContractShape(next) }
   const { methods, additions, differences } = pairContractMethods(shapes, new ShapeLinker())
   const moved = methods.filter(each => old.methods[each.old]?.route !== next.methods[each.new]?.route)
@@ -202,7 +202,7 @@ export function compareContractTypes(
   }
 }
 
-function toContractShape({ methods, shapes }: ContractTypes): ContractShape {
+function toContractShape({ methods, shapes }: SerialisedContractTypes): ContractShape {
   const made = shapes.map(() => ({}) as ValidatorShape)
   const toShape = (number: unknown) => made[number as number] as ValidatorShape
   for (const [i, shape] of shapes.entries())

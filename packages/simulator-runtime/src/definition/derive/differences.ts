@@ -3,7 +3,7 @@
 import type { Convert } from '../change.js'
 import type { ConversionDirection } from './converters.js'
 import {
-  findFieldByFieldShapes,
+  findObjectShapesConvertedByField,
   findTypeInUnion,
   listLinksRecursively,
   ShapeLinker,
@@ -183,7 +183,7 @@ function findPartlyAppliedChanges(link: ShapeLink, sameShapeChanges: readonly Ty
  */
 function probeConverters(link: ShapeLink): (field: Partial<OldAndNew<string>> | undefined) => boolean {
   const { change } = link
-  if (change?.up === undefined || findFieldByFieldShapes(link) === undefined) return () => false
+  if (change?.up === undefined || findObjectShapesConvertedByField(link) === undefined) return () => false
   const convert: Convert = { up: (_from, to) => ({ to }), down: (_from, to) => ({ to }) }
   const probe = (direction: ConversionDirection, side: 'old' | 'new'): ((key: string) => boolean) => {
     try {
@@ -224,7 +224,7 @@ function writeStub(findings: readonly Finding[]): string {
  */
 function findRenamed(link: ShapeLink, [old = '', ...otherOlds]: string[], required: string[]): string | undefined {
   const [next = '', ...others] = required.length > 0 ? required : link.notes.flatMap(each => each.field?.new ?? [])
-  const objects = findFieldByFieldShapes(link)
+  const objects = findObjectShapesConvertedByField(link)
   const [before, after] = [objects?.old.fields[old], objects?.new.fields[next]]
   if (before === undefined || after === undefined || old === next) return undefined
   return otherOlds.length + others.length === 0 && formatShape(before) === formatShape(after) ? next : undefined

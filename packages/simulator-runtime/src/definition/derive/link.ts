@@ -7,14 +7,14 @@
 import type { Change } from '../change.js'
 import { inspectValidator } from './shapes/inspect.js'
 import {
-  customConditionRuleText,
+  customConditionDescription,
   expandUnion,
   formatShape,
   isNullishShape,
   isOptionalShape,
   listUnionOptions,
   mergeConstraints,
-  normalisationRuleText,
+  normalisationDescription,
   unwrapShape,
   type ShapeConstraints,
   type ShapeOfKind,
@@ -110,7 +110,7 @@ export class ShapeLinker {
 
   #compare(link: ShapeLink): void {
     const { old, new: next, change, notes } = link
-    const objects = findFieldByFieldShapes(link)
+    const objects = findObjectShapesConvertedByField(link)
     if (objects !== undefined) this.#compareObjects(link, objects)
     else if (change !== undefined) return
     else if (old.kind === 'union' || next.kind === 'union') this.#compareUnions(link)
@@ -209,7 +209,7 @@ export class ShapeLinker {
  * Returns the object shapes of an old and a new type, if values are converted between them field by field. Returns undefined if values are
  * converted as a whole, as with a `change(…)` of a record type.
  */
-export function findFieldByFieldShapes(
+export function findObjectShapesConvertedByField(
   link: OldAndNew<ValidatorShape> & { readonly change: unknown }
 ): OldAndNew<ShapeOfKind<'object'>> | undefined {
   const [old, next] = link.change === undefined ? [link.old, link.new] : [unwrapShape(link.old), unwrapShape(link.new)]
@@ -235,7 +235,7 @@ export function listLinksRecursively(...roots: ShapeLink[]): ShapeLink[] {
 }
 
 /** Whether a shape is `type`, or was made from it by adding a description or a condition. */
-export function isBasedOnType(shape: ValidatorShape, type: ValidatorShape): boolean {
+export function isSameOrRefinedType(shape: ValidatorShape, type: ValidatorShape): boolean {
   return distanceFrom(type, shape) < Infinity
 }
 
@@ -251,7 +251,7 @@ export function isSameValidator(a: ValidatorShape, b: ValidatorShape): boolean {
 export function findTypeInUnion(shape: ValidatorShape, type: ValidatorShape): ValidatorShape | undefined {
   const options = listUnionOptions(shape)
   const isFlattened = type.kind === 'union' && type.options.every(each => hasOption(options, each))
-  return expandUnion(shape).find(each => isBasedOnType(each, type)) ?? (isFlattened ? type : undefined)
+  return expandUnion(shape).find(each => isSameOrRefinedType(each, type)) ?? (isFlattened ? type : undefined)
 }
 
 function distanceFrom(type: ValidatorShape, shape: ValidatorShape): number {
@@ -318,7 +318,7 @@ function compareConstraints(old: ShapeConstraints, next: ShapeConstraints): Shap
   }
   const onlyIn = ({ rules = [] }: ShapeConstraints, other: ShapeConstraints) =>
     rules.filter(each => !other.rules?.includes(each))
-  const isInCode = (rule: string): boolean => rule === customConditionRuleText || rule === normalisationRuleText
+  const isInCode = (rule: string): boolean => rule === customConditionDescription || rule === normalisationDescription
   for (const rule of onlyIn(next, old))
     notes.push({ kind: 'narrower', what: `has a new rule (${rule})`, isInCode: isInCode(rule) })
   for (const rule of onlyIn(old, next))

@@ -17,7 +17,13 @@ import {
 import { type OldAndNew, resolveNameInNewVersion, type ShapeLink, type ShapeLinker } from './link.js'
 import { inspectContract, type ContractShape } from './shapes/inspect.js'
 import type { ValidatorShape } from './shapes/shape.js'
-import { andThen, findPathOfLostArrayItem, formatFirstIssue, withoutTransforms, type MaybePromise } from './values.js'
+import {
+  andThen,
+  createValidatorWithoutTransforms,
+  findPathOfLostArrayItem,
+  formatFirstIssue,
+  type MaybePromise
+} from './values.js'
 
 type Role = 'past' | 'future'
 type Validator = StandardSchemaV1['~standard']
@@ -122,7 +128,7 @@ export function collectArgumentValidators(contract: Contract): Inputs {
   return new Map(
     Object.entries(contract.methods).map(([name, { input }]) => [
       name,
-      withoutTransforms(input, shapes[name]?.input as ValidatorShape)
+      createValidatorWithoutTransforms(input, shapes[name]?.input as ValidatorShape)
     ])
   )
 }
@@ -143,10 +149,16 @@ function deriveMethod(role: Role, pair: MethodPair, inputs: OldAndNew<Inputs>) {
 }
 
 /** Converts a call of the new contract to the old one. It returns `undefined` or throws if the old contract cannot express the call. */
-export type CallDowngrader = (method: string, args: unknown) => Promise<{ method: string; args: Arguments } | undefined>
+export type NewToOldCallConverter = (
+  method: string,
+  args: unknown
+) => Promise<{ method: string; args: Arguments } | undefined>
 
 /** Returns the function with which a rollback converts pending timers and queued calls to the old contract. */
-export function createCallDowngrader(methods: readonly MethodPair[], inputs: OldAndNew<Inputs>): CallDowngrader {
+export function createNewToOldCallConverter(
+  methods: readonly MethodPair[],
+  inputs: OldAndNew<Inputs>
+): NewToOldCallConverter {
   return async (method, args) => {
     const pair = methods.find(each => each.new === method && !each.byHand.future)
     const valid = await inputs.new.get(method)?.validate(args)

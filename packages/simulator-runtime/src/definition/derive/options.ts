@@ -2,7 +2,13 @@
 
 import type { Contract } from '../../contract/contract.js'
 import type { Change, StoredTypes } from '../change.js'
-import { findFieldByFieldShapes, findTypeInUnion, isSameValidator, type OldAndNew, type TypeChange } from './link.js'
+import {
+  findObjectShapesConvertedByField,
+  findTypeInUnion,
+  isSameValidator,
+  type OldAndNew,
+  type TypeChange
+} from './link.js'
 import type { DerivedMethodOptions } from './methods.js'
 import { inspectValidator, type ContractShape } from './shapes/inspect.js'
 import { listShapesRecursively, type ValidatorShape } from './shapes/shape.js'
@@ -60,7 +66,7 @@ export function assertValidChanges(changes: readonly TypeChange[], old: Contract
 
 function assertValidConverter(change: TypeChange): void {
   const { name, up, down, renamed = {}, added = {}, removed = {} } = change
-  const objects = findFieldByFieldShapes({ ...change, change })
+  const objects = findObjectShapesConvertedByField({ ...change, change })
   if (objects === undefined && (change.renamed ?? change.added ?? change.removed) !== undefined) {
     const opaque = [change.old, change.new].find(each => each.kind === 'opaque')
     const cause = opaque?.reason ?? 'they are not two objects'

@@ -9,9 +9,9 @@ import type { MappedEntry, MappingWrites } from '../twin.js'
 import { ConverterCompiler, identityConverter, type ConverterPair } from './converters.js'
 import type { TopLevelTypePair } from './differences.js'
 import {
-  findFieldByFieldShapes,
+  findObjectShapesConvertedByField,
   findTypeInUnion,
-  isBasedOnType,
+  isSameOrRefinedType,
   listLinksRecursively,
   type ShapeLink,
   type ShapeLinker
@@ -71,7 +71,7 @@ function inferNewShape(
   const inferred = new Map<ValidatorShape, ValidatorShape>()
 
   function listSuccessors(shape: ValidatorShape): ValidatorShape[] {
-    const changed = changes.filter(each => isBasedOnType(shape, each.old)).map(each => each.new)
+    const changed = changes.filter(each => isSameOrRefinedType(shape, each.old)).map(each => each.new)
     // Infer the new type from the contracts only if the old type is an object. A simple type such as `z.string()` is reused in unrelated
     // places, so its new type in a contract says nothing about a stored value.
     if (changed.length === 0 && shape.kind !== 'object') return []
@@ -108,7 +108,7 @@ function inferNewShape(
  * although the author may expect it to.
  */
 function resemblesChangedType(shape: ValidatorShape, link: ShapeLink): boolean {
-  const objects = findFieldByFieldShapes(link)
+  const objects = findObjectShapesConvertedByField(link)
   if (objects === undefined || shape.kind !== 'object') return false
   const isGone = (key: string): boolean => key in objects.old.fields && !(key in objects.new.fields)
   return (
@@ -253,7 +253,7 @@ export function deriveReverseTransform(findStored: StoredTypeLookup): ReverseEnt
 }
 
 /** Describes the data that the reverse transform can lose, for display in the release plan. */
-export function describeReverseLosses(roots: readonly TopLevelTypePair[]): string {
+export function describeDataLostInRollback(roots: readonly TopLevelTypePair[]): string {
   const [lost, dropped] = [new Set<string>(), new Set<string>()]
   for (const { name, link: root } of roots)
     for (const { change, notes } of listLinksRecursively(root)) {

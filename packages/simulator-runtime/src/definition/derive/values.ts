@@ -158,7 +158,10 @@ export function listDiscriminatorFields(
  * strings. A value is validated once for each version through which a call passes, so the original validator would transform it several
  * times.
  */
-export function withoutTransforms(validator: StandardSchemaV1, shape: ValidatorShape): StandardSchemaV1['~standard'] {
+export function createValidatorWithoutTransforms(
+  validator: StandardSchemaV1,
+  shape: ValidatorShape
+): StandardSchemaV1['~standard'] {
   const standard = validator['~standard']
   const affected = new Set(
     listShapesRecursively(shape).filter(each => listShapesRecursively(each).some(part => part.transforms))

@@ -1,4 +1,4 @@
-import { satisfiesRuntime } from '@instar/core'
+import { satisfiesInstarRequirement } from '@instar/core'
 import * as z from 'zod'
 import { defineControlRoute, type ControlRoute } from '../route.js'
 import { contractQuerySchema } from '../../schema/requests.js'
@@ -57,7 +57,7 @@ export const readOnlyRoutes: readonly ControlRoute[] = [
     answer: 'RollOut',
     // An `instar` command older than 0.5.0 sends no limit, and computes its totals from the listed members. So return the complete list to it.
     handle: (control, { query, release }) =>
-      control.rollOut(query.version, satisfiesRuntime('>=0.5.0', release) ? query.limit : Infinity)
+      control.rollOut(query.version, satisfiesInstarRequirement('>=0.5.0', release) ? query.limit : Infinity)
   }),
   defineControlRoute({
     method: 'GET',

@@ -2,7 +2,7 @@ import * as z from 'zod'
 import { fromBase64 } from '../../schema/base64.js'
 import { defineControlRoute, type ControlRoute } from '../route.js'
 import { omitUndefined } from '@instar/core'
-import { filterRulesForRelease } from '../../settings/policy-rules.js'
+import { selectRulesKnownToCliRelease } from '../../settings/policy-rules.js'
 
 const done = { done: true } as const
 const callQuery = z.object({
@@ -49,7 +49,7 @@ export const operatorRoutes: readonly ControlRoute[] = [
     name: 'policy',
     summary: 'The rules of the local policy, and where each comes from.',
     answer: 'Policy',
-    handle: (control, { release }) => ({ rules: filterRulesForRelease(release, control.policy()) })
+    handle: (control, { release }) => ({ rules: selectRulesKnownToCliRelease(release, control.policy()) })
   }),
   defineControlRoute({
     method: 'POST',
@@ -59,7 +59,7 @@ export const operatorRoutes: readonly ControlRoute[] = [
     body: 'PolicyChange',
     answer: 'Policy',
     handle: async (control, { body, release }) => ({
-      rules: filterRulesForRelease(release, await control.changePolicy(body))
+      rules: selectRulesKnownToCliRelease(release, await control.changePolicy(body))
     })
   }),
   defineControlRoute({

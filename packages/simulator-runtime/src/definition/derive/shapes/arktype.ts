@@ -1,6 +1,6 @@
 import {
   createBoundConstraint,
-  customConditionRuleText,
+  customConditionDescription,
   literalShape,
   mergeConstraints,
   optionalShape,
@@ -127,7 +127,7 @@ function describeRefinement({ kind, rule, exclusive }: Refinement): ShapeConstra
     case 'exactLength':
       return { ...createBoundConstraint('min', rule), ...createBoundConstraint('max', rule) }
     case 'predicate':
-      return { rules: [customConditionRuleText] }
+      return { rules: [customConditionDescription] }
     default:
       return rule === undefined ? {} : { rules: [`${kind} ${rule}`] }
   }

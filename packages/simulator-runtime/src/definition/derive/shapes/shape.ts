@@ -64,10 +64,10 @@ export interface ShapeReader<Node> {
 }
 
 /** The text that stands in a shape's `rules` for a condition written as a function, such as zod's `refine`. Two such functions cannot be compared. */
-export const customConditionRuleText = 'a condition in code'
+export const customConditionDescription = 'a condition in code'
 
 /** The text that stands in a shape's `rules` for an idempotent transformation, such as `trim`. */
-export const normalisationRuleText = 'a normalization such as trim'
+export const normalisationDescription = 'a normalization such as trim'
 
 /** Returns the shape that accepts exactly one value. */
 export function literalShape(value: unknown): ValidatorShape {

@@ -1,11 +1,11 @@
 import {
   createBoundConstraint,
-  customConditionRuleText,
+  customConditionDescription,
   intersectionShape,
   literalShape,
   mapValues,
   mergeConstraints,
-  normalisationRuleText,
+  normalisationDescription,
   optionalShape,
   unionShape,
   type ShapeConstraints,
@@ -121,7 +121,8 @@ function describeStructure(node: ValibotNode, inspect: (nested: ValibotNode) => 
 
 function describeAction({ kind, type, requirement }: ValibotNode): ShapeConstraints {
   if (kind === 'metadata' || annotations.has(type)) return {}
-  if (kind !== 'validation') return normalizations.has(type) ? { rules: [normalisationRuleText] } : { transforms: true }
+  if (kind !== 'validation')
+    return normalizations.has(type) ? { rules: [normalisationDescription] } : { transforms: true }
   switch (type) {
     case 'non_empty':
       return createBoundConstraint('min', 1)
@@ -136,7 +137,7 @@ function describeAction({ kind, type, requirement }: ValibotNode): ShapeConstrai
     case 'length':
       return { ...createBoundConstraint('min', requirement), ...createBoundConstraint('max', requirement) }
     case 'check':
-      return { rules: [customConditionRuleText] }
+      return { rules: [customConditionDescription] }
     default: {
       const isBuiltIn = typeof requirement === 'function' || (requirement instanceof RegExp && type !== 'regex')
       return { rules: [isBuiltIn || requirement === undefined ? type : `${type} ${String(requirement)}`] }

@@ -1,11 +1,11 @@
 import {
   createBoundConstraint,
-  customConditionRuleText,
+  customConditionDescription,
   intersectionShape,
   literalShape,
   mapValues,
   mergeConstraints,
-  normalisationRuleText,
+  normalisationDescription,
   optionalShape,
   unionShape,
   type ShapeConstraints,
@@ -151,9 +151,9 @@ function describeCheck({
     case 'length_equals':
       return { ...createBoundConstraint('min', length), ...createBoundConstraint('max', length) }
     case 'custom':
-      return { rules: [customConditionRuleText] }
+      return { rules: [customConditionDescription] }
     case 'overwrite':
-      return { rules: [normalisationRuleText] }
+      return { rules: [normalisationDescription] }
     default: {
       // Ignore the pattern of a built-in format such as `email`, because that pattern changes between releases of zod.
       const detail = ['regex', 'starts_with', 'ends_with', 'includes'].includes(format ?? '') ? pattern : value
