@@ -37,7 +37,7 @@ export function createImportRestrictionPlugin(source: string): Plugin {
 /**
  * Returns a function that explains why a file may not be bundled with `source`, or returns undefined if the file is allowed.
  *
- * @param isOpen whether to refuse a file that only its owner can read
+ * @param isOpen whether other users can read `source`. If so, the function refuses a file that only its owner can read
  */
 export function createProjectFileValidator(
   source: string,

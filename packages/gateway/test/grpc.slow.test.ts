@@ -349,7 +349,7 @@ test("a member's calls have its own version, and their statuses count for its er
   })
   const reports: string[] = []
   const server = createServer(socket => {
-    const reporting = Object.assign(socket, { report: (outcome: string) => reports.push(outcome) })
+    const reporting = Object.assign(socket, { reportOutcome: (outcome: string) => reports.push(outcome) })
     listener.acceptMember({ peer: 'neighbour', isSelf: false, socket: reporting as never, version: () => 1 })
   })
   await once(server.listen(0, '127.0.0.1'), 'listening')

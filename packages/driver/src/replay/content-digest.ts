@@ -36,7 +36,7 @@ export function isChecksumOfPhraseWithDigit(checksum: number): boolean {
   return (checksum & 1) === 1
 }
 
-/** Computes the phrase checksums of a parsed JSON or gRPC response, or of plain text. */
+/** Computes a checksum for each text fragment or value in a response. The response is parsed JSON, a gRPC message or plain text. */
 export function digestResponseValue(whole: unknown): ContentDigest {
   const phrases = new Set<number>()
   const visit = (value: unknown, key: string, depth: number): void => {

@@ -110,7 +110,7 @@ it('an ordinary user keeps groups, and warns of an owner that it cannot keep (R2
     await files.adoptDirectory('${root}/data', stateDirectory, { version: 1, copies: false })
     await warn()
     await files.takeSnapshot(stateDirectory, { from: 'adopted.1', to: 'new' }, signal)
-    await files.occupy(stateDirectory, { space: 'adopted.1' }, signal)
+    await files.moveStateIntoDataFolder(stateDirectory, { space: 'adopted.1' }, signal)
     await warn()`
   const output = execFileSync(process.execPath, ['--input-type=module', '-e', script], { encoding: 'utf8' })
   expect(output).toMatch(/^A rollback or a backup cannot keep the owner.*data\/file.*\n\n$/)
