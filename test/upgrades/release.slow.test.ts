@@ -19,7 +19,7 @@ test('a failed release names the peer and its error, and the next release supers
   const lines = (await author.succeed(`release moved-patch.ts ${quickReleaseOptions}`)).split('\n')
   // A slow machine can add lines on waiting peers, which are indented.
   expect(lines.filter(line => /^\S/.test(line)).join('\n')).toMatch(
-    /is published\.\nSaved a copy .* in upgrade\/\. .*\nFollowing .*\nWave 1 of 2 .*peer-\d\.\nWave 2 of 2 .*peer-\d\.\nVersion 4 is committed .*(\n(Tested|Not tested): .*)+$/
+    /is published\.\nSaved a copy .* in \S*upgrade\/\. .*\nFollowing .*\nWave 1 of 2 .*peer-\d\.\nWave 2 of 2 .*peer-\d\.\nVersion 4 is committed .*(\n(Tested|Not tested): .*)+$/
   )
   expect(await read()).toEqual(['patched 150', 'patched 150'])
 
