@@ -4,8 +4,6 @@ import { readFile, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { expect, test } from 'vitest'
 import { reserveFreePort } from '../fixtures/free-port.js'
-import { intSetModule } from '../fixtures/modules.js'
-import { AuthorWorkspace, quickReleaseOptions } from '../fixtures/releases.js'
 import { extractShownCommands, type Terminal } from '../fixtures/terminal.js'
 import { findNode20Command, openTerminal, repositoryRoot } from './first-steps.js'
 
@@ -40,25 +38,25 @@ test('the packed command installs alone, and the steps that `upgrade new` prints
   expect(requests).toEqual([])
 })
 
-test('the example of the packed peer joins a network, upgrades, answers and stops', { timeout }, async () => {
+test('the example of the packed peer joins a network, upgrades, serves and stops', { timeout }, async () => {
   const { terminal, folder, requests } = await openTerminal()
-  await terminal.run('npm --prefix "$CLONE" run pack node')
-  await terminal.run(`echo '{ "type": "module" }' > package.json && npm install ./instar-node-*.tgz`)
-  const author = await AuthorWorkspace.with({})
-  const [first] = await author.start(`--class ${intSetModule(1)}`, 1)
-  const { ticket } = JSON.parse(await author.succeed('invite --keys keys --json')) as { ticket: string }
-  const example = /^```ts\n([^`]*)/m.exec(await readFile(join(repositoryRoot, 'packages/node/README.md'), 'utf8'))![1]!
-  const options = `'${ticket}', listen: ['/ip4/127.0.0.1/tcp/0']`
-  await writeFile(join(folder, 'main.ts'), example.replace("process.env['TICKET'] ?? ''", options))
+  await terminal.run(`export PATH="$CLONE/bin:${dirname(process.execPath)}:$PATH"`)
+  await terminal.run('instar upgrade new tasks && cd tasks')
+  await terminal.run('npm --prefix "$CLONE" run pack node && npm install ./instar-node-*.tgz')
+  await terminal.run('instar network create --class tasks.ts --no-passphrase')
+  await terminal.run('instar peer start --listen /ip4/127.0.0.1/tcp/0', ['Press Ctrl-C to stop…'])
+  const example = /^```ts\n(.*?)^```/ms.exec(
+    await readFile(join(repositoryRoot, 'packages/node/README.md'), 'utf8')
+  )![1]!
+  await writeFile(join(folder, 'tasks/embed.ts'), example.replace('ticket:', "listen: ['/ip4/127.0.0.1/tcp/0'], $&"))
 
-  const ended = terminal.run(`${process.execPath} main.ts`)
-  await Promise.race([ended, first.until('sees the peer serve', ({ peers }) => peers[0]?.served !== undefined)])
-  expect(await author.succeed(`release ${intSetModule(2)} --schedule eager ${quickReleaseOptions}`)).toContain(
-    'at 2 of 2 live peers'
-  )
-  const data = `--data ${join(folder, 'two')}`
-  expect(await author.succeed(`call contains 7 --at-version 1 ${data}`)).toContain('false')
-  await Promise.all([author.succeed(`peer stop ${data}`), ended])
+  const ended = terminal.run('TICKET=$(instar invite) node embed.ts', ["[ { title: 'Embed a peer', done: true } ]"])
+  await Promise.race([ended, terminal.run('until instar call list --data two | grep -q Embed; do sleep 1; done')])
+  await terminal.run('instar release tasks-upgrade.ts --probation 1s --stable 1s', [
+    'Version 2 is committed at 2 of 2 live peers…'
+  ])
+  await terminal.run('instar call list --at-version 2 --data two', ["[ { summary: 'Embed a peer', state: 'done' } ]…"])
+  await Promise.all([terminal.run('instar peer stop --data two'), ended])
   expect(requests).toEqual([])
 })
 
