@@ -4,8 +4,9 @@
 // pieces in transit.
 
 import { setTimeout as wait } from 'node:timers/promises'
-import { omitUndefined } from '@instar/core'
+import { formatDuration, omitUndefined } from '@instar/core'
 import type { BandwidthLimiter } from '../overlay/bulk-transfer.js'
+import { bundleLimits } from '../overlay/limits.js'
 import { hashBundleBytes, sumChunkBytes } from './bundle-folder.js'
 import type { BundleCopyStatus, PieceOffer } from './bundle-messages.js'
 import type { BundleStore } from './bundle-store.js'
@@ -107,7 +108,7 @@ export class BundleDownload {
       // Ignore the rejection after an abort, because the loop's condition checks the signal.
       await wait(backoffMs, undefined, { signal }).catch(() => undefined)
       const isAdvancing = this.#ended.signal.aborted || this.#claims.size > 0 || this.#advancedMs > beganMs
-      this.#reason = isAdvancing ? undefined : this.#describeStall(known.length)
+      this.#reason = isAdvancing ? undefined : this.#describeStall(known)
       this.#sample()
       onProgress()
       // Search for more providers, because the neighbours may never download this bundle: they may all run on another platform.
@@ -149,10 +150,14 @@ export class BundleDownload {
     this.#samples.push({ atMs, received: this.#receivedBytes, missing: this.#partial.missingBytes() })
   }
 
-  #describeStall(known: number): string {
+  #describeStall(providers: readonly string[]): string {
+    const known = providers.length
     const lied =
       this.#dishonestPeers.size === 0 ? '' : `; ${this.#dishonestPeers.size} sent bytes that do not belong to it`
     if (known === 0) return `this peer waits for a connection to an admitted peer that has the bundle${lied}`
+    // An honest peer sends wrong bytes too, if it has not yet noticed that its own copy is damaged.
+    if (providers.every(peer => this.#init.record.isSkipped(peer)))
+      return `each of the ${known} peers that may have the bundle has sent bytes that do not belong to it, and is asked again after ${formatDuration(bundleLimits.liarMs)}`
     return performance.now() - this.#reachedMs > this.#init.limits.stallMs
       ? `none of the ${known} peers that may have the bundle can be reached${lied}`
       : `none of the ${known} peers that were asked sent the complete bundle${lied}`

@@ -32,14 +32,18 @@ export class ProviderRanking {
     countMax: number,
     isAdmitted?: (peer: string) => boolean
   ): readonly string[] {
-    const nowMs = this.#now()
     const ranked = known
+      .filter(peer => !this.isSkipped(peer))
       .map(peer => ({ peer, ...this.#statsOf(peer), at: this.#random() }))
-      .filter(({ liarUntilMs }) => liarUntilMs <= nowMs)
       .sort((a, b) => a.failures - b.failures || a.at - b.at)
       .map(({ peer }) => peer)
     const admitted = ranked.filter(peer => isAdmitted?.(peer)).slice(0, Math.ceil(countMax / 2))
     return [...new Set([...admitted, ...ranked])].slice(0, countMax)
+  }
+
+  /** Whether downloads skip this peer for now, because it has sent wrong bytes. */
+  isSkipped(peer: string): boolean {
+    return this.#statsOf(peer).liarUntilMs > this.#now()
   }
 
   recordDelivery(peer: string): void {

@@ -60,7 +60,12 @@ async function createDownload() {
   })
   download.callers.add({ providers: () => [...providers.keys()], signal: new AbortController().signal })
   onTestFinished(() => download.stop())
-  return { add, base: await store.put(...programOf('old')), run: () => download.run().then(() => store.has(bundle)) }
+  return {
+    add,
+    download,
+    base: await store.put(...programOf('old')),
+    run: () => download.run().then(() => store.has(bundle))
+  }
 }
 
 it('fetches from a member while a stranger claims all chunks', async () => {
@@ -77,6 +82,15 @@ it('fetches from a member while a stranger claims all chunks', async () => {
     }
   })
   expect(await run()).toBe(true)
+})
+
+it('says that its only provider has sent wrong bytes, and when it asks again', async () => {
+  const { add, download, run } = await createDownload()
+  add('damaged', { fetchManifest: async () => programOf('other')[0] })
+  run().catch(() => undefined)
+  await expect
+    .poll(() => download.progress().reason)
+    .toMatch(/has sent bytes that do not belong to it, and is asked again after 10 min/)
 })
 
 it('continues after a slow delta, for which another request to the same peer has waited', async () => {
