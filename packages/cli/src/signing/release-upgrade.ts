@@ -104,9 +104,7 @@ export async function releaseUpgrade(
     await rm(join(out, 'bundles', id), { recursive: true, force: true })
   const waitForTimestamp = () => waitForFreshTimestamp(finished, options, options.timeout, io)
   await (instar === undefined ? waitForTimestamp() : retryAcrossPeerRestarts(waitForTimestamp, io))
-  io.line(
-    `Saved a copy of the proposal and of any built modules in ${folder}. You may delete these files, or keep them for instar peer add-bundle.`
-  )
+  io.line(`Saved a copy of the proposal and of any built modules in ${folder}. You may delete these files.`)
   if (options.wait) await followRollOut(log, options, io)
   else io.line(`To see its progress: instar status ${version}`)
 }
