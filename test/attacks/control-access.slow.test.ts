@@ -55,6 +55,14 @@ test('metrics have their own address, which serves nothing else', async () => {
     expect((await fetch(new URL(path, metrics), { method: 'POST' })).status).toBe(404)
 })
 
+test("a client's connection string starts no peer", async () => {
+  const create = ['service', 'token', 'create', 'app', '--ticket', '--yes', '--keys', network.keysDirectory]
+  const { out } = await runInstar([...create, '--data', peer.dataDirectory])
+  const [connectionString = out] = /^instar1\w+/m.exec(out) ?? []
+  const refused = await runInstar(['join', connectionString, '--data', join(network.directory, 'client')])
+  expect(refused).toMatchObject({ code: 2, err: expect.stringContaining('ask for an invitation') as string })
+})
+
 test('an invitation is refused as a command-line argument, and stays out of the command line if passed on standard input', async () => {
   const keys = ['--keys', network.keysDirectory]
   const { out } = await runInstar(['ticket', '--json', '--data', peer.dataDirectory, ...keys])

@@ -1,5 +1,13 @@
 import { join, resolve } from 'node:path'
-import { InstarError, type Labels, noServiceClassName, omitUndefined, parseTicket, validateLabels } from '@instar/core'
+import {
+  InstarError,
+  type Labels,
+  noServiceClassName,
+  omitUndefined,
+  parseTicket,
+  validateLabels,
+  type Ticket
+} from '@instar/core'
 import type { PeerOptions as NodeOptions } from '@instar/node'
 import { pathExists } from '@instar/node/control'
 import { InvalidArgumentError } from 'commander'
@@ -187,16 +195,26 @@ async function readJoinTicket(argument: string, { file }: Options, io: Io): Prom
         `The invitation and --file ${file} cannot both come from standard input: name a file with the values, as in --file values.env < invitation.txt`
       )
     const ticket = await (io.canAsk ? io.askSecret('Invitation or ticket: ') : io.readLine())
-    parseTicket(ticket)
+    parseJoinTicket(ticket)
     return ticket
   }
   // Refuse an invitation as an argument: it is secret, and every user of this machine can read command lines.
-  if (parseTicket(argument).invitation !== undefined)
+  if (parseJoinTicket(argument).invitation !== undefined)
     throw new InstarError(
       'BadInput',
       'An invitation is secret, and other users of this machine can read command lines. Pass it on standard input: instar join - < invitation.txt'
     )
   return argument
+}
+
+/** @throws InstarError BadTicket, or BadInput for a client's connection string */
+function parseJoinTicket(text: string): Ticket {
+  const ticket = parseTicket(text)
+  if (ticket.token === undefined) return ticket
+  throw new InstarError(
+    'BadInput',
+    "This is a client's connection string, and admits no peer: ask for an invitation (instar invite)."
+  )
 }
 
 function addPeerSettingOptions(command: CliCommand): CliCommand {
