@@ -57,7 +57,13 @@ test('metrics have their own address, which serves nothing else', async () => {
 
 test("a client's connection string starts no peer", async () => {
   const create = ['service', 'token', 'create', 'app', '--ticket', '--yes', '--keys', network.keysDirectory]
-  const { out } = await runInstar([...create, '--data', peer.dataDirectory])
+  const { out } = await runInstar([
+    ...create,
+    '--data',
+    peer.dataDirectory,
+    '--out',
+    join(network.directory, 'token.json')
+  ])
   const [connectionString = out] = /^instar1\w+/m.exec(out) ?? []
   const refused = await runInstar(['join', connectionString, '--data', join(network.directory, 'client')])
   expect(refused).toMatchObject({ code: 2, err: expect.stringContaining('ask for an invitation') as string })
