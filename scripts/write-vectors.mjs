@@ -31,15 +31,15 @@ import { encodeConnectionLabel } from '../packages/gateway/dist/members/connecti
 import { encodeCallHeader } from '../packages/rpc/dist/call/call-header.js'
 import { encodeCallError } from '../packages/rpc/dist/call/call-error-codec.js'
 import { writeImage } from '../test/fixtures/images.ts'
-import { clone, InstarInstallation, stopPeers } from '../test/releases/installation.ts'
+import { clone, Installation, stopPeers } from '../test/releases/installation.ts'
 import { contentOf } from '../test/releases/messages.ts'
 import { atOnce, createNotes, notesFolder, writeGrpcRelease } from '../test/releases/notes.ts'
 
 const home = mkdtempSync(join(tmpdir(), 'instar-vectors-'))
 try {
-  const first = await runClass(new InstarInstallation(clone, home))
+  const first = await runClass(new Installation(clone, home))
   mkdirSync(join(home, 'private'))
-  const second = await runPrivateProgram(new InstarInstallation(clone, join(home, 'private')))
+  const second = await runPrivateProgram(new Installation(clone, join(home, 'private')))
   await stopPeers()
   const messages = [...first.messages, ...second.messages]
   write({ writtenAt: new Date().toISOString(), ...first, privateNetwork: second.network, messages })
