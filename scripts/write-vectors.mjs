@@ -21,7 +21,7 @@ import {
   sealAnnouncement,
   shortenEnvelope
 } from '../packages/network/dist/overlay/announcement-envelope.js'
-import { compressZstd } from '../packages/network/dist/overlay/compression.js'
+import { compress } from '../packages/network/dist/overlay/compression.js'
 import { buildTrustUpdateMessage } from '../packages/network/dist/overlay/head-message.js'
 import { encodeMessageContainer } from '../packages/network/dist/overlay/container.js'
 import { encodeSyncMessage } from '../packages/network/dist/sync/messages.js'
@@ -149,8 +149,8 @@ async function messagesOf({ network, peer, addresses, running: { version, chainI
     ['announcement', envelope],
     ['announcement', await withOptionalFields(envelope)],
     ['shortAnnouncement', shortenEnvelope(envelope, envelope)],
-    ['compressed', compressZstd(envelope, Infinity)],
-    ['compressed', compressZstd(buildTrustUpdateMessage(trusted), Infinity)],
+    ['compressed', compress(envelope, Infinity)],
+    ['compressed', compress(buildTrustUpdateMessage(trusted), Infinity)],
     ['heads', buildTrustUpdateMessage(trusted)],
     ['sync', encodeSyncMessage({ type: 'hello', network, version, chainId, clockMs: Date.now(), heads, ...carried })],
     ['sync', encodeSyncMessage({ type: 'compare', bucketCount: 2, buckets: [1], known: carried.known })],
