@@ -142,22 +142,22 @@ function isFailureCode(value: unknown): value is FailureCode {
 }
 
 /** Returns the public text of a reason, which other peers and callers may see. */
-export function publicTextOf(words: ReasonOrText): string
-export function publicTextOf(words: ReasonOrText | undefined): string | undefined
-export function publicTextOf(words: ReasonOrText | undefined): string | undefined {
-  return typeof words === 'object' ? words.words : words
+export function publicTextOf(reason: ReasonOrText): string
+export function publicTextOf(reason: ReasonOrText | undefined): string | undefined
+export function publicTextOf(reason: ReasonOrText | undefined): string | undefined {
+  return typeof reason === 'object' ? reason.words : reason
 }
 
 /** Returns the full text of a reason for this peer's operator, including any quoted output of the service. */
-export function fullTextOf(words: ReasonOrText): string
-export function fullTextOf(words: ReasonOrText | undefined): string | undefined
-export function fullTextOf(words: ReasonOrText | undefined): string | undefined {
-  return typeof words === 'object' ? (words.withOutput ?? words.words) : words
+export function fullTextOf(reason: ReasonOrText): string
+export function fullTextOf(reason: ReasonOrText | undefined): string | undefined
+export function fullTextOf(reason: ReasonOrText | undefined): string | undefined {
+  return typeof reason === 'object' ? (reason.withOutput ?? reason.words) : reason
 }
 
 /** Returns the code of a reason. A plain sentence has none. */
-export function reasonCodeOf(words: ReasonOrText | undefined): ReasonCode | undefined {
-  return typeof words === 'object' ? words.code : undefined
+export function reasonCodeOf(reason: ReasonOrText | undefined): ReasonCode | undefined {
+  return typeof reason === 'object' ? reason.code : undefined
 }
 
 /**

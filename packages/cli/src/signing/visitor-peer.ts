@@ -19,7 +19,7 @@ export interface TicketOptions {
 }
 
 /**
- * Tells a command whether it runs with a temporary peer. Only {@link runWithLocalOrVisitorPeer} sets `isVisitor`. The presence of `ticket`
+ * The option that is set if a command runs with a temporary peer. Only {@link runWithLocalOrVisitorPeer} sets `isVisitor`. The presence of `ticket`
  * cannot replace this flag, because `--ticket` has another meaning in other commands.
  */
 export interface VisitorPeerOptions {

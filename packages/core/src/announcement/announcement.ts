@@ -202,8 +202,8 @@ const announcementSchema = z.object({
    */
   versions: z.array(pendingSchema).max(16),
   /**
-   * A committed version whose health is unknown, because it has received too few calls. It is not listed in `versions`, because a committed
-   * version in that list tells other peers that the host process keeps crashing.
+   * A committed version whose health is unknown, because it has received too few calls. It is not listed in `versions`, because other peers
+   * read a committed version in that list as a report that the host process keeps crashing.
    */
   untested: versionNumberSchema.optional(),
   /** The newest committed version that has passed the health evaluation with real calls at this peer. */

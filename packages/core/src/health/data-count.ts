@@ -1,5 +1,5 @@
 // A rehearsal counts the data in its copy of the state, before and after the migration (docs/concepts/health.md#the-count). This file
-// defines the result. Table names, file names and counts reveal what a peer stores. So other peers are told only what kind of data is lost,
+// defines the result. Table names, file names and counts reveal what a peer stores. So its announcement names only the kind of a loss,
 // such as "rows are missing".
 
 import * as z from 'zod'

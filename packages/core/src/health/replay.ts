@@ -1,5 +1,5 @@
 // A rehearsal replays recent real read requests against both the running release and the new one (docs/concepts/health.md#the-replay). This
-// file defines the result. The name of a route can reveal what a peer stores, so other peers are told only the kind of each difference,
+// file defines the result. The name of a route can reveal what a peer stores, so its announcement names only the kind of each difference,
 // such as "a route fails".
 //
 // For a class, the read requests are calls to its query methods. If the upgrade leaves the state unchanged, the replay first tests that the

@@ -394,7 +394,7 @@ export function problemDefinitionOf({ code }: Problem): ProblemDefinition {
   return problemDefinitions[code]
 }
 
-/** Tells a person how to solve a problem. `next` is the readable text, and `remedies` lists the commands that this text mentions. */
+/** The remedy for a problem, for an operator or an author. `next` is the readable text, and `remedies` lists the commands that this text mentions. */
 export interface Advice {
   readonly next: string
   readonly remedies: Remedy[]
@@ -412,7 +412,7 @@ export function buildProblemAdvice(problem: Problem, context: AdviceContext): Ad
 }
 
 /**
- * Builds the advice that tells the authors how to get a peer past a bad version. This advice is needed when their next release would not
+ * Builds the authors' remedy for a peer that is stuck before a bad version. The authors need it when their next release would not
  * supersede the bad version by default.
  * @param canSkip whether the peer can skip the version even if no release supersedes it
  */

@@ -127,8 +127,8 @@ export class QueryRunner {
       ? fromResultEnvelope(await host.call(header, toRequestEnvelope('GET', headers, args), signal))[2]
       : await host.call(header, args, signal)
     const { history, ...run } = toWatchedRun(response)
-    // A power cut can revert a state that is not synced to disk. So for such a state, the history id changes with each boot, which tells
-    // subscribers that the state may have been reverted.
+    // A power cut can revert a state that is not synced to disk. So for such a state, the history id changes with each boot.
+    // Subscribers treat a new history id as a reset.
     const id = plan?.()?.durability === 'disk' ? history : history + this.#bootMark
     return { ...run, number, id, digest: id + hash('sha256', run.bytes, 'base64') }
   }
