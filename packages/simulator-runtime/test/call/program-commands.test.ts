@@ -155,7 +155,7 @@ describe('a command of a program', () => {
       detail: { executed: 'unknown' }
     })
     const next = object.call(1, 'add', ['next'])
-    expect(await object.at(1, notes).all()).toEqual(['late'])
+    await expect.poll(() => object.at(1, notes).all()).toEqual(['late'])
     pause.resolve()
     expect(await next).toBe(2)
   })
