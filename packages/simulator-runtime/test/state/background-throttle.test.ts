@@ -34,7 +34,11 @@ it('makes its longest pauses in a busy process, but still goes on', async () => 
 
 it('leaves a slow disk to calls for as long as it has waited for that disk', async () => {
   const pace = new BackgroundThrottle()
-  await pace.measureDiskAccess(() => wait(50))
+  await pace.measureDiskAccess(async () => {
+    // A busy machine can stall this process. Such a stall counts as work, so wait until the event loop has been idle long enough.
+    const before = performance.eventLoopUtilization()
+    while (performance.eventLoopUtilization(before).idle < 50) await wait(10)
+  })
   expect(await durationOf(pace.pauseAfterStep())).toBeGreaterThan(20)
 })
 
