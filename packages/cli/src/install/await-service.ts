@@ -15,7 +15,7 @@ import {
   splitGrantName
 } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
-import { withControlClient } from '../control/connect.js'
+import { isPeerRestartError, withControlClient } from '../control/connect.js'
 import type { ControlClient } from '../control/control-client.js'
 import { CheckFailedError } from '../exit-code.js'
 import type { Io } from '../io.js'
@@ -78,7 +78,7 @@ export async function waitForInstalledService(
 }
 
 function ignorePeerRestartError(thrown: unknown): undefined {
-  if (/^(PeerNotRunning|Stopped|AccessDenied|ECONNRESET|EPIPE)$/.test(errorCodeOf(thrown))) return undefined
+  if (isPeerRestartError(thrown)) return undefined
   throw thrown
 }
 
