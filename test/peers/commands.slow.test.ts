@@ -121,7 +121,7 @@ const rows: readonly Row[] = [
   { line: 'open', effect: prints(/http:/) },
   { line: 'network show', effect: prints(/Genesis/) },
   { line: 'ticket --json', effect: prints(/^\{"ticket":"[^"]+"\}/), refuses: ['--expires 1d', '--trust-clock'] },
-  { line: 'invite --json', effect: prints(/^\{"ticket":"[^"]+","serial"/) },
+  { line: 'invite --json', effect: prints(/^\{"invitation":"[^"]+","serial"/) },
   { line: 'call add 5', effect: prints(/v1 at/), refuses: [`${data} --ticket x`] },
   { line: 'peer uninstall', effect: prints(/nothing was removed/), refuses: [timeout] },
   { line: 'peer gc --json', effect: prints(/"dryRun":false/), refuses: [timeout] },

@@ -333,13 +333,16 @@ describe('the admission document', () => {
 })
 
 describe('an invitation', () => {
-  it.each(['invite', 'ticket'])('is printed by instar %s --keys, with a warning', async command => {
+  it.each([
+    ['invite', 'invitation'],
+    ['ticket', 'ticket']
+  ])('is printed by instar %s --keys in the field %s, with a warning', async (command, field) => {
     const { code, printed, last } = await run(command, '--expires', '1d')
     expect(code).toBe(0)
-    expect(Object.keys(last!)).toEqual(['ticket', 'serial', 'expires'])
+    expect(Object.keys(last!)).toEqual([field, 'serial', 'expires'])
     expect(printed.includes('Use instar invite')).toBe(command === 'ticket')
     expect(printed).toContain(`To revoke it: instar member revoke ${String(last!['serial'])}`)
-    const { invitation, network } = parseTicket(String(last!['ticket']))
+    const { invitation, network } = parseTicket(String(last![field]))
     expect(parseInvitation(Buffer.from(invitation!.document, 'base64'), network)).toMatchObject({
       verdict: 'accept',
       value: { class: 'counter', serial: last!['serial'] }

@@ -33,7 +33,7 @@ export function addInvite(program: CliCommand): void {
       'instar invite --data ./one --keys ./keys | instar join - --data ./two',
       'instar invite --expires 1d > invitation.txt'
     )
-    .run(printInvitation)
+    .run((io, options: InviteOptions) => printInvitation(io, options, 'invitation'))
 }
 
 export function addTicketCommand(program: CliCommand): void {
@@ -50,7 +50,7 @@ export function addTicketCommand(program: CliCommand): void {
       const { keys } = options
       if (keys !== undefined) {
         io.err('Note: with --keys, this command prints a secret invitation. Use instar invite for that.')
-        return printInvitation(io, { ...options, keys })
+        return printInvitation(io, { ...options, keys }, 'ticket')
       }
       command.refuseOptions(invitationFlags, 'on a ticket, only on an invitation (see instar invite)')
       const ticket = await withControlClient(options, io, client => readTicket(client, options.channel))
@@ -84,7 +84,8 @@ async function readTicket(client: ControlClient, channel: string | undefined): P
   return encodeTicket({ ...parseTicket(await client.ticket()), channel })
 }
 
-async function printInvitation(io: Io, options: InviteOptions): Promise<void> {
+/** @param jsonField the field of the JSON output that holds the invitation */
+async function printInvitation(io: Io, options: InviteOptions, jsonField: 'invitation' | 'ticket'): Promise<void> {
   await withControlClient(options, io, async client => {
     const ticket = await readTicket(client, options.channel)
     const { invitation, serial, expiresMs } = await signInvitation(client, ticket, options, io)
@@ -93,7 +94,7 @@ async function printInvitation(io: Io, options: InviteOptions): Promise<void> {
     io.err(
       `Keep this invitation secret: until ${expires}, anyone who has it can add members to the network. To revoke it: instar member revoke ${serial}`
     )
-    io.result({ ticket: whole, serial, expires }, () => whole)
+    io.result({ [jsonField]: whole, serial, expires }, () => whole)
   })
 }
 
