@@ -62,6 +62,16 @@ test('a release with only a ticket and keys sends a delta, and leaves all platfo
   expect(await only.status()).toMatchObject({ floor: 2, peers: [], problems: [] })
 })
 
+test('a release with an invitation in place of the ticket works, and warns that the invitation is secret', async () => {
+  const { write, release } = await createProgram()
+  const [only] = (await network.startPeers(['only'], allowed)) as [LocalPeer]
+  await write('other/main.cjs', '// 2')
+  const invited = await runInstar(['invite', '--data', only.dataDirectory, '--keys', network.keysDirectory])
+  const ran = await release('--ticket', invited.out.trim(), '--no-wait')
+  expect(ran.code, ran.err).toBe(0)
+  expect(ran.err).toContain('the value of --ticket contains a secret')
+})
+
 test('a release with only a targets key fails if no member signs a timestamp', async () => {
   const { write, release } = await createProgram()
   await network.startPeers(['only'], allowed)

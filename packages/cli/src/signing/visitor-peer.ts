@@ -48,7 +48,11 @@ export async function runWithLocalOrVisitorPeer<Options extends KeystoreCommandO
   operation: (options: Options & VisitorPeerOptions & OpenedKeystore) => Promise<void>
 ): Promise<void> {
   if (given.ticket === undefined) return operation(await withOpenedKeystore(given, io))
-  const { invitation: _, ...ticket } = parseTicket(given.ticket)
+  const { invitation, token, ...ticket } = parseTicket(given.ticket)
+  if (invitation !== undefined || token !== undefined)
+    io.err(
+      'Warning: the value of --ticket contains a secret, and other users of this machine can read command lines. The public output of instar ticket is enough.'
+    )
   const [{ createPeer }, { isPrivateNetwork }] = await Promise.all([import('@instar/node'), import('@instar/signer')])
   const options = { ...given, isVisitor: true as const, data: await mkdtemp(join(tmpdir(), 'instar-visit-')) }
   const remove = (): void => rmSync(options.data, { recursive: true, force: true, maxRetries: 3 })
