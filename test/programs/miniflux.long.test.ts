@@ -138,8 +138,8 @@ async function start(one: Machine, two: Machine): Promise<void> {
     })
   await one.run(`${commands('network create')} && ${configure}`)
   await one.run(open(commands('peer start')), ['Press Ctrl-C…'])
-  await one.run(`instar ticket --keys .instar-keys > ${two.folder}/ticket.txt`)
-  await two.run(open('instar join - --allow-programs --http 8080 --http-public < ticket.txt'), ['Press Ctrl-C…'])
+  await one.run(`instar invite --keys .instar-keys > ${two.folder}/invitation.txt`)
+  await two.run(open('instar join - --allow-programs --http 8080 --http-public < invitation.txt'), ['Press Ctrl-C…'])
   await two.run(configure)
   for (const server of [one, two])
     await expect
