@@ -43,7 +43,8 @@ test(
         const { result } = await peer.control.call({ method: 'increment', args: [], version, timeoutMs: 20_000 })
         increments.set(peer, increments.get(peer)! + 1)
         expect(result).toBe(increments.get(peer))
-        expect((await calendar.run(peer, 'peer', 'gc')).code).toBe(0)
+        const { code, out, err } = await calendar.run(peer, 'peer', 'gc')
+        expect(code, `${out}${err}`).toBe(0)
       }
       const isAboutAbsence = (problem: string) => !away.running && problem.includes(away.id.slice(-8))
       for (const peer of running)

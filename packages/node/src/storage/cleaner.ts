@@ -148,9 +148,9 @@ export class DiskCleaner {
       if (needed.has(bundle)) continue
       const folder = bundles.folderOf(bundle)
       // If the clock is set back, a bundle is only removed later, and never too early.
-      const fromMs = isAsked
-        ? (await lastWrittenMs(folder)) + manualCleanupAgeMsMin
-        : (known.get(bundle) ?? wallMs()) + retentionMs
+      const sinceMs = isAsked ? await lastWrittenMs(folder) : (known.get(bundle) ?? wallMs())
+      if (sinceMs === undefined) continue
+      const fromMs = sinceMs + (isAsked ? manualCleanupAgeMsMin : retentionMs)
       found.push({
         kind: 'bundle',
         name: bundle,
@@ -172,8 +172,12 @@ export class DiskCleaner {
         ...this.#toRemovableFrom(fromMs)
       })
     const isTemporary = (name: string): boolean => name.endsWith('.new') || name === `${basename(paths.state)}.warm-up`
-    for (const path of await listMatchingPaths(paths.root, isTemporary))
-      await add(path, (await lastWrittenMs(path)) + (isAsked ? manualCleanupAgeMsMin : temporaryFileAgeMsMax))
+    for (const path of await listMatchingPaths(paths.root, isTemporary)) {
+      const writtenMs = await lastWrittenMs(path)
+      // A running write may have renamed the file in the meantime.
+      if (writtenMs !== undefined)
+        await add(path, writtenMs + (isAsked ? manualCleanupAgeMsMin : temporaryFileAgeMsMax))
+    }
     // Rehearsal folders need no minimum age, because the peer knows exactly which folders are in use.
     for (const path of await listMatchingPaths(scratch.directory, name => !scratch.isInUse(name))) await add(path, 0)
     return found
@@ -198,10 +202,7 @@ export class DiskCleaner {
   async #remove({ kind, name }: UnneededDiskItem): Promise<string | undefined> {
     const { bundles, paths, log } = this.#init
     try {
-      if (kind === 'bundle') {
-        if (this.#neededAgain.has(name)) return 'it is needed again'
-        await bundles.remove(name)
-      }
+      if (kind === 'bundle') await bundles.remove(name)
       if (kind === 'file') await removeDirectory(join(paths.root, name))
       return undefined
     } catch (thrown) {
@@ -233,6 +234,7 @@ export class DiskCleaner {
     const failed: Array<CleanupResult['failed'][number]> = []
     const findStateFailure = await this.#removeStates(keep)
     for (const each of found.removed) {
+      if (each.kind === 'bundle' && this.#neededAgain.has(each.name)) continue
       const cause = each.kind === 'state' ? findStateFailure(each) : await this.#remove(each)
       if (cause === undefined) removed.push(each)
       else failed.push({ ...each, cause })
@@ -270,17 +272,17 @@ export async function measurePathBytes(path: string): Promise<number> {
 }
 
 /**
- * Returns the time of the last change in a folder. Looks two levels deep, which is enough for temporary folders. Infinity if the folder
- * does not exist.
+ * Returns the time of the last change in a folder. Looks two levels deep, which is enough for temporary folders. Returns undefined if the
+ * path does not exist.
  */
-async function lastWrittenMs(path: string, depth = 2): Promise<number> {
+async function lastWrittenMs(path: string, depth = 2): Promise<number | undefined> {
   const found = await lstat(path).catch(() => undefined)
-  if (found === undefined) return Infinity
+  if (found === undefined) return undefined
   if (!found.isDirectory() || depth === 0) return found.mtimeMs
   const inside = await Promise.all(
     (await listMatchingPaths(path, () => true)).map(each => lastWrittenMs(each, depth - 1))
   )
-  return Math.max(found.mtimeMs, ...inside.filter(Number.isFinite))
+  return Math.max(found.mtimeMs, ...inside.filter(each => each !== undefined))
 }
 
 export async function listMatchingPaths(

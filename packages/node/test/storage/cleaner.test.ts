@@ -1,3 +1,4 @@
+import { rmSync } from 'node:fs'
 import { mkdir, mkdtemp, readdir, rm, utimes, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { basename, join } from 'node:path'
@@ -31,7 +32,7 @@ beforeEach(async () => {
 
 afterEach(() => rm(root, { recursive: true }))
 
-function cleaner(neededByPages: readonly string[] = []): DiskCleaner {
+function cleaner(neededByPages: readonly string[] = [], wallMs = () => nowMs): DiskCleaner {
   return new DiskCleaner({
     neededByPages: () => neededByPages,
     bundles,
@@ -43,7 +44,7 @@ function cleaner(neededByPages: readonly string[] = []): DiskCleaner {
     },
     paths: { root, bundles: join(root, 'bundles'), state: join(root, 'state') },
     scratch,
-    wallMs: () => nowMs,
+    wallMs,
     log: { info: () => undefined, warn: () => undefined },
     onStates: now => (reported = [...reported, now])
   })
@@ -93,8 +94,25 @@ test('keeps all bundles if the core says so, and keeps a bundle that is requeste
   nowMs += dayMs
   const cleaning = one.clean({ bundles: [], states: 'all', isAsked: false })
   one.markBundleNeeded(old)
-  expect((await cleaning).removed).toEqual([])
+  expect(await cleaning).toMatchObject({ removed: [], failed: [] })
   expect(bundles.has(old)).toBe(true)
+})
+
+test('leaves out a temporary file that is renamed while the cleanup lists it', async () => {
+  const paths = ['a.new', 'b.new'].map(name => join(root, name))
+  for (const path of paths) await writeFile(path, '')
+  // The cleaner reads the clock after the first file, so the second one vanishes after the folder was listed.
+  const racing = cleaner([], () => {
+    for (const path of paths) rmSync(path, { force: true })
+    return nowMs
+  })
+  expect((await racing.preview({ bundles: 'all', states: 'all', isAsked: true })).later).toHaveLength(1)
+})
+
+test('leaves out a bundle whose folder is gone', async () => {
+  await rm(bundles.folderOf(await put('gone')), { recursive: true })
+  const result = await cleaner().clean({ bundles: [], states: 'all', isAsked: true })
+  expect(result).toEqual({ removed: [], later: [], failed: [] })
 })
 
 test('lets the host remove old states that the policy does not keep, and reports those that are left', async () => {
