@@ -542,7 +542,7 @@ export {
   haveCompatibleState,
   isRevertibleToSnapshot,
   isRevertibleToVersion,
-  lacksUpgradeToRepairVersion
+  isRepairUnreachable
 } from './version-log/layout.js'
 export { createThrottle } from './primitives/throttle.js'
 export { TokenBuckets, TokenBucket } from './primitives/token-bucket.js'

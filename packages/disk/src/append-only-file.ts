@@ -1,7 +1,7 @@
 import type { FileHandle } from 'node:fs/promises'
 import { InstarError } from '@instar/core'
 import pLimit from 'p-limit'
-import { toDiskError, withDiskErrors } from './disk-errors.js'
+import { toDiskError, translateDiskErrors } from './disk-errors.js'
 import { writeSynced } from './durable-file.js'
 
 /**
@@ -79,7 +79,7 @@ export class AppendOnlyFile {
   async #removeFailedWrite(): Promise<void> {
     const handle = this.#handle
     if (!this.#isTorn || handle === undefined) return
-    await withDiskErrors(this.path, () => writeSynced(handle, () => handle.truncate(this.bytes)))
+    await translateDiskErrors(this.path, () => writeSynced(handle, () => handle.truncate(this.bytes)))
     this.#isTorn = false
   }
 }

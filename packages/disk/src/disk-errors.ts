@@ -2,7 +2,7 @@ import { errorCodeOf, InstarError, messageOf } from '@instar/core'
 import { toPathError } from './path-errors.js'
 
 /** Runs a file operation. If it fails, throws an `InstarError` that names the path. */
-export async function withDiskErrors<T>(path: string, operation: () => Promise<T>): Promise<T> {
+export async function translateDiskErrors<T>(path: string, operation: () => Promise<T>): Promise<T> {
   try {
     return await operation()
   } catch (thrown) {

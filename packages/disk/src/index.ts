@@ -1,6 +1,6 @@
 export { AppendOnlyFile } from './append-only-file.js'
 export { bundleFolderOf, bundleStoreFolderOf, dataPaths, type DataPaths, resolveRealPath } from './data-paths.js'
-export { isDatabaseLockedError, toDiskError, withDiskErrors } from './disk-errors.js'
+export { isDatabaseLockedError, toDiskError, translateDiskErrors } from './disk-errors.js'
 export {
   replaceFileAtomically,
   syncFolderTree,

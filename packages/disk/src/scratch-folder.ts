@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto'
 import { join } from 'node:path'
-import { withDiskErrors } from './disk-errors.js'
+import { translateDiskErrors } from './disk-errors.js'
 import { symlinkSafeFs } from './symlink-safe-fs.js'
 
 /** The suffix of every temporary folder's name. The authors' code may write anywhere inside such a folder. */
@@ -26,7 +26,7 @@ export class ScratchFolderManager {
     // Mark the folder as in use before creating it, so that a concurrent cleanup cannot delete it.
     this.#inUse.add(name)
     try {
-      await withDiskErrors(this.directory, () => symlinkSafeFs.makeFolder(path))
+      await translateDiskErrors(this.directory, () => symlinkSafeFs.makeFolder(path))
       return path
     } catch (thrown) {
       this.#inUse.delete(name)

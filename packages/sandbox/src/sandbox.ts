@@ -8,7 +8,7 @@ import { mkdir, writeFile } from 'node:fs/promises'
 import type { Socket } from 'node:net'
 import { text } from 'node:stream/consumers'
 import { InstarError, messageOf } from '@instar/core'
-import { withDiskErrors, type DataPaths } from '@instar/disk'
+import { translateDiskErrors, type DataPaths } from '@instar/disk'
 import { maskInheritedFileDescriptors } from '@instar/simulator-runtime/confinement'
 import * as z from 'zod'
 import { localMachineInfo, openWithoutSymlinks } from './machine.js'
@@ -71,8 +71,8 @@ export async function detectSandbox(
   const whyNoSandbox = await findSandboxBlocker(sandbox)
   const hasHadOne = existsSync(peer.sandboxed)
   if (whyNoSandbox === undefined) {
-    if (!hasHadOne) await withDiskErrors(peer.sandboxed, () => writeFile(peer.sandboxed, '', { mode: 0o600 }))
-    await withDiskErrors(peer.home, () => mkdir(peer.home, { recursive: true, mode: 0o700 }))
+    if (!hasHadOne) await translateDiskErrors(peer.sandboxed, () => writeFile(peer.sandboxed, '', { mode: 0o600 }))
+    await translateDiskErrors(peer.home, () => mkdir(peer.home, { recursive: true, mode: 0o700 }))
     return { sandbox }
   }
   if (!hasHadOne) return { whyNoSandbox }

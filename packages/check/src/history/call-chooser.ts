@@ -28,11 +28,10 @@ type ReferenceObjectLookup = (version: number) => ReferenceObject | undefined
 const attemptsPerCall = 12
 const attemptsPerProbe = 4
 /**
- * How many probes to add after a call and after an event. A probe is a query that checks the state. For each query method, `gained` probes
- * are added, and only the newest `kept` probes are retained. An event such as an upgrade can change every entry, so it needs more probes
- * than a call.
+ * How many probes to add after a call and after an event. A probe is a query that checks the state. Both counts apply to each query method.
+ * Beyond `keptCount`, the oldest probes are dropped. An event such as an upgrade can change every entry, so it needs more probes than a call.
  */
-const addedProbes = { call: { gained: 1, kept: 2 }, event: { gained: 5, kept: 7 } } as const
+const addedProbes = { call: { addedCount: 1, keptCount: 2 }, event: { addedCount: 5, keptCount: 7 } } as const
 
 /**
  * Fills the arguments of generated calls with values from earlier calls, while a test runs. A contract does not say which returned id fits
@@ -134,14 +133,14 @@ export class CallChooser {
     for (const pool of this.#queries) {
       if (!serves(pool.version)) continue
       const added = [...(this.#addedProbes.get(pool) ?? [])]
-      for (let i = 0; i < addedProbes[after].gained; i++) {
+      for (let i = 0; i < addedProbes[after].addedCount; i++) {
         const ordinary = this.#sample(pool, random)
         const probe = await this.#findQuery(ordinary, attemptsPerProbe, moment, random, known)
         if (known.has(toCheckedCallKey(probe))) continue
         known.add(toCheckedCallKey(probe))
         added.push(probe)
       }
-      this.#addedProbes.set(pool, added.slice(-addedProbes[after].kept))
+      this.#addedProbes.set(pool, added.slice(-addedProbes[after].keptCount))
       if (after === 'event') this.#pages = [...this.#pages, ...(await this.#listLaterPageCalls(pool, moment))]
     }
   }

@@ -24,7 +24,7 @@ import {
   type InstarUpdate,
   isLaterRelease,
   isMoreThanOneMinorVersionAhead,
-  lacksUpgradeToRepairVersion,
+  isRepairUnreachable,
   listAvailabilityGroups,
   listChannelUpgradePath,
   listDatabaseVolumes,
@@ -289,7 +289,7 @@ function planPeer(peer: KnownMember, log: VersionLog, { version, runtime, revert
   ]
   const { peer: id, class: className, running } = peer
   const place = { peer: id, class: className, running: effectiveRunningVersion(log, running, peer.instar) }
-  if (lineage !== undefined && lacksUpgradeToRepairVersion(log, lineage, running, version)) {
+  if (lineage !== undefined && isRepairUnreachable(log, lineage, running, version)) {
     const servesAfter = [low, reverts === undefined ? running : version] as const
     const will = reverts === undefined ? 'stay' : 'revert'
     const losesData = reverts === 'snapshot' && classesAtVersion(log, running).get(peer.class)?.program !== undefined

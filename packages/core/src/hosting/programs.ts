@@ -25,7 +25,7 @@ import { findRemovedFeatureNeededByVersion } from '../state/history.js'
 import type { PeerState } from '../state/state.js'
 import { findMigrationIntroducedByVersion, listIncludedMigrations } from '../version-log/channels.js'
 import { findExtensionBaseCode } from './extensions.js'
-import { lacksUpgradeToRepairVersion } from '../version-log/layout.js'
+import { isRepairUnreachable } from '../version-log/layout.js'
 import { planMigrationStepsForPeer } from '../state/applied-migration-steps.js'
 
 /** Returns the code of a class upgrade for a host plan. Omits the external program if this peer may not or cannot run it. */
@@ -165,9 +165,7 @@ function findStepBlocker(state: Readonly<PeerState>, lineage: ClassLineage, vers
   const { log, running } = state
   const blocker = planMigrationStepsForPeer(state, version)?.obstacle
   return blocker &&
-    listUpgradePathToVersion(log, lineage, version).some(each =>
-      lacksUpgradeToRepairVersion(log, lineage, running, each)
-    )
+    listUpgradePathToVersion(log, lineage, version).some(each => isRepairUnreachable(log, lineage, running, each))
     ? undefined
     : blocker
 }

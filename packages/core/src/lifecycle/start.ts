@@ -144,8 +144,8 @@ function applyJournalEntry(
       const progress = state.versions.get(entry.version) ?? createVersionProgress(entry.version, entry.phase, wallMs)
       progress.phase = entry.phase
       const cause = fromStoredReason(entry.cause, entry.reason)
-      // In the phase `rollingBack`, the field `attempt` is set only if a rollback attempt has failed. Use that field, and not the stored
-      // cause. The cause may only say why the rollback began, or may have been written by Instar 0.2.0.
+      // Detect a failed rollback by the field `attempt`, which only a failure sets in the phase `rollingBack`. The stored cause is not
+      // reliable: it may only say why the rollback began, and Instar 0.2.0 stored no error code for a failed rollback.
       const isStuck = entry.phase === 'rollingBack' && entry.attempt !== undefined && cause?.code !== 'rollbackFailed'
       progress.cause =
         cause && isStuck ? { ...cause, code: 'rollbackFailed', words: `${cause.words}; the rollback failed` } : cause

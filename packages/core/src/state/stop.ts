@@ -8,7 +8,7 @@ import {
 } from '../version-log/version-log.js'
 import { findHistoryConflict, findRemovedFeatureNeededByVersion, rollbackTargetOf } from './history.js'
 import { isCheckWaivedByOperator, type Halt, type OperatorHold, type PeerState } from './state.js'
-import { isRevertibleToSnapshot, lacksUpgradeToRepairVersion } from '../version-log/layout.js'
+import { isRevertibleToSnapshot, isRepairUnreachable } from '../version-log/layout.js'
 import {
   findSupersedingVersionInOwnChannel,
   followedChannel,
@@ -65,7 +65,7 @@ export function lacksUpgradePathToRepairVersion(
   { log, lineage, running }: Readonly<PeerState>,
   repair: number
 ): boolean {
-  return lineage !== undefined && repair <= log.length && lacksUpgradeToRepairVersion(log, lineage, running, repair)
+  return lineage !== undefined && repair <= log.length && isRepairUnreachable(log, lineage, running, repair)
 }
 
 /**
@@ -173,7 +173,7 @@ export function findSnapshotRevert(state: Readonly<PeerState>, repair: number): 
   if (
     running === state.joinedAt ||
     isVersionOfOtherChannel(state, repair) ||
-    !lacksUpgradeToRepairVersion(log, lineage, running, repair)
+    !isRepairUnreachable(log, lineage, running, repair)
   )
     return undefined
   const upgrade = findClassUpgrade(log, lineage, running)
@@ -261,7 +261,7 @@ export function needsOperatorConsent(state: Readonly<PeerState>, version: number
   if (lineage === undefined) return !state.isWithoutService
   if (version <= running) return false
   const isRevert =
-    log[version - 1]?.descriptor.reverts !== undefined && lacksUpgradeToRepairVersion(log, lineage, running, version)
+    log[version - 1]?.descriptor.reverts !== undefined && isRepairUnreachable(log, lineage, running, version)
   return isRevert || findClassUpgrade(log, lineage, version) !== undefined
 }
 

@@ -65,12 +65,7 @@ function isRevertibleExtension(upgrade: ClassUpgrade): boolean {
  * Whether an object at version `running` is unable to reach `repair`, a version that supersedes bad versions (§4). This is the case if the
  * object's class needs an upgrade, but `repair` contains none that starts from `running`.
  */
-export function lacksUpgradeToRepairVersion(
-  log: VersionLog,
-  lineage: ClassLineage,
-  running: number,
-  repair: number
-): boolean {
+export function isRepairUnreachable(log: VersionLog, lineage: ClassLineage, running: number, repair: number): boolean {
   const { supersedes, withoutUpgradeFrom = [] } = versionEntryOf(log, repair).descriptor
   if (!withoutUpgradeFrom.includes(running)) return false
   const own = { ...lineage, ran: [...(lineage.ran ?? []), running] }

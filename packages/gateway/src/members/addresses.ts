@@ -12,7 +12,7 @@ import { readFile } from 'node:fs/promises'
 import { createServer, type Server, type Socket } from 'node:net'
 import { setImmediate } from 'node:timers/promises'
 import { errorCodeOf, ignoreMissingFile, InstarError, maybeParseJson, messageOf, shortenPeerId } from '@instar/core'
-import { replaceFileAtomically, withDiskErrors } from '@instar/disk'
+import { replaceFileAtomically, translateDiskErrors } from '@instar/disk'
 import type { Logger } from 'pino'
 import * as z from 'zod'
 import { formatListenAddress, parseListenAddress, type ListenAddress } from '../http/listen-address.js'
@@ -117,7 +117,7 @@ export class MemberLoopbackListeners {
 
   async #load(): Promise<AssignedAddresses> {
     const { path, network, log, hasManyHosts = process.platform === 'linux' } = this.#init
-    const text = await withDiskErrors(path, () => readFile(path, 'utf8').catch(ignoreMissingFile))
+    const text = await translateDiskErrors(path, () => readFile(path, 'utf8').catch(ignoreMissingFile))
     const stored = text === undefined ? undefined : fileSchema.safeParse(maybeParseJson(text))
     if (stored?.success === false)
       throw new InstarError(
@@ -177,7 +177,9 @@ export class MemberLoopbackListeners {
 
   async #store(assigned: AssignedAddresses): Promise<void> {
     const { path } = this.#init
-    await withDiskErrors(path, () => replaceFileAtomically(path, Buffer.from(`${JSON.stringify(assigned)}\n`), 0o600))
+    await translateDiskErrors(path, () =>
+      replaceFileAtomically(path, Buffer.from(`${JSON.stringify(assigned)}\n`), 0o600)
+    )
     this.#assigned = assigned
   }
 }

@@ -17,7 +17,7 @@ import {
   shortenPeerId,
   type CalledProgram
 } from '@instar/core'
-import { withDiskErrors, type DataPaths } from '@instar/disk'
+import { translateDiskErrors, type DataPaths } from '@instar/disk'
 import type { CallHealthMonitor } from '@instar/driver'
 import type { Overlay } from '@instar/network'
 import { hasPrivateNetwork, type MemberListProvider, membersFileName, type ProgramMember } from '@instar/program'
@@ -212,7 +212,7 @@ export class MemberCallProxy implements MemberListProvider {
     const text = `${JSON.stringify(this.#list, undefined, 2)}\n`
     if (text === this.#writtenText) return
     const path = join(this.folder, membersFileName)
-    await withDiskErrors(path, async () => {
+    await translateDiskErrors(path, async () => {
       await mkdir(this.folder, { recursive: true })
       await writeFile(`${path}.new`, text)
       await rename(`${path}.new`, path)

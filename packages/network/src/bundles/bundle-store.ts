@@ -10,7 +10,7 @@ import {
   type CodeRef,
   type ManifestFile
 } from '@instar/core'
-import { syncPath, withDiskErrors } from '@instar/disk'
+import { syncPath, translateDiskErrors } from '@instar/disk'
 import { hashBundleBytes, readFileRange, resolveBundleFilePath } from './bundle-folder.js'
 import { createBundleDeltas, type ServableBundle } from './deltas.js'
 import { findFilesWithSamePathAndSize, type ReusableLocalFile, type ReusableLocalFiles } from './prepare-download.js'
@@ -54,7 +54,7 @@ export class BundleStore {
   /** Creates the folder if necessary, and finds the bundles in it. @throws InstarError DiskFull, DataDirectoryDamaged */
   async start(): Promise<void> {
     const { directory } = this.#init
-    await withDiskErrors(directory, async () => {
+    await translateDiskErrors(directory, async () => {
       await mkdir(this.#partials, { recursive: true, mode: 0o700 })
       for (const name of await readdir(directory)) {
         if (!bundlePattern.test(name)) continue
@@ -189,7 +189,7 @@ export class BundleStore {
 
   /** Returns the ids of all bundles on disk, including unfinished downloads. */
   async listIncludingPartial(): Promise<readonly string[]> {
-    const partial = await withDiskErrors(this.#partials, () => readdir(this.#partials))
+    const partial = await translateDiskErrors(this.#partials, () => readdir(this.#partials))
     return [...new Set([...this.#stored.keys(), ...partial.filter(name => bundlePattern.test(name))])]
   }
 
@@ -203,7 +203,7 @@ export class BundleStore {
     // Remove the bundle from the list before deleting its files, so that later callers know that the bundle must be fetched again.
     const isComplete = this.#stored.delete(bundle)
     this.#opened.delete(bundle)
-    const removal = withDiskErrors(this.#init.directory, () => this.#removeFiles(bundle, isComplete))
+    const removal = translateDiskErrors(this.#init.directory, () => this.#removeFiles(bundle, isComplete))
     this.#removing.set(bundle, removal)
     await removal.finally(() => this.#removing.delete(bundle))
   }
@@ -215,7 +215,7 @@ export class BundleStore {
   async #setAside(bundle: string, detail: string): Promise<void> {
     this.#stored.delete(bundle)
     const partial = join(this.#partials, bundle)
-    await withDiskErrors(partial, async () => {
+    await translateDiskErrors(partial, async () => {
       await rm(partial, { recursive: true, force: true })
       // The bundle's folder may no longer exist.
       await rename(this.#finalFolderOf(bundle), partial).catch(ignoreMissingFile)

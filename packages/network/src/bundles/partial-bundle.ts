@@ -1,7 +1,7 @@
 import { mkdir, rename, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { type BundleManifest, InstarError, invariant, type ManifestFile, totalBundleBytes } from '@instar/core'
-import { replaceFileAtomically, syncFolderTree, syncPath, toDiskError, withDiskErrors } from '@instar/disk'
+import { replaceFileAtomically, syncFolderTree, syncPath, toDiskError, translateDiskErrors } from '@instar/disk'
 import {
   type ChunkRef,
   fileModeOf,
@@ -80,7 +80,7 @@ export class PartialBundle implements ServableBundle {
     const { manifest, manifestBytes, partials } = init
     const bundle = hashBundleBytes(manifestBytes)
     const folder = join(partials, bundle)
-    const layout = await withDiskErrors(folder, async () => {
+    const layout = await translateDiskErrors(folder, async () => {
       await assertDiskSpaceForBundle(folder, manifest)
       await mkdir(folder, { recursive: true, mode: 0o700 })
       await replaceFileAtomically(join(folder, 'manifest.json'), manifestBytes, 0o600)
@@ -178,7 +178,7 @@ export class PartialBundle implements ServableBundle {
     const synced = Promise.all([syncFolderTree(folder), this.#earlySync])
     this.#earlySync = undefined
     const [problem] = await Promise.all([
-      withDiskErrors(folder, () => validateProgramFolder(folder, manifest, verified)),
+      translateDiskErrors(folder, () => validateProgramFolder(folder, manifest, verified)),
       Promise.allSettled([synced])
     ])
     if (problem !== undefined) {
@@ -186,7 +186,7 @@ export class PartialBundle implements ServableBundle {
       onFinished(bundle)
       throw new InstarError('BundleInvalid', `The bundle ${bundle} cannot be used: ${problem}.`, { detail: { bundle } })
     }
-    await withDiskErrors(folder, async () => {
+    await translateDiskErrors(folder, async () => {
       await synced
       await rm(join(directory, bundle), { recursive: true, force: true })
       await rename(folder, join(directory, bundle))

@@ -97,7 +97,7 @@ export const lookupLimits = limits({
   requestMs: 10_000,
   /** The maximum size of a request or a response. */
   messageBytesMax: 4096,
-  /** The maximum number of already dialled addresses that a request can list, so that the response leaves them out. */
+  /** A request lists the addresses that its sender has already dialled, and the response omits them. This is the list's maximum length. */
   triedMax: 64
 })
 

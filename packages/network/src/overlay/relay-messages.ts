@@ -51,7 +51,7 @@ export function hasRelayFieldValue(message: RelayMessage, field: number, value: 
 }
 
 /** Returns all values of a field that holds bytes or messages. */
-export function listRelayFieldBytes(message: RelayMessage, field: number): Uint8Array[] {
+export function listBinaryFieldValues(message: RelayMessage, field: number): Uint8Array[] {
   return message.flatMap(([each, value]) => (each === field && typeof value !== 'number' ? [value] : []))
 }
 

@@ -23,7 +23,7 @@ import {
   decodeRelayMessage,
   encodeRelayMessage,
   hasRelayFieldValue,
-  listRelayFieldBytes,
+  listBinaryFieldValues,
   receiveRelayMessage,
   relayFields,
   relayMessageTypes,
@@ -97,8 +97,8 @@ export class Relay {
     else if (hasRelayFieldValue(request, relayFields.hop.type, relayMessageTypes.hop.reserve))
       this.#reserve(stream, connection)
     else {
-      const [id = new Uint8Array()] = listRelayFieldBytes(
-        decodeRelayMessage(listRelayFieldBytes(request, relayFields.hop.peer)[0]),
+      const [id = new Uint8Array()] = listBinaryFieldValues(
+        decodeRelayMessage(listBinaryFieldValues(request, relayFields.hop.peer)[0]),
         relayFields.peer.id
       )
       const status = await this.#connect(stream, connection, toString(id, 'base58btc'))

@@ -7,7 +7,7 @@ import { peerIdOfAddress } from './address-book.js'
 import {
   decodeRelayMessage,
   hasRelayFieldValue,
-  listRelayFieldBytes,
+  listBinaryFieldValues,
   relayFields,
   relayMessageTypes,
   relayStatuses,
@@ -109,8 +109,8 @@ async function requestReservation(connection: Connection): Promise<readonly stri
   await stream.close()
   if (hasRelayFieldValue(answer, relayFields.hop.status, relayStatuses.denied)) return 'soon'
   if (hasRelayFieldValue(answer, relayFields.hop.status, relayStatuses.full)) return 'full'
-  const reservation = decodeRelayMessage(listRelayFieldBytes(answer, relayFields.hop.reservation)[0])
-  const addresses = listRelayFieldBytes(reservation, relayFields.reservation.addresses)
+  const reservation = decodeRelayMessage(listBinaryFieldValues(answer, relayFields.hop.reservation)[0])
+  const addresses = listBinaryFieldValues(reservation, relayFields.reservation.addresses)
     .map(bytes => multiaddr(bytes).toString())
     .filter(address => peerIdOfAddress(address) === connection.remotePeer.toString())
   return addresses.length === 0 ? 'late' : addresses.slice(0, addressesPerRelayMax)

@@ -1,7 +1,7 @@
 import { mkdir, open, rm } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import { omitUndefined } from '@instar/core'
-import { AppendOnlyFile, replaceFileAtomically, syncPath, withDiskErrors } from '@instar/disk'
+import { AppendOnlyFile, replaceFileAtomically, syncPath, translateDiskErrors } from '@instar/disk'
 import { auditFileName, listAuditFiles, readAuditFile, type AuditFile } from './audit-files.js'
 import { encodeAuditLine, initialAuditHash, type AuditEntry, type AuditLogHead } from './audit-line.js'
 import { AuditRejectionLimiter } from './audit-rejection-limiter.js'
@@ -108,7 +108,7 @@ export class AuditLog {
    */
   static async open(init: AuditLogInit): Promise<AuditLog> {
     const { directory, store } = init
-    const found = await withDiskErrors(directory, async () => {
+    const found = await translateDiskErrors(directory, async () => {
       await mkdir(directory, { recursive: true, mode: 0o700 })
       return inspectNewestFile(directory, await store.readAuditHead())
     })
@@ -122,7 +122,7 @@ export class AuditLog {
       await this.#file.enqueue(() => this.#startNextFile(mark ?? { event: 'continued' }))
       return
     }
-    await withDiskErrors(file.path, async () => {
+    await translateDiskErrors(file.path, async () => {
       const handle = await open(file.path, 'a', 0o600)
       if (mark !== undefined) await handle.truncate(bytes)
       // Flush the existing lines, because the previous process may have crashed before its fsync.
@@ -169,7 +169,7 @@ export class AuditLog {
     const path = join(this.#init.directory, auditFileName(seq + 1))
     const first = { ...entry, ...omitUndefined({ before: seq === 0 ? undefined : hash }), set: this.#set }
     const { text, head } = this.#encode([first])
-    await withDiskErrors(path, async () => {
+    await translateDiskErrors(path, async () => {
       await replaceFileAtomically(path, text, 0o600)
       await this.#file.switchTo(path, await open(path, 'a', 0o600), Buffer.byteLength(text))
     })

@@ -1,6 +1,6 @@
 import { basename } from 'node:path'
 import { InstarError, useAndClose } from '@instar/core'
-import { dataPaths, isDatabaseLockedError, pathExists, toDiskError, withDiskErrors } from '@instar/disk'
+import { dataPaths, isDatabaseLockedError, pathExists, toDiskError, translateDiskErrors } from '@instar/disk'
 import { listAuditFiles, readAuditFile } from './audit-files.js'
 import type { AuditLine, AuditLogHead } from './audit-line.js'
 
@@ -18,7 +18,7 @@ export async function checkPeerAuditLog(dataDirectory: string, running?: AuditLo
       'BadInput',
       `${dataDirectory} holds no audit log: name the data directory of a peer with --data.`
     )
-  return withDiskErrors(audit, () => verifyAuditHashChain(audit, known))
+  return translateDiskErrors(audit, () => verifyAuditHashChain(audit, known))
 }
 
 /** Returns the last lines of the audit log, oldest first, without checking them. */
@@ -26,7 +26,7 @@ export async function loadAuditLogTail(dataDirectory: string, linesMax: number):
   const { audit } = dataPaths(dataDirectory)
   const found: string[] = []
   for (const file of (await listAuditFiles(audit)).toReversed()) {
-    const { texts } = await withDiskErrors(file.path, () => readAuditFile(file))
+    const { texts } = await translateDiskErrors(file.path, () => readAuditFile(file))
     found.unshift(...texts.slice(-(linesMax - found.length)))
     if (found.length >= linesMax) break
   }

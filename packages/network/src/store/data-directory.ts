@@ -9,7 +9,7 @@ import {
   pathExists,
   syncPath,
   toDiskError,
-  withDiskErrors
+  translateDiskErrors
 } from '@instar/disk'
 import type { PrivateKey } from '@libp2p/interface'
 import { AuditLog } from './audit-log.js'
@@ -51,7 +51,7 @@ export async function openDataDirectory(
   options: { readonly now?: () => number } = {}
 ): Promise<DataDirectory> {
   const paths = dataPaths(root)
-  await withDiskErrors(root, () => makeDirectory(root))
+  await translateDiskErrors(root, () => makeDirectory(root))
   // Refuse to run as root in another user's directory. Check the owner of the configuration file as well as that of the identity key. The
   // user could delete the key to evade the check, and put a command into the configuration, which root would then run.
   for (const owned of [paths.identityKey, paths.config]) assertNotRootInUserDirectory(root, owned)
@@ -60,7 +60,7 @@ export async function openDataDirectory(
   const store = await openLockedStore(paths)
   let opened: AuditLog | undefined
   try {
-    await withDiskErrors(pidPath(paths), () => writeFile(pidPath(paths), `${process.pid}\n`, { mode: 0o600 }))
+    await translateDiskErrors(pidPath(paths), () => writeFile(pidPath(paths), `${process.pid}\n`, { mode: 0o600 }))
     const identity = await readOrCreateIdentityKey(paths.identityKey)
     const audit = (opened = await AuditLog.open({ directory: paths.audit, store, now: options.now ?? Date.now }))
     await writeReleaseMarker(root)

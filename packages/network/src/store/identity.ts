@@ -1,6 +1,6 @@
 import { readFile, stat } from 'node:fs/promises'
 import { ignoreMissingFile, InstarError } from '@instar/core'
-import { replaceFileAtomically, withDiskErrors } from '@instar/disk'
+import { replaceFileAtomically, translateDiskErrors } from '@instar/disk'
 import { generateKeyPair, privateKeyFromProtobuf, privateKeyToProtobuf } from '@libp2p/crypto/keys'
 import type { PrivateKey } from '@libp2p/interface'
 
@@ -10,10 +10,10 @@ import type { PrivateKey } from '@libp2p/interface'
  * @throws InstarError KeyUnsafe, DataDirectoryDamaged, DiskFull
  */
 export async function readOrCreateIdentityKey(identityKey: string): Promise<PrivateKey> {
-  const found = await withDiskErrors(identityKey, () => stat(identityKey).catch(ignoreMissingFile))
+  const found = await translateDiskErrors(identityKey, () => stat(identityKey).catch(ignoreMissingFile))
   if (found === undefined) {
     const made = await generateKeyPair('Ed25519')
-    await withDiskErrors(identityKey, () => replaceFileAtomically(identityKey, privateKeyToProtobuf(made), 0o600))
+    await translateDiskErrors(identityKey, () => replaceFileAtomically(identityKey, privateKeyToProtobuf(made), 0o600))
     return made
   }
   if ((found.mode & 0o077) !== 0) {
@@ -23,7 +23,7 @@ export async function readOrCreateIdentityKey(identityKey: string): Promise<Priv
       { detail: { path: identityKey } }
     )
   }
-  const bytes = await withDiskErrors(identityKey, () => readFile(identityKey))
+  const bytes = await translateDiskErrors(identityKey, () => readFile(identityKey))
   try {
     const identity = privateKeyFromProtobuf(bytes)
     if (identity.type === 'Ed25519' && (await isMatchingKeyPair(identity))) return identity

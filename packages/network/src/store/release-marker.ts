@@ -3,7 +3,7 @@
 
 import { readFile } from 'node:fs/promises'
 import { InstarError, instarVersion, isNewerThanThisInstar, type ErrorCode } from '@instar/core'
-import { dataPaths, pathExists, replaceFileAtomically, withDiskErrors } from '@instar/disk'
+import { dataPaths, pathExists, replaceFileAtomically, translateDiskErrors } from '@instar/disk'
 import * as z from 'zod'
 
 /**
@@ -52,7 +52,7 @@ export async function writeReleaseMarker(root: string): Promise<void> {
   if (await pathExists(dataPaths(root).candidate)) return
   const path = dataPaths(root).release
   const bytes = Buffer.from(`${JSON.stringify({ format: directoryFormat, instar: instarVersion })}\n`)
-  await withDiskErrors(path, () => replaceFileAtomically(path, bytes, 0o600))
+  await translateDiskErrors(path, () => replaceFileAtomically(path, bytes, 0o600))
 }
 
 const unreadableDataCodes: ReadonlySet<ErrorCode> = new Set([

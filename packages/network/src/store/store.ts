@@ -1,5 +1,5 @@
 import { omitUndefined, sha256Hex } from '@instar/core'
-import { withDiskErrors } from '@instar/disk'
+import { translateDiskErrors } from '@instar/disk'
 import { AutoReopeningDatabase, type KeyValueChange } from '@instar/disk/level'
 import type { AuditLogHead } from './audit-line.js'
 import {
@@ -120,7 +120,7 @@ export class PeerDatabase {
    * @returns the new value of `StoredTrust.set`
    */
   async writeTrust({ documents, version, chainId }: Omit<StoredTrust, 'set'>): Promise<number> {
-    await withDiskErrors(this.#path, () => this.#db.recover())
+    await translateDiskErrors(this.#path, () => this.#db.recover())
     const before = await this.#get('trust', trustedSetKey)
     const fieldsBefore = before?.fields as TrustedSet | undefined
     const pagesBefore = await this.#listPages()
@@ -138,7 +138,7 @@ export class PeerDatabase {
     const trusted: TrustedSet = { documents: others, version, chainId, set }
     const record = encodeStoredRecord(trustedSetKey, { ...trusted }, new Uint8Array())
     changes.push([toDatabaseKey('trust', trustedSetKey), record])
-    await withDiskErrors(this.#path, () => this.#db.write(changes, { sync: true }))
+    await translateDiskErrors(this.#path, () => this.#db.write(changes, { sync: true }))
     return set
   }
 
@@ -165,7 +165,7 @@ export class PeerDatabase {
 
   /** Returns the stored announcement of one peer, or undefined if it is missing or damaged. */
   async findAnnouncement(peer: string): Promise<StoredAnnouncement | undefined> {
-    const bytes = await withDiskErrors<Uint8Array | undefined>(this.#path, () =>
+    const bytes = await translateDiskErrors<Uint8Array | undefined>(this.#path, () =>
       this.#db.reader.get(toDatabaseKey('announcements', peer))
     )
     return bytes && toStoredAnnouncement(peer, bytes)
@@ -183,7 +183,7 @@ export class PeerDatabase {
       toDatabaseKey('announcements', peer),
       encodeStoredRecord(peer, fields, envelope)
     ])
-    await withDiskErrors(this.#path, () => this.#db.write(changes, { sync: false }))
+    await translateDiskErrors(this.#path, () => this.#db.write(changes, { sync: false }))
   }
 
   async dropAnnouncement(peer: string): Promise<void> {
@@ -233,7 +233,7 @@ export class PeerDatabase {
 
   async #get(table: Table, key: string) {
     // The types of `level` do not say that a missing key gives `undefined`.
-    const bytes = await withDiskErrors<Uint8Array | undefined>(this.#path, () =>
+    const bytes = await translateDiskErrors<Uint8Array | undefined>(this.#path, () =>
       this.#db.reader.get(toDatabaseKey(table, key))
     )
     if (bytes === undefined) return undefined
@@ -243,7 +243,7 @@ export class PeerDatabase {
   }
 
   #put(table: Table, key: string, record: Uint8Array | undefined, sync: boolean): Promise<void> {
-    return withDiskErrors(this.#path, () => this.#db.write([[toDatabaseKey(table, key), record]], { sync }))
+    return translateDiskErrors(this.#path, () => this.#db.write([[toDatabaseKey(table, key), record]], { sync }))
   }
 }
 

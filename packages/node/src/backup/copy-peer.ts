@@ -19,7 +19,7 @@ import {
   type PeerState,
   type Program
 } from '@instar/core'
-import { dataPaths, removeDirectory, withDiskErrors, type DataPaths } from '@instar/disk'
+import { dataPaths, removeDirectory, translateDiskErrors, type DataPaths } from '@instar/disk'
 import { copyDatabase } from '@instar/disk/level'
 import type { Driver } from '@instar/driver'
 import {
@@ -136,7 +136,7 @@ export async function copyPeerForBackup(init: CopyPeerForBackupInit, signal: Abo
     await writeFile(join(to.root, backupMetadataFileName), JSON.stringify(index))
     return { folder, version: index.version, pauseMs, coverage: index.coverage }
   }
-  return withDiskErrors(to.root, copy).catch(async (thrown: unknown) => {
+  return translateDiskErrors(to.root, copy).catch(async (thrown: unknown) => {
     await removeDirectory(to.root)
     throw thrown
   })

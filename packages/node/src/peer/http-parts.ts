@@ -1,5 +1,5 @@
 import { findCalledContractId, mainEndpointName, messageOf } from '@instar/core'
-import { withDiskErrors } from '@instar/disk'
+import { translateDiskErrors } from '@instar/disk'
 import type { MemberProtocolHandler, RunningListener } from '@instar/gateway'
 import type { HttpSettings } from '@instar/gateway/control'
 import {
@@ -27,7 +27,7 @@ export async function startHttpListener(settings: HttpSettings, parts: HttpParts
   const { directory, events, driver, log, whyNoEndpoint } = parts
   const { httpKeys } = directory.paths
   const running = (): number => driver.lastServed()?.plan.object.version ?? 0
-  const keys = await withDiskErrors(httpKeys, () => IdempotencyKeyStore.open(httpKeys, limits.keysMax, running))
+  const keys = await translateDiskErrors(httpKeys, () => IdempotencyKeyStore.open(httpKeys, limits.keysMax, running))
   events.on('stateChanged', () => {
     keys.saveHistory().catch((thrown: unknown) => log.warn(`${httpKeys} cannot be written: ${messageOf(thrown)}`))
   })

@@ -8,7 +8,7 @@ import {
   omitUndefined,
   useAndClose
 } from '@instar/core'
-import { dataPaths, pathExists, syncPath, withDiskErrors } from '@instar/disk'
+import { dataPaths, pathExists, syncPath, translateDiskErrors } from '@instar/disk'
 import { isLoopbackHost } from '@instar/gateway/control'
 import { openDataDirectory } from '@instar/network/store'
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'
@@ -74,7 +74,7 @@ export async function resetPeer({ dataDirectory, now = Date.now }: ResetPeerInit
       ...(joinsAsNewcomer ? [reset] : []),
       ...carryOverOperatorRestrictions(present, { ...present, journal: [] })
     ]
-    await withDiskErrors(aside, async () => {
+    await translateDiskErrors(aside, async () => {
       await mkdir(aside, { recursive: true, mode: 0o700 })
       // Move the state away before the journal. A crash between the two moves leaves a journal without a state. That is safe, because the
       // peer then refuses to start.

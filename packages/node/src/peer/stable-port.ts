@@ -2,7 +2,7 @@ import { once } from 'node:events'
 import { mkdir, writeFile } from 'node:fs/promises'
 import { createServer, type AddressInfo } from 'node:net'
 import { join } from 'node:path'
-import { withDiskErrors, type DataPaths } from '@instar/disk'
+import { translateDiskErrors, type DataPaths } from '@instar/disk'
 import { loadTextOrEmpty } from '../storage/launcher-files.js'
 
 /**
@@ -19,7 +19,7 @@ export async function withStablePort(listen: readonly string[], { launcher }: Da
   const last = Number(await loadTextOrEmpty(path))
   const port = (await probeFreePort(host, last)) ?? (await probeFreePort(host, 0)) ?? 0
   if (port !== last)
-    await withDiskErrors(path, () =>
+    await translateDiskErrors(path, () =>
       mkdir(launcher, { recursive: true, mode: 0o700 }).then(() => writeFile(path, `${port}\n`))
     )
   return listen.with(listen.indexOf(open), open.replace(/0$/, String(port)))

@@ -1,7 +1,7 @@
 import { closeSync, existsSync, fstatSync, openSync, statSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { InstarError, messageOf } from '@instar/core'
-import { assertNotRootInUserDirectory, dataPaths, isDiskFull, symlinkSafeFs, withDiskErrors } from '@instar/disk'
+import { assertNotRootInUserDirectory, dataPaths, isDiskFull, symlinkSafeFs, translateDiskErrors } from '@instar/disk'
 import {
   assertNotOverwrittenByOlderCopy,
   computeFolderIdentity,
@@ -172,6 +172,6 @@ export async function acceptMismatchedDataFolder(
   if (!existsSync(folder))
     throw new InstarError('BadInput', `The data folder ${folder} is missing: put it back, or create it, first.`)
   const restored = await confirm(folder)
-  if (restored) await withDiskErrors(state, () => writeStamp(state, 'stopped'))
+  if (restored) await translateDiskErrors(state, () => writeStamp(state, 'stopped'))
   return { folder, restored }
 }

@@ -1,7 +1,7 @@
 import { open, readFile, rename, rm } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { decodeJournal, encodeJournalRecord, ignoreMissingFile, InstarError, type Json } from '@instar/core'
-import { AppendOnlyFile, syncPath, withDiskErrors, writeSynced } from '@instar/disk'
+import { AppendOnlyFile, syncPath, translateDiskErrors, writeSynced } from '@instar/disk'
 
 /** The format number of the entries that this release writes (§16). */
 const bodyFormat = 1
@@ -38,8 +38,9 @@ export class Journal {
    */
   static async open(path: string): Promise<Journal> {
     // Delete any temporary file left by an interrupted `compact`. The old journal file is still valid.
-    await withDiskErrors(path, () => rm(temporaryPath(path), { force: true }))
-    const contents = (await withDiskErrors(path, () => readFile(path).catch(ignoreMissingFile))) ?? new Uint8Array()
+    await translateDiskErrors(path, () => rm(temporaryPath(path), { force: true }))
+    const contents =
+      (await translateDiskErrors(path, () => readFile(path).catch(ignoreMissingFile))) ?? new Uint8Array()
     const read = decodeJournal(contents)
     if (read.outcome === 'damaged') {
       throw new InstarError(
@@ -49,7 +50,7 @@ export class Journal {
       )
     }
     const file = new AppendOnlyFile(`The journal ${path}`)
-    await withDiskErrors(path, async () => {
+    await translateDiskErrors(path, async () => {
       const handle = await open(path, 'a', 0o600)
       if (read.outcome === 'torn') await handle.truncate(read.bytes)
       await syncPath(path)
@@ -80,7 +81,7 @@ export class Journal {
     return this.#file.enqueue(async () => {
       const temporary = temporaryPath(this.#path)
       const encoded = this.#encode(entries)
-      await withDiskErrors(temporary, async () => {
+      await translateDiskErrors(temporary, async () => {
         await rm(temporary, { force: true })
         const next = await open(temporary, 'a', 0o600)
         try {

@@ -3,7 +3,7 @@ import { chmod, copyFile, mkdir, readFile, rename, rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import { InstarError, maybeParseJson, parseBundleManifest, type BundleManifest } from '@instar/core'
-import { replaceFileAtomically, syncPath, withDiskErrors } from '@instar/disk'
+import { replaceFileAtomically, syncPath, translateDiskErrors } from '@instar/disk'
 import { resolveBundleFilePath, validateBundleFolder } from '@instar/network/store'
 import { exportTufRepository, restoreTrustState, type TrustState } from '@instar/signer'
 import { collectBundleIds } from './bundle-ids.js'
@@ -133,7 +133,7 @@ async function writeIfChanged(path: string, bytes: Uint8Array, dryRun: boolean):
   const existing = await readFile(path).catch(() => undefined)
   if (existing?.equals(bytes) === true) return false
   if (dryRun) return true
-  await withDiskErrors(path, async () => {
+  await translateDiskErrors(path, async () => {
     await mkdir(dirname(path), { recursive: true })
     await replaceFileAtomically(path, bytes, 0o644)
   })
@@ -160,7 +160,7 @@ async function loadVerifiedBundle(folder: string, id: string): Promise<VerifiedB
 async function copyBundle({ folder, manifest, bytes }: VerifiedBundle, to: string, id: string): Promise<void> {
   if ((await loadVerifiedBundle(to, id)) !== undefined) return
   const temporary = `${to}.new`
-  await withDiskErrors(to, async () => {
+  await translateDiskErrors(to, async () => {
     await rm(temporary, { recursive: true, force: true })
     for (const { path } of manifest.files) {
       await mkdir(dirname(resolveBundleFilePath(temporary, path)), { recursive: true })

@@ -6,7 +6,7 @@ import { stat, writeFile } from 'node:fs/promises'
 import { text } from 'node:stream/consumers'
 import { pipeline } from 'node:stream/promises'
 import { InstarError, messageOf } from '@instar/core'
-import { replaceFileAtomically, withDiskErrors } from '@instar/disk'
+import { replaceFileAtomically, translateDiskErrors } from '@instar/disk'
 import { extract, pack, type Header } from 'tar-stream'
 
 /** The offset and length of one file's content inside a tar file. */
@@ -37,7 +37,7 @@ export function writeTar(file: string, entries: ReadonlyMap<string, Uint8Array |
     addAll().catch((thrown: unknown) => archive.destroy(thrown as Error))
     return pipeline(archive, chunks => writeFile(handle, chunks as AsyncIterable<Buffer>))
   }
-  return withDiskErrors(file, () => replaceFileAtomically(file, write, 0o644))
+  return translateDiskErrors(file, () => replaceFileAtomically(file, write, 0o644))
 }
 
 /** Lists the ordinary files of an untrusted tar file by name. @throws InstarError OfflineFileInvalid */

@@ -4,7 +4,7 @@ import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { InstarError, messageOf, toOneLine } from '@instar/core'
-import { withDiskErrors } from '@instar/disk'
+import { translateDiskErrors } from '@instar/disk'
 import { delegatedRoles, documentBytesMax, type TrustState } from '@instar/signer'
 import { Updater, type Fetcher } from 'tuf-js'
 import { DownloadHTTPError } from 'tuf-js/dist/error.js'
@@ -38,7 +38,7 @@ const tufSizeLimits = {
  * @throws InstarError MirrorRefused, Unreachable, Timeout
  */
 export async function readTufRepository(init: ReadTufRepositoryInit): Promise<MirrorDocuments> {
-  const folder = await withDiskErrors(tmpdir(), () => mkdtemp(join(tmpdir(), 'instar-mirror-')))
+  const folder = await translateDiskErrors(tmpdir(), () => mkdtemp(join(tmpdir(), 'instar-mirror-')))
   const fetcher = new TufFetcher(init.mirror, folder)
   try {
     return await downloadAndVerify(folder, fetcher, init)
@@ -54,7 +54,7 @@ async function downloadAndVerify(
   fetcher: TufFetcher,
   { root, known, onStep }: ReadTufRepositoryInit
 ): Promise<MirrorDocuments> {
-  await withDiskErrors(folder, () => writeFile(join(folder, 'root.json'), root))
+  await translateDiskErrors(folder, () => writeFile(join(folder, 'root.json'), root))
   const updater = new Updater({
     metadataDir: folder,
     targetDir: folder,
@@ -115,7 +115,7 @@ class TufFetcher implements Fetcher {
   async downloadFile<T>(url: string, bytesMax: number, use: (file: string) => Promise<T>): Promise<T> {
     const file = join(this.#folder, 'download')
     const bytes = await this.downloadBytes(url, bytesMax)
-    await withDiskErrors(file, () => writeFile(file, bytes))
+    await translateDiskErrors(file, () => writeFile(file, bytes))
     return use(file)
   }
 

@@ -10,7 +10,7 @@ import {
   hasChannels,
   isVersionInChannel,
   lacksUpgradePathInChannel,
-  lacksUpgradeToRepairVersion,
+  isRepairUnreachable,
   listChannelUpgradePath,
   listReleasedChannels,
   listUpgradePathToVersion,
@@ -251,7 +251,7 @@ function findRemainingPath(
   const isLeft = path.some(
     version =>
       versionEntryOf(log, version).descriptor.reverts === undefined &&
-      lineages.some(each => lacksUpgradeToRepairVersion(log, each, running, version))
+      lineages.some(each => isRepairUnreachable(log, each, running, version))
   )
   if (
     isLeft ||

@@ -85,8 +85,8 @@ interface MemberStepPlan {
 }
 
 /**
- * Predicts which migration steps the last version of the log runs at each member that will install that version, whether the member is live
- * or silent.
+ * Predicts the migration steps that each member will run when it installs the newest version in `log`. Includes silent members, and omits
+ * members that will not install that version.
  */
 export function predictMigrationStepsPerMember(log: VersionLog, status: PeerStatus): MemberStepPlan[] {
   return (log.some(each => each.descriptor.steps) ? listServiceMembers(status) : []).flatMap(member => {

@@ -7,7 +7,7 @@ import {
   isInconclusiveCode,
   isRevertHalt,
   lacksUpgradePathInChannel,
-  lacksUpgradeToRepairVersion,
+  isRepairUnreachable,
   listAnnouncedProblems,
   listChannelUpgradePath,
   newestVersionInChannel,
@@ -198,5 +198,5 @@ export function findNewestStableVersion(log: VersionLog, status: PeerStatus): nu
 /** Whether a peer cannot install `version`, because that version has no upgrade from the class and version that the peer runs. */
 export function lacksUpgradeFromPeerVersion(log: VersionLog, peer: PeerProgress, version: number): boolean {
   const lineage = findClassLineage(log, peer.class, peer.running)
-  return lineage !== undefined && lacksUpgradeToRepairVersion(log, lineage, peer.running, version)
+  return lineage !== undefined && isRepairUnreachable(log, lineage, peer.running, version)
 }

@@ -9,7 +9,7 @@ import {
   messageOf,
   type ProgramPlan
 } from '@instar/core'
-import { fileHelper, symlinkSafeFs, withDiskErrors, type DataPaths } from '@instar/disk'
+import { fileHelper, symlinkSafeFs, translateDiskErrors, type DataPaths } from '@instar/disk'
 import { resolveImageUser } from '@instar/sandbox'
 import pLimit from 'p-limit'
 import { enableFileHelper } from '../helper/file-helper.js'
@@ -51,7 +51,7 @@ export class ContainerFileOwnership {
     await enableFileHelper().catch((cause: unknown) => {
       throw new InstarError('ProcessNotStarted', `The data belongs to containers, but ${messageOf(cause)}.`, { cause })
     })
-    await withDiskErrors(images, () =>
+    await translateDiskErrors(images, () =>
       symlinkSafeFs.makeFolder(images).then(() => restoreRecordedFileOwners(this.#paths))
     )
     for (const { bundle } of processes) await this.ensureOwnedLayer(bundle, await folderOf(bundle))
@@ -61,7 +61,7 @@ export class ContainerFileOwnership {
   async ensureOwnedLayer(bundle: string, image: string): Promise<string> {
     const layer = join(this.#paths.images, bundle)
     if (!existsSync(layer))
-      await this.#serialize(() => withDiskErrors(layer, () => createLayerForNonRootFiles(image, layer)))
+      await this.#serialize(() => translateDiskErrors(layer, () => createLayerForNonRootFiles(image, layer)))
     return layer
   }
 

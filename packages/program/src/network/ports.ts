@@ -24,7 +24,7 @@ import {
   type Endpoint,
   type Program
 } from '@instar/core'
-import { replaceFileAtomically, withDiskErrors } from '@instar/disk'
+import { replaceFileAtomically, translateDiskErrors } from '@instar/disk'
 import { readProc } from '@instar/sandbox'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import pLimit from 'p-limit'
@@ -93,7 +93,7 @@ export class PortAllocator {
   /** Loads the ports that earlier runs have chosen, and reserves them again. @throws InstarError BadConfig */
   async start(): Promise<void> {
     const path = this.#path
-    const text = path && (await withDiskErrors(path, () => readFile(path, 'utf8').catch(ignoreMissingFile)))
+    const text = path && (await translateDiskErrors(path, () => readFile(path, 'utf8').catch(ignoreMissingFile)))
     try {
       this.#chosen = new Map(Object.entries(fileSchema.parse(JSON.parse(text ?? '{}'))))
     } catch (cause) {
@@ -176,7 +176,7 @@ export class PortAllocator {
   async #store(chosen: Map<string, number>): Promise<void> {
     const path = this.#path
     const bytes = Buffer.from(`${JSON.stringify(Object.fromEntries(chosen))}\n`)
-    if (path !== undefined) await withDiskErrors(path, () => replaceFileAtomically(path, bytes, 0o600))
+    if (path !== undefined) await translateDiskErrors(path, () => replaceFileAtomically(path, bytes, 0o600))
     this.#chosen = chosen
   }
 

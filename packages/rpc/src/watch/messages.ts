@@ -11,7 +11,10 @@ export const pullMethod = '$pull'
 /** Ends subscriptions. The body lists their numbers, and the reply is empty. */
 export const unwatchMethod = '$unwatch'
 
-/** The body of a `$watch` call, which opens a subscription. The layout is `u32 number | u8 n, method | u8 n, last event id | arguments`. */
+/**
+ * The body of a `$watch` call, which opens a subscription. The layout is `u32 subscription number | u8 length of method | method | u8 length
+ * of id | last event id | arguments`.
+ */
 export interface SubscribeBody {
   readonly number: number
   readonly method: string

@@ -14,7 +14,7 @@ import {
   collectReferencedKeySpaces,
   deleteUnusedKeySpaces,
   toConversionRecordsPrefix,
-  toKeySpaceForSetAsideEntries,
+  toLossyEntriesKeySpace,
   toKeySpacePrefix
 } from '../state/key-spaces.js'
 import { type NewKeySpaces, planStateVersionChanges, type StateVersionChange } from './changes.js'
@@ -181,7 +181,7 @@ async function createReverseWork(
     new: toKeySpacePrefix(from.spaces.object),
     past: toKeySpacePrefix(past),
     old,
-    aside: toKeySpacePrefix(toKeySpaceForSetAsideEntries(made.object)),
+    aside: toKeySpacePrefix(toLossyEntriesKeySpace(made.object)),
     notes: toConversionRecordsPrefix(made.object)
   }
   return createEntryByEntryTransform(

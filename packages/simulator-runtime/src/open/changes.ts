@@ -19,7 +19,7 @@ import { clearUniqueWritesMark, markStatesWithUniqueWrites } from '../state/set-
 import {
   createKeySpaceNameGenerator,
   listKeySpaces,
-  toKeySpaceForSetAsideEntries,
+  toLossyEntriesKeySpace,
   toKeySpacePrefix,
   toUndoKeySpace
 } from '../state/key-spaces.js'
@@ -192,9 +192,7 @@ function* planReverseTransforms(
     const left = listKeySpaces(from.spaces).filter(space => !listKeySpaces(spaces).includes(space))
     const back = { ...from, current: step.to, chainId: step.chainId, revision: step.toRevision, generation, spaces }
     const setsAside = code?.get(step.from)?.entries?.setsAside === true
-    const lost = left.map(space =>
-      setsAside && space === from.spaces.object ? toKeySpaceForSetAsideEntries(object) : space
-    )
+    const lost = left.map(space => (setsAside && space === from.spaces.object ? toLossyEntriesKeySpace(object) : space))
     const to = markStatesWithUniqueWrites(back, lost, step.from)
     const record = (): Promise<StoredMetaRecord> =>
       writeMetaRecord(init, { className: plan.className, meta: to }, deleteSubscriptionHistoryIds())

@@ -32,7 +32,7 @@ export function toConversionRecordsPrefix(space: string): ByteKey {
  * entries there for the operator.
  * @param space the key space of the state that the reverse transform builds
  */
-export function toKeySpaceForSetAsideEntries(space: string): string {
+export function toLossyEntriesKeySpace(space: string): string {
   return `${space}.lossy`
 }
 

@@ -8,7 +8,7 @@ import {
   isMoreThanOneMinorVersionAhead,
   satisfiesInstarRequirement
 } from '@instar/core'
-import { replaceFileAtomically, withDiskErrors } from '@instar/disk'
+import { replaceFileAtomically, translateDiskErrors } from '@instar/disk'
 import { findControlSocket } from './control-socket.js'
 
 /** The address and the secret of a peer's control API. */
@@ -53,7 +53,9 @@ export function createControlSecret(): string {
 /** Writes the secret into the data directory. @throws InstarError `DiskFull` */
 export async function writeControlSecret(dataDirectory: string, authorization: string): Promise<void> {
   const path = join(dataDirectory, secretFileName)
-  await withDiskErrors(path, () => replaceFileAtomically(path, Buffer.from(`${headerName}${authorization}\n`), 0o600))
+  await translateDiskErrors(path, () =>
+    replaceFileAtomically(path, Buffer.from(`${headerName}${authorization}\n`), 0o600)
+  )
 }
 
 export async function removeControlSecret(dataDirectory: string): Promise<void> {

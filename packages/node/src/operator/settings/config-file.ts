@@ -1,6 +1,6 @@
 import { readFile } from 'node:fs/promises'
 import { configKeyPrefixForEnvFilePath, InstarError, toDatabaseBinding } from '@instar/core'
-import { pathExists, replaceFileAtomically, withDiskErrors } from '@instar/disk'
+import { pathExists, replaceFileAtomically, translateDiskErrors } from '@instar/disk'
 import { extractEndpointName, resolveEndpointSettings } from '@instar/program'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import { configValuesSchema, type ConfigChange } from '../schema/service-config.js'
@@ -20,7 +20,7 @@ export class ServiceConfigFile {
   /** Reads the file. A missing file contains no values. @throws InstarError BadConfig */
   static async open(path: string): Promise<ServiceConfigFile> {
     const values = (await pathExists(path))
-      ? parseValues(await withDiskErrors(path, () => readFile(path, 'utf8')), path)
+      ? parseValues(await translateDiskErrors(path, () => readFile(path, 'utf8')), path)
       : {}
     parseEndpointBindings(values)
     return new ServiceConfigFile(path, values)
@@ -75,7 +75,7 @@ export class ServiceConfigFile {
   /** Replaces all values in one atomic step. The caller must hold the lock of the data directory. */
   async write(values: ConfigValues): Promise<void> {
     const bytes = Buffer.from(`${JSON.stringify(values, undefined, 2)}\n`)
-    await withDiskErrors(this.#path, () => replaceFileAtomically(this.#path, bytes, 0o600))
+    await translateDiskErrors(this.#path, () => replaceFileAtomically(this.#path, bytes, 0o600))
     this.#values = values
   }
 }

@@ -12,7 +12,7 @@ import {
   omitUndefined,
   type Timing
 } from '@instar/core'
-import { replaceFileAtomically, toPathError, withDiskErrors } from '@instar/disk'
+import { replaceFileAtomically, toPathError, translateDiskErrors } from '@instar/disk'
 import { httpSettingsSchema, tcpSettingsSchema } from '@instar/gateway/control'
 import { cgroupLimitsSchema, sandboxSchema } from '@instar/sandbox'
 import * as z from 'zod'
@@ -166,7 +166,7 @@ export function assertPreviousReleaseSupportsSettings(previous: string | undefin
 /** Replaces `config.json` atomically. */
 export function writeStoredConfig(path: string, config: StoredConfig): Promise<void> {
   const bytes = new TextEncoder().encode(`${JSON.stringify(config, undefined, 2)}\n`)
-  return withDiskErrors(path, () => replaceFileAtomically(path, bytes, 0o600))
+  return translateDiskErrors(path, () => replaceFileAtomically(path, bytes, 0o600))
 }
 
 function formatIssues(error: z.ZodError): string {
