@@ -13,6 +13,11 @@ export type InstarBuild = typeof localNetwork & {
   readonly fixture: (name: string) => string
 }
 
+/** The exports that had another name in Instar 0.4.0. */
+interface FormerExports {
+  readonly instarPath?: string
+}
+
 export const thisRepositoryRoot = join(import.meta.dirname, '../../..')
 const otherBuild = 'other build'
 
@@ -43,7 +48,8 @@ export function compareWithOtherBuild({
 /** Loads the built code of a clone of Instar, by default of this clone. */
 export async function loadInstarBuild(clone = thisRepositoryRoot): Promise<InstarBuild> {
   const fixture = (name: string): string => join(clone, `packages/bench/dist/fixtures/${name}.js`)
-  return { ...(await importFromClone<typeof localNetwork>(clone, 'local-network/dist/index.js')), clone, fixture }
+  const exports = await importFromClone<typeof localNetwork & FormerExports>(clone, 'local-network/dist/index.js')
+  return { ...exports, instarExecutablePath: exports.instarPath ?? exports.instarExecutablePath, clone, fixture }
 }
 
 /** Returns the benchmark subjects to compare: one for this build of Instar, and one for the clone that `--against` names, if any. */
