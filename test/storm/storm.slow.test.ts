@@ -111,6 +111,22 @@ const stories = {
     seed: 1571115527,
     peersCount: 4
   },
+  'a revert halts a manual version, for which a peer would have skipped a failed one': {
+    ...ofProgram(
+      { does: 'update', thenMs: 70_000 },
+      release({ flaw: 'step', migrates: true, edit: 'again', schedule: 'rolling' }, { thenMs: 3000 }),
+      {
+        ...release({ flaw: 'start', hasExtra: true, extends: true, schedule: 'manual' }, { thenMs: 5 * minuteMs }),
+        at: 1
+      },
+      { does: 'revert', at: 1, thenMs: 70_000 }
+    ),
+    seed: 0
+  },
+  'a revert halts a failed trial that cannot be rolled back': {
+    ...ofProgram(release({ flaw: 'errors', back: 'none' }, { thenMs: 4 * minuteMs }), { does: 'revert', thenMs: 0 }),
+    isProgram: false
+  },
   "a peer waits behind a halted version that the author's peer has passed": ofProgram(
     { does: 'trouble', trouble: 'noDownload', at: 1 },
     release({ schedule: 'eager', migrates: true }),

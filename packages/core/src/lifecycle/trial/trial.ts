@@ -56,7 +56,7 @@ import {
 import { findRollOutSettings, resolveHealthPolicyForVersionOrUpdate } from '../../state/roll-out-settings.js'
 import { describeFirstStartInterruptions, firstStartWaitReason, recordFirstStartState } from './first-start.js'
 import { setUpdatePhase } from '../progress/update-progress.js'
-import { describeInconclusiveVersion } from '../../problems/command-blockers.js'
+import { describeInconclusiveVersion, findApprovalBlocker } from '../../problems/command-blockers.js'
 import {
   autoRollbackCutoffWhileInconclusiveMs,
   evaluateFailingRoutes,
@@ -323,10 +323,12 @@ function describeHeldTrial(state: PeerState, version: number, cause: Reason): Re
     cause.code === 'interrupted'
       ? ["returns to the snapshot and sets the trial's writes aside", '']
       : ['rolls it back', `, \`resume ${version}\` checks again`]
+  // A halt, a fork or a hold blocks the approval. Name that blocker in place of a command that the peer would refuse.
+  const keep = findApprovalBlocker(state, version) ?? `\`instar peer approve ${version}\` keeps it${again}`
   const remedies = canRollBack(state, version)
-    ? `\`instar halt --local ${version}\` ${rollsBack}, \`instar peer approve ${version}\` keeps it`
-    : `it cannot be rolled back, so publish a repair; \`instar peer approve ${version}\` keeps it`
-  const withOutput = `it is held on trial because it failed: ${stripFullStop(fullTextOf(cause))}; it needs a person: ${remedies}${again}`
+    ? `\`instar halt --local ${version}\` ${rollsBack}, ${keep}`
+    : `it cannot be rolled back, so publish a repair; ${keep}`
+  const withOutput = `it is held on trial because it failed: ${stripFullStop(fullTextOf(cause))}; it needs a person: ${remedies}`
   return { code: cause.code, words: `${cause.words}; it needs a person`, withOutput }
 }
 
