@@ -102,8 +102,8 @@ async function createNode(
 }
 
 /**
- * Returns the owner of a tar entry, or undefined for root. A container has 65,536 ids. A higher uid or gid comes from the machine
- * that built the image, and is mapped to the Unix user or group `nobody`.
+ * Returns the owner of a tar entry, or undefined for root. Replaces a uid or gid above 65,535 with 65,534 (`nobody`), because a
+ * container has only 65,536 ids.
  */
 function toOwner({ uid, gid }: TarEntry['header']): Owned['owner'] {
   const fit = (id: number): number => (id <= 65_535 ? id : 65_534)

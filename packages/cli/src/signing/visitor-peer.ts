@@ -19,7 +19,7 @@ export interface TicketOptions {
 }
 
 /**
- * The option that is set if a command runs with a temporary peer. Only {@link runWithLocalOrVisitorPeer} sets `isVisitor`. The presence of `ticket`
+ * Marks a command that runs with a temporary peer. Only {@link runWithLocalOrVisitorPeer} sets `isVisitor`. The presence of `ticket`
  * cannot replace this flag, because `--ticket` has another meaning in other commands.
  */
 export interface VisitorPeerOptions {

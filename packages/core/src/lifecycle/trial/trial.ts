@@ -319,15 +319,16 @@ function rollsBackAutomatically(state: PeerState, version: number, watch: TrialM
 }
 
 function describeHeldTrial(state: PeerState, version: number, cause: Reason): Reason {
-  const [rollsBack, again] =
+  const [rollsBack, resumeAdvice] =
     cause.code === 'interrupted'
       ? ["returns to the snapshot and sets the trial's writes aside", '']
       : ['rolls it back', `, \`resume ${version}\` checks again`]
   // A halt, a fork or a hold blocks the approval. Name that blocker in place of a command that the peer would refuse.
-  const keep = findApprovalBlocker(state, version) ?? `\`instar peer approve ${version}\` keeps it${again}`
+  const approvalAdvice =
+    findApprovalBlocker(state, version) ?? `\`instar peer approve ${version}\` keeps it${resumeAdvice}`
   const remedies = canRollBack(state, version)
-    ? `\`instar halt --local ${version}\` ${rollsBack}, ${keep}`
-    : `it cannot be rolled back, so publish a repair; ${keep}`
+    ? `\`instar halt --local ${version}\` ${rollsBack}, ${approvalAdvice}`
+    : `it cannot be rolled back, so publish a repair; ${approvalAdvice}`
   const withOutput = `it is held on trial because it failed: ${stripFullStop(fullTextOf(cause))}; it needs a person: ${remedies}`
   return { code: cause.code, words: `${cause.words}; it needs a person`, withOutput }
 }
