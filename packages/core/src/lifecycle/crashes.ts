@@ -7,7 +7,8 @@ import { failIntroduction, handleSimulationCrash } from '../hosting/probation.js
 import { recordHostCrash } from '../hosting/supervise.js'
 import { recordObjectCrash } from '../health/crashes.js'
 import { endFirstStart } from './trial/first-start.js'
-import { beginRollback, recordTrialCrash, restartStablePeriod } from './trial/trial.js'
+import { recordTrialCrash, restartStablePeriod } from './trial/health-signals.js'
+import { beginRollback } from './trial/rollback.js'
 import { setPhase, type StepContext } from '../state/step-context.js'
 import {
   classAtVersion,

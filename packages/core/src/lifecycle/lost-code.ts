@@ -9,7 +9,7 @@ import { isFailurePhase, isStoppedPhase, isSwitchingPhase } from '../phase.js'
 import type { BundleDownloadState, PeerState } from '../state/state.js'
 import { initialRetryState, type StepContext } from '../state/step-context.js'
 import { ensureBundle } from './introduce/bundles.js'
-import { isStuckRollingBack } from './trial/trial.js'
+import { isStuckRollingBack } from './trial/rollback.js'
 
 /** Records that a stored bundle is damaged or missing. */
 export function recordLostBundle({ state }: StepContext, bundle: string): void {

@@ -28,13 +28,9 @@ import {
   needsOperatorConsent,
   type VersionStopReason
 } from '../state/stop.js'
-import {
-  approveTrial,
-  beginRollback,
-  markInconclusiveTrialNonBlocking,
-  operatorRollbackReason,
-  restartTrialChecks
-} from './trial/trial.js'
+import { markInconclusiveTrialNonBlocking } from './trial/health-signals.js'
+import { beginRollback, operatorRollbackReason } from './trial/rollback.js'
+import { approveTrial, restartTrialChecks } from './trial/trial.js'
 import {
   findFailureAfterCommit,
   findInconclusiveReason,

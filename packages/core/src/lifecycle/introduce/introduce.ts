@@ -27,7 +27,7 @@ import { comparePhases, isFailurePhase, isStoppedPhase, isSwitchingPhase } from 
 import { maybeMeasureMachineResources, recheckResourceShortage, runPreflightCheck } from './preflight.js'
 import { isInRestartLoop } from '../../hosting/supervise.js'
 import { recentCrashes } from '../../health/crashes.js'
-import { isStuckRollingBack } from '../trial/trial.js'
+import { isStuckRollingBack } from '../trial/rollback.js'
 import {
   isCheckWaivedByOperator,
   type PeerState,

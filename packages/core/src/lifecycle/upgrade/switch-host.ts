@@ -22,13 +22,9 @@ import { needsUnrunnableVersion } from '../../hosting/programs.js'
 import { currentHostGoal, recordHostCrash, restartPendingIntroductions } from '../../hosting/supervise.js'
 import { assumeFirstStartInterrupted, beginFirstStart } from '../trial/first-start.js'
 import { crashesToFailTrial } from '../../health/evaluate-health.js'
-import {
-  failTrial,
-  handleRollbackFailure,
-  maybeCancelRollbackAndResumeTrial,
-  recordUnreadableData,
-  restartStablePeriod
-} from '../trial/trial.js'
+import { recordUnreadableData, restartStablePeriod } from '../trial/health-signals.js'
+import { handleRollbackFailure, maybeCancelRollbackAndResumeTrial } from '../trial/rollback.js'
+import { failTrial } from '../trial/trial.js'
 import { type DesiredHostVersions, type HostState, type SwitchPurpose } from '../../state/host-state.js'
 import type { PeerState } from '../../state/state.js'
 import {

@@ -28,7 +28,7 @@ import { maybeMeasureMachineResources, recheckResourceShortage, runPreflightChec
 import { recordUpgradeTo } from './record-upgrade.js'
 import { isInRestartLoop } from '../../hosting/supervise.js'
 import { lacksProbeBaseline } from '../trial/probe.js'
-import { isStuckRollingBack, maybeRollBackBeforeRepair } from '../trial/trial.js'
+import { isStuckRollingBack, maybeRollBackBeforeRepair } from '../trial/rollback.js'
 import type { PeerState, VersionProgress } from '../../state/state.js'
 import {
   allocateEffectId,
