@@ -123,6 +123,17 @@ const stories = {
     ),
     seed: 0
   },
+  'a revert halts an inconclusive version, for which a peer would have skipped a failed one': {
+    ...ofProgram(
+      { does: 'halt', back: 0, thenMs: 40_000 },
+      release({ flaw: 'errors', flawAt: 1, migrates: true, hasExtra: true, edit: 'mend' }, { thenMs: 70_000 }),
+      { ...release({ flaw: 'route' }, { thenMs: 4 * minuteMs }), at: 2 },
+      { does: 'follow advice', at: 0, thenMs: 3000 },
+      { does: 'revert', on: 'snapshot', at: 2, thenMs: 100 },
+      release({ migrates: true, back: 'none', extends: true, schedule: 'rolling' }, { thenMs: 3000 })
+    ),
+    seed: 727468434
+  },
   'a revert halts a failed trial that cannot be rolled back': {
     ...ofProgram(release({ flaw: 'errors', back: 'none' }, { thenMs: 4 * minuteMs }), { does: 'revert', thenMs: 0 }),
     isProgram: false

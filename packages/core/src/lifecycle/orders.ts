@@ -73,9 +73,24 @@ export function stopOrResumeVersions(context: StepContext): void {
     if (later === undefined) stopOrResumeVersion(context, progress)
     else skipVersion(context, progress, later)
   }
+  replaceOutdatedWaitReasons(context)
   maybeRollBackStoppedTrial(context)
   maybeRollBackForRepair(context)
   markDiverged(context)
+}
+
+/**
+ * Replaces the reason of each waiting version that is no longer the next one, for example because a skip has ended. The upgrade checks run
+ * only for the next version. So the old reason would remain, and could suggest a command that the peer now refuses (R18).
+ */
+function replaceOutdatedWaitReasons(context: StepContext): void {
+  const { state } = context
+  const next = nextUpgradeVersion(state) ?? Infinity
+  for (const { version, phase } of state.versions.values()) {
+    if (phase !== 'waiting' || version <= next) continue
+    const reason = findReasonToStopVersion(state, version)?.reason ?? `it waits for version ${next}`
+    setPhase(context, version, 'waiting', { reason })
+  }
 }
 
 function skipVersion(context: StepContext, progress: VersionProgress, skippedFor: number): void {

@@ -262,7 +262,7 @@ function buildVersionStatus(
  */
 export function resolveDisplayPhase(
   state: Readonly<PeerState>,
-  { version, phase, reason, cause, wait, skippedFor, pastFailure }: VersionProgress
+  { version, phase, reason, cause, skippedFor, pastFailure }: VersionProgress
 ): Pick<VersionStatus, 'phase' | 'reason'> {
   if (skippedFor !== undefined) {
     const failure = pastFailure && cause ? `, because it has failed here: ${fullTextOf(cause)}` : ''
@@ -272,8 +272,7 @@ export function resolveDisplayPhase(
   const failure = areOldAndNewVersionsDown(state, version) ? cause : undefined
   // If the version is waiting for an approval that the peer would refuse, show the reason for that refusal instead. For example, an earlier
   // version may have to be installed first.
-  const awaitsApproval = reasonCodeOf(reason) === 'approval' || (phase === 'waiting' && wait?.kind === 'approval')
-  const blocker = awaitsApproval ? findApprovalBlocker(state, version) : undefined
+  const blocker = reasonCodeOf(reason) === 'approval' ? findApprovalBlocker(state, version) : undefined
   const replaced =
     phase === 'committed' && version < running
       ? describeSupersededVersion(log, version, followedChannel(state))
