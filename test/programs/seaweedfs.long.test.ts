@@ -61,6 +61,11 @@ test(
     const patiently = { timeout: 300_000, interval: 500 }
 
     await author.succeed('release refusing --yes --stable 90s --no-wait')
+    await expect.poll(() => author.succeed('why'), patiently).toMatch(/inconclusive.*s3: GET .* locked out/s)
+    await writeAndCheck()
+
+    // An operator overrules the replay, so only the trial can still stop the release.
+    await author.succeed('peer approve 2')
     await peer.until('runs version 2', ({ running }) => running.version === 2, patiently.timeout)
     await expect
       .poll(async () => {
