@@ -12,7 +12,7 @@ const alone = ['test/docs/demo.slow.test.ts', 'test/peers/many-*.test.ts']
 const longest = /\/(storm|update|page|database|machine-samples)\.slow\./
 // These files are the longest of `.ci/long`.
 const longestOfLong =
-  /\/((limit-under-faults|slots)\.slow|(upgrade-scenarios|recipes|etcd.*|last-release|real-update|bad-lines|outages|one-order|five-years|jupyterhub|broken-releases)\.long)\./
+  /\/((limit-under-faults|slots)\.slow|(upgrade-scenarios|recipes|etcd.*|last-release|real-update|bad-lines|outages|one-order|five-years|jupyterhub|broken-releases|limits)\.long)\./
 
 // A file's name says which job runs it. `--mode` names the job; without it, vitest runs the files of all jobs.
 const jobs = { quick: '**/!(*.slow|*.long).test.ts', slow: '**/*.slow.test.ts', long: '**/*.long.test.ts' }

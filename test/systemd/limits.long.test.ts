@@ -39,7 +39,8 @@ networks: { back: { internal: true } }`
 
 test(
   'the unit enforces the limits of a compose file, and a release that leaks processes leaves the peer enough to roll it back (R27)',
-  { ...needsVirtualMachine('docker-compose'), timeout: 2_400_000 },
+  // The emulator shares the cores with four other files, which can triple its time. The waits in the guest have limits of their own.
+  { ...needsVirtualMachine('docker-compose'), timeout: 7_200_000 },
   async () => {
     const sh = await bootVirtualMachine(addFiles)
     for (const step of [install, exceedLimits, leakInTrial, crashPeer, exceedOperatorLimit]) {
