@@ -39,7 +39,7 @@ networks: { back: { internal: true } }`
 
 test(
   'the unit enforces the limits of a compose file, and a release that leaks processes leaves the peer enough to roll it back (R27)',
-  // The emulator shares the cores with four other files, which can triple its time. The waits in the guest have limits of their own.
+  // QEMU takes over twice as long while other test files share the cores. Each wait in the guest has its own timeout.
   { ...needsVirtualMachine('docker-compose'), timeout: 7_200_000 },
   async () => {
     const sh = await bootVirtualMachine(addFiles)

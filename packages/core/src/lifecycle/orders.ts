@@ -81,7 +81,7 @@ export function stopOrResumeVersions(context: StepContext): void {
 
 /**
  * Replaces the reason of each waiting version that is no longer the next one, for example because a skip has ended. The upgrade checks run
- * only for the next version. So the old reason would remain, and could suggest a command that the peer now refuses (R18).
+ * only for the next version, so nothing else updates these reasons. A stale one could suggest a command that the peer refuses (R18).
  */
 function replaceOutdatedWaitReasons(context: StepContext): void {
   const { state } = context
