@@ -15,6 +15,11 @@ const passItIn = 'time and chance are inputs here: take them as parameters'
 const notThere = 'this package does no I/O: put it behind an input or an effect'
 const printLines = 'a string is printed as one line, with a space for each line end: print an array of lines'
 const printByIo = 'print with io or createCommandOutput: they clean foreign text, which could steer the terminal'
+const noRawTmpdir = {
+  name: 'node:os',
+  importNames: ['tmpdir', 'default'],
+  message: 'on macOS, tmpdir() lies behind a symbolic link: use createTemporaryFolder'
+}
 
 /** The rules without options of typescript-eslint's preset `strictTypeChecked`. Oxlint has the rules, but not the preset. */
 const strict = `
@@ -82,6 +87,7 @@ export default defineConfig({
       }
     },
     { files: printing, rules: { 'no-console': 'off' } },
+    { files: ['packages/*/src/**'], excludeFiles: tests, rules: { 'no-restricted-imports': ['error', noRawTmpdir] } },
     {
       files: ['packages/cli/src/**/*.ts'],
       excludeFiles: ['packages/cli/src/process-io.ts', 'packages/cli/src/skeleton/**', ...tests],
@@ -93,6 +99,7 @@ export default defineConfig({
         ],
         'no-restricted-imports': [
           'error',
+          noRawTmpdir,
           ...['log-update', 'node:process', 'node:console'].map(name => ({ name, message: printByIo }))
         ]
       }

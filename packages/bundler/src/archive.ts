@@ -1,17 +1,16 @@
 import { chmodSync, createReadStream, linkSync, mkdirSync, readdirSync, rmSync, symlinkSync } from 'node:fs'
-import { mkdtemp, realpath, rm, stat, writeFile } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
+import { realpath, rm, stat, writeFile } from 'node:fs/promises'
 import { dirname, isAbsolute, join, resolve } from 'node:path'
 import { pipeline } from 'node:stream/promises'
 import { createGunzip } from 'node:zlib'
 import { bundleBytesMax, bundleFilesMax, errorCodeOf } from '@instar/core'
-import { isInsideFolder } from '@instar/disk'
+import { createTemporaryFolder, isInsideFolder } from '@instar/disk'
 import { extract, type Header } from 'tar-stream'
 
 /** Calls `use` with the real path of a release's folder. A `.tar.gz` is unpacked into a folder that exists only during the call. */
 export async function withReleaseFolder<T>(source: string, use: (folder: string) => Promise<T>): Promise<T> {
   if ((await stat(source)).isDirectory()) return use(await realpath(source))
-  const scratch = await realpath(await mkdtemp(join(tmpdir(), 'instar-archive-')))
+  const scratch = createTemporaryFolder('instar-archive-')
   try {
     return await use(await unpack(source, scratch))
   } catch (cause) {

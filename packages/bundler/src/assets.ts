@@ -20,7 +20,7 @@ import { HtmlPage } from './html-page.js'
 import { computeNativeSha256 } from './file-hashes.js'
 import { compilePageScripts, isScriptSource } from './page-scripts.js'
 import { isEnvironmentFile } from './program-files.js'
-import { createProjectFileValidator } from './project-files.js'
+import { createProjectFileValidator, resolveModulePath } from './project-files.js'
 import { extractAuthorCode } from './source-map.js'
 
 /** The options for bundling a module's assets, such as the files of its web page. */
@@ -46,7 +46,8 @@ export async function addAssetsToBundle(
   { entry, files }: BuiltBundle,
   init: AddAssetsToBundleInit
 ): Promise<BuiltBundle> {
-  const base = realpathSync(dirname(resolve(init.entry)))
+  const source = resolveModulePath(init.entry)
+  const base = dirname(source)
   const folder = resolve(base, init.folder)
   try {
     init.onFolder?.(folder)
@@ -55,7 +56,7 @@ export async function addAssetsToBundle(
         'there is no such folder; build the page first, or correct `assets`, which is relative to the file that calls defineClass'
       )
     const root = realpathSync(folder)
-    const classFile = resolve(base, init.definedIn ?? resolve(init.entry))
+    const classFile = resolve(base, init.definedIn ?? source)
     if (isInsideFolder(root, base) || isInsideFolder(root, classFile))
       throw new Error("the folder contains the service's own code; move the page to a folder of its own")
     const imported = new Set<string>()

@@ -1,10 +1,11 @@
 import { readFile } from 'node:fs/promises'
-import { dirname, resolve } from 'node:path'
+import { dirname } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { InstarError } from '@instar/core'
 import { forkConfined } from '@instar/simulator-runtime/confinement'
 import { addDetectedCapabilities } from './capabilities.js'
 import type { ModuleInspectionReply, ModuleMetadata } from './module-metadata.js'
+import { resolveModulePath } from './project-files.js'
 
 const ownPackage = fileURLToPath(new URL('..', import.meta.url))
 /**
@@ -45,7 +46,7 @@ export interface PreparedModuleInspection {
  * yet, but its folder must.
  */
 export function prepareModuleInspection(path: string): PreparedModuleInspection {
-  const module = resolve(path)
+  const module = resolveModulePath(path)
   const outcome: { reply?: ModuleInspectionReply; late?: boolean } = {}
   const child = forkConfined({
     module: childModule,

@@ -1,8 +1,8 @@
 import { existsSync, readFileSync, realpathSync, statSync, type Stats } from 'node:fs'
 import { createRequire } from 'node:module'
 import { homedir } from 'node:os'
-import { dirname, join, sep } from 'node:path'
-import { isInsideFolder } from '@instar/disk'
+import { basename, dirname, join, sep } from 'node:path'
+import { isInsideFolder, resolveRealPath } from '@instar/disk'
 import type { Plugin } from 'esbuild'
 
 /**
@@ -43,8 +43,7 @@ export function createProjectFileValidator(
   source: string,
   isOpen = isReadableByOthers(source)
 ): (path: string, found?: Stats) => string | undefined {
-  // If the module is a symlink, use the folder of the link, not the folder of its target.
-  const folder = realpathSync(dirname(source))
+  const folder = dirname(resolveModulePath(source))
   const project = findProjectRoot(folder)
   const isLinked = createLinkedPackageCheck([
     ...listFolderAndAncestors(folder).map(each => join(each, 'node_modules')),
@@ -58,6 +57,14 @@ export function createProjectFileValidator(
     if (isInsideFolder(project, path) || isLinked(path)) return undefined
     return `${path} lies outside of the project ${project}: a bundle may contain only files of the project and of installed packages`
   }
+}
+
+/**
+ * Makes the path of a module absolute, and resolves the symbolic links in its folder. If the module itself is a link, the module belongs to
+ * the folder of the link, and not to the folder of its target.
+ */
+export function resolveModulePath(path: string): string {
+  return join(resolveRealPath(dirname(path)), basename(path))
 }
 
 /** Returns a folder and all folders above it, the nearest first. */

@@ -1,7 +1,8 @@
-import { rm, mkdtemp } from 'node:fs/promises'
-import { availableParallelism, tmpdir } from 'node:os'
+import { rm } from 'node:fs/promises'
+import { availableParallelism } from 'node:os'
 import { join } from 'node:path'
 import { assertNodeVersion, omitUndefined } from '@instar/core'
+import { createTemporaryFolder } from '@instar/simulator-runtime/internal'
 import type { ArgumentsByMethod } from './arguments/call-pools.js'
 import type { CallsSpecification } from './calls-specification.js'
 import { emptyTestCoverage, mergeCoverage } from './coverage/gaps.js'
@@ -85,7 +86,7 @@ export interface CheckUpgradeInit {
 export async function checkUpgrade(init: CheckUpgradeInit): Promise<CheckReport> {
   assertNodeVersion(process.versions.node)
   const seed = init.seed ?? Math.floor(Math.random() * 0x7fff_ffff)
-  const folder = await createScratchFolder()
+  const folder = createScratchFolder()
   try {
     return await runCheckInFolder(folder, init, seed)
   } catch (error) {
@@ -252,9 +253,12 @@ const scratchFolderPrefix = 'instar-check-'
  * Creates a folder for the states of a check. The caller must remove the folder. Unless TMPDIR is set, the folder is on an in-memory file
  * system, if the machine has one. On a disk, a check would take ten times as long, because LevelDB syncs whenever it opens a database.
  */
-async function createScratchFolder(): Promise<string> {
-  const inTmpdir = (): Promise<string> => mkdtemp(join(tmpdir(), scratchFolderPrefix))
-  if (process.platform !== 'linux' || process.env['TMPDIR'] !== undefined) return inTmpdir()
-  // Fall back to the temp directory, because `/dev/shm` can be missing or read-only in a container.
-  return mkdtemp(join('/dev/shm', scratchFolderPrefix)).catch(inTmpdir)
+function createScratchFolder(): string {
+  const prefersMemory = process.platform === 'linux' && process.env['TMPDIR'] === undefined
+  try {
+    if (prefersMemory) return createTemporaryFolder(scratchFolderPrefix, '/dev/shm')
+  } catch {
+    // Fall back to the temp directory, because `/dev/shm` can be missing or read-only in a container.
+  }
+  return createTemporaryFolder(scratchFolderPrefix)
 }

@@ -1,5 +1,5 @@
-import { existsSync, realpathSync } from 'node:fs'
-import { basename, dirname, join, resolve } from 'node:path'
+import { join } from 'node:path'
+import { resolveRealPath } from './real-paths.js'
 
 /** The paths inside the data directory of a peer. */
 export type DataPaths = Readonly<ReturnType<typeof dataPaths>>
@@ -9,7 +9,7 @@ export type DataPaths = Readonly<ReturnType<typeof dataPaths>>
  * links when it opens a service's files.
  */
 export function dataPaths(directory: string) {
-  const root = resolveRealPath(resolve(directory))
+  const root = resolveRealPath(directory)
   return {
     root,
     identityKey: join(root, 'identity.key'),
@@ -80,9 +80,4 @@ export function bundleFolderOf(dataDirectory: string, bundle: string): string {
 /** The folder of all stored bundles. */
 export function bundleStoreFolderOf(dataDirectory: string): string {
   return dataPaths(dataDirectory).bundles
-}
-
-/** Resolves the symbolic links in a path. The last components of the path do not need to exist. */
-export function resolveRealPath(path: string): string {
-  return existsSync(path) ? realpathSync.native(path) : join(resolveRealPath(dirname(path)), basename(path))
 }

@@ -1,5 +1,5 @@
 export { AppendOnlyFile } from './append-only-file.js'
-export { bundleFolderOf, bundleStoreFolderOf, dataPaths, type DataPaths, resolveRealPath } from './data-paths.js'
+export { bundleFolderOf, bundleStoreFolderOf, dataPaths, type DataPaths } from './data-paths.js'
 export { isDatabaseLockedError, toDiskError, translateDiskErrors } from './disk-errors.js'
 export {
   replaceFileAtomically,
@@ -19,6 +19,7 @@ export {
 } from './free-space.js'
 export { isInsideFolder } from './is-inside.js'
 export { assertNotRootInUserDirectory, pathExists, toPathError } from './path-errors.js'
+export { createTemporaryFolder, resolveRealPath, resolveTemporaryRoot } from './real-paths.js'
 export { removeDirectory, symlinkSafeFs } from './symlink-safe-fs.js'
 export { ScratchFolderManager, scratchSuffix } from './scratch-folder.js'
 export { fileDescriptorsMax } from './file-descriptors.js'

@@ -1,4 +1,4 @@
 export { DevProcess } from './dev-process.js'
 export { createLocalNetwork, LocalNetwork, type LocalNetworkInit, type PublishInit } from './local-network.js'
 export { instarExecutablePath, LocalPeer, type LocalPeerStartOptions, runInstar } from '@instar/cli'
-export type { PeerStatus } from '@instar/node/control'
+export { createTemporaryFolder, type PeerStatus, resolveTemporaryRoot } from '@instar/node/control'

@@ -1,9 +1,9 @@
-import { mkdtemp, rm } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
+import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { LocalPeer, type LocalPeerStartOptions, runCliCaptured, runInstar } from '@instar/cli'
 import { connect, type Client } from '@instar/client'
 import { encodeTicket, omitUndefined, parseTicket, type TicketInvitation } from '@instar/core'
+import { createTemporaryFolder } from '@instar/node/control'
 
 export interface LocalNetworkInit {
   /** Paths of the modules that define the classes of version 1. */
@@ -54,7 +54,7 @@ const upgradeOptions = [
 ] as const
 
 export async function createLocalNetwork(init: LocalNetworkInit): Promise<LocalNetwork> {
-  const directory = init.directory ?? (await mkdtemp(join(tmpdir(), 'instar-')))
+  const directory = init.directory ?? createTemporaryFolder('instar-')
   const { durability = 'os', adopt, copy, classes } = init
   const places = { data: join(directory, 'peer-1'), keys: join(directory, 'keys') }
   const given = toCliArgs({ ...places, durability, adopt, copy, class: classes, token: 'client' })

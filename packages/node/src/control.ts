@@ -79,9 +79,12 @@ export {
   assertNotRootInUserDirectory,
   bundleFolderOf,
   bundleStoreFolderOf,
+  createTemporaryFolder,
   dataPaths,
   isInsideFolder,
   pathExists,
+  resolveRealPath,
+  resolveTemporaryRoot,
   toPathError
 } from '@instar/disk'
 export { instarVersion } from '@instar/core'

@@ -117,7 +117,7 @@ function privatePaths(folder: string, depth = 3): string[] {
 
 /** Lists the real path of a file or folder, and every other path at which a bind mount exposes it. */
 export function listPathAliases(path: string): string[] {
-  const real = resolveRealPath(resolve(path))
+  const real = resolveRealPath(path)
   const mounts = listMounts()
   const own = mounts.findLast(each => isInsideFolder(each.at, real))
   const onDisk = own ? join(own.root, relative(own.at, real)) : real

@@ -2,7 +2,7 @@
 // such a container are hidden.
 
 import { existsSync, readdirSync } from 'node:fs'
-import { join, relative, resolve } from 'node:path'
+import { join, relative } from 'node:path'
 import { isInsideFolder, resolveRealPath } from '@instar/disk'
 import { listDescendantPids, readProc } from './process-table.js'
 
@@ -33,7 +33,7 @@ export function listMounts(): Array<Record<'disk' | 'root' | 'at' | 'type', stri
  */
 export function findContainerMountConflict(folder: string, which: 'all' | 'writers'): string | undefined {
   if (!existsSync('/proc/self/mountinfo')) return undefined
-  const [real, own] = [resolveRealPath(resolve(folder)), readProc('self/mountinfo', 'utf8')]
+  const [real, own] = [resolveRealPath(folder), readProc('self/mountinfo', 'utf8')]
   const seen = new Set([own, ...listDescendantPids(process.pid).map(loadMountTable)])
   for (const pid of readdirSync('/proc').map(Number).filter(Number.isInteger)) {
     const table = loadMountTable(pid)

@@ -1,5 +1,6 @@
 // Only `@instar/check` imports this module. The checker compares an upgrade with reference objects, which must treat state, arguments and
 // errors exactly as the runtime does.
+export { createTemporaryFolder, resolveRealPath } from '@instar/disk'
 export type { ArgumentsOf } from './contract/contract.js'
 export { LazyStateEntry, splitSublevelKey } from './build/state-mapping.js'
 export type { FacadeCode } from './code/facade.js'

@@ -1,8 +1,7 @@
-import { mkdtemp, rm, writeFile } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { rm, writeFile } from 'node:fs/promises'
 import { setImmediate as nextTurn, setTimeout as wait } from 'node:timers/promises'
 import { invariant } from '@instar/core'
+import { createTemporaryFolder } from '@instar/local-network'
 import type { InstarBuild } from '../other-build.js'
 import type { PeerResourceUsage } from '../probe/probe.js'
 import { loadInstarInternalModules } from './build-modules.js'
@@ -34,7 +33,7 @@ export async function withEmulatedNetwork<T>(
   init: EmulatedNetworkInit,
   work: (network: EmulatedNetwork) => Promise<T>
 ): Promise<T> {
-  const directory = await mkdtemp(join(tmpdir(), 'instar-'))
+  const directory = createTemporaryFolder('instar-')
   let peer: MeasuredPeer | undefined
   let network: EmulatedNetwork | undefined
   try {

@@ -1,8 +1,13 @@
-import { mkdtemp, writeFile } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
+import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
-import { createLocalNetwork, DevProcess, runInstar, type LocalNetwork } from '@instar/local-network'
+import {
+  createLocalNetwork,
+  createTemporaryFolder,
+  DevProcess,
+  runInstar,
+  type LocalNetwork
+} from '@instar/local-network'
 import { measureSelectedCases } from '../measurement/cases.js'
 import { compareWithBaselines } from '../measurement/measurement.js'
 import type { BenchmarkSuite } from '../suite.js'
@@ -29,7 +34,7 @@ export const devSuite: BenchmarkSuite = {
   name: 'dev',
   summary: 'the time from saving a file to the new answer at one peer, with instar dev and with instar release',
   async run(context) {
-    const folder = await mkdtemp(join(tmpdir(), 'instar-'))
+    const folder = createTemporaryFolder('instar-')
     const [watched, released] = [join(folder, 'watched.ts'), join(folder, 'released.ts')]
     let answer = 0
     for (const module of [watched, released]) await writeFile(module, toSource(answer))

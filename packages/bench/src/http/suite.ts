@@ -1,7 +1,6 @@
-import { mkdtemp, readFile, rm } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
+import { readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { createLocalNetwork, type LocalNetwork } from '@instar/local-network'
+import { createLocalNetwork, createTemporaryFolder, type LocalNetwork } from '@instar/local-network'
 import { fixturePath } from '../fixture.js'
 import { measureSelectedCases } from '../measurement/cases.js'
 import { workloadMetricUnits } from '../measurement/load.js'
@@ -41,7 +40,7 @@ export const httpSuite: BenchmarkSuite = {
   async run(context) {
     assertHttpToolsInstalled()
     context.progress('starting a peer with a program')
-    const folder = await mkdtemp(join(tmpdir(), 'instar-bench-'))
+    const folder = createTemporaryFolder('instar-bench-')
     const started: Array<{ stop(): Promise<unknown> }> = []
     const start = async (build: { createLocalNetwork: typeof createLocalNetwork }) => {
       const network = await build.createLocalNetwork({ classes: [fixturePath('bench-program')] })

@@ -3,10 +3,10 @@
 
 import { execFileSync } from 'node:child_process'
 import { cpSync, globSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
-import { mkdtemp, rm } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
+import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { instarVersion } from '@instar/core'
+import { createTemporaryFolder } from '@instar/local-network'
 import { compareWithBaselines } from '../measurement/measurement.js'
 import { labelAsOtherBuild, loadInstarBuild, thisRepositoryRoot } from '../other-build.js'
 import type { BenchmarkSuiteContext } from '../suite.js'
@@ -34,7 +34,7 @@ export async function measureFirstUpdateDownload(context: BenchmarkSuiteContext)
   const names = [nextRelease, ...(against === undefined ? [] : [otherRelease])]
   const chosen = names.filter(name => only?.test(name) ?? !context.quick)
   if (chosen.length === 0) return
-  const scratch = await mkdtemp(join(tmpdir(), 'instar-bench-'))
+  const scratch = createTemporaryFolder('instar-bench-')
   try {
     progress('packing archives')
     const builds = [packAndInstall('Instar', thisRepositoryRoot, scratch)]

@@ -1,10 +1,10 @@
 import { execFileSync } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
 import { appendFileSync, cpSync, mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs'
-import { mkdtemp, rm } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
+import { rm } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
+import { createTemporaryFolder } from '@instar/local-network'
 import type * as localNetwork from '@instar/local-network'
 import { compareWithBaselines } from '../measurement/measurement.js'
 import { loadBuildsToCompare, loadInstarBuild, thisRepositoryRoot, type InstarBuild } from '../other-build.js'
@@ -86,7 +86,7 @@ export async function measureProgramDistribution(context: BenchmarkSuiteContext)
   const { only, against, runs = 1, report, progress } = context
   const builds = await loadBuildsToCompare('Instar', against)
   for (const series of allSeries.filter(({ name }, i) => only?.test(name) ?? (i === 0 || !context.quick))) {
-    const scratch = await mkdtemp(join(tmpdir(), 'instar-bench-'))
+    const scratch = createTemporaryFolder('instar-bench-')
     try {
       const folders = series.releases.map((fill, i) => {
         const folder = join(scratch, String(i))
@@ -213,7 +213,7 @@ async function releaseAll(
 }
 
 async function createPlainNetwork(build: InstarBuild): Promise<localNetwork.LocalNetwork> {
-  const directory = await mkdtemp(join(tmpdir(), 'instar-'))
+  const directory = createTemporaryFolder('instar-')
   const places = ['--data', join(directory, 'peer-1'), '--keys', join(directory, 'keys')]
   const program = ['--program', programFolder, '--ready', '/about', '--', '{node}', 'main.js', '{port}']
   await runOrThrow(build, ['network', 'create', '--no-passphrase', ...places, ...program])

@@ -1,7 +1,7 @@
-import { mkdtempSync, rmSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
+import { createTemporaryFolder } from '@instar/local-network'
 import { fixturePath } from '../fixture.js'
 import { measureSelectedCases } from '../measurement/cases.js'
 import { compareWithBaselines } from '../measurement/measurement.js'
@@ -34,7 +34,7 @@ export async function measureRowCountCost(context: BenchmarkSuiteContext, rounds
 }
 
 async function measureRehearsal(build: InstarBuild, rows: number) {
-  const adopt = mkdtempSync(join(tmpdir(), 'instar-bench-'))
+  const adopt = createTemporaryFolder('instar-bench-')
   const database = new DatabaseSync(join(adopt, 'rows.db'))
   database.exec(`CREATE TABLE rows AS WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT ${rows})
     SELECT i, i % 100 AS owner, 'title ' || i AS title, i / 7.0 AS score, 'open' AS state, 0 AS flag, NULL AS note,

@@ -1,8 +1,8 @@
 import { execFile } from 'node:child_process'
-import { mkdtemp, readFile } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
+import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
+import { createTemporaryFolder } from '@instar/local-network'
 import { measureSelectedCases } from '../measurement/cases.js'
 import { compareWithBaselines } from '../measurement/measurement.js'
 import { type InstarBuild, loadBuildsToCompare } from '../other-build.js'
@@ -34,7 +34,7 @@ export async function measureImageReleasePeakMemory(context: BenchmarkSuiteConte
 }
 
 async function measureImageRelease({ LocalNetwork, clone }: InstarBuild, files: number, fileBytes: number) {
-  const network = new LocalNetwork(await mkdtemp(join(tmpdir(), 'instar-bench-')))
+  const network = new LocalNetwork(createTemporaryFolder('instar-bench-'))
   const run = (script: string) => promisify(execFile)('sh', ['-ec', script, clone], { cwd: network.directory })
   const instar = (line: string) =>
     run(`env time -f %M -o peak "$0/bin/instar" ${line} --data peer-1 --keys keys -- /bin/sleep 1d`)

@@ -1,13 +1,13 @@
 import { execFileSync, spawn } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
-import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
+import { mkdir, rm, writeFile } from 'node:fs/promises'
 import { createServer, type AddressInfo } from 'node:net'
-import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
 import { setTimeout as wait } from 'node:timers/promises'
 import { unlessAborted } from '@instar/core'
+import { createTemporaryFolder } from '@instar/local-network'
 import { fixturePath } from '../fixture.js'
 import { measureSelectedCases } from '../measurement/cases.js'
 import { compareWithBaselines } from '../measurement/measurement.js'
@@ -31,7 +31,7 @@ export async function measureProgramPauses(context: BenchmarkSuiteContext, round
       rounds,
       caseOf,
       async measure({ build }) {
-        const data = await mkdtemp(join(tmpdir(), 'instar-bench-'))
+        const data = createTemporaryFolder('instar-bench-')
         try {
           await fill(data, share)
           execFileSync('sync')

@@ -1,7 +1,7 @@
 import { execFileSync } from 'node:child_process'
-import { mkdtempSync, rmSync, statfsSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { rmSync, statfsSync } from 'node:fs'
 import { join } from 'node:path'
+import { createTemporaryFolder, resolveTemporaryRoot } from '@instar/local-network'
 import { fixturePath } from '../fixture.js'
 import { measureSelectedCases } from '../measurement/cases.js'
 import { compareWithBaselines } from '../measurement/measurement.js'
@@ -47,7 +47,7 @@ export async function measureReleaseTimeAndDisk(context: BenchmarkSuiteContext, 
 
 /** Makes three releases, and rolls the last one back. Between the releases, requests change 1 % of the program's data files. */
 async function measureThreeReleases(build: InstarBuild, fill: (data: string) => unknown) {
-  const adopt = mkdtempSync(join(tmpdir(), 'instar-bench-'))
+  const adopt = createTemporaryFolder('instar-bench-')
   await fill(adopt)
   const copied = await measureTimeAndDisk(() => execFileSync('cp', ['-a', adopt, `${adopt}.copy`]))
   rmSync(`${adopt}.copy`, { recursive: true })
@@ -86,7 +86,8 @@ async function measureThreeReleases(build: InstarBuild, fill: (data: string) => 
 /** Measures the duration of `work`, and its peak and final disk use. It reads the disk's free space, so no other program should write meanwhile. */
 async function measureTimeAndDisk(work: () => unknown) {
   execFileSync('sync')
-  const freeMB = (): number => (statfsSync(tmpdir()).bavail * statfsSync(tmpdir()).bsize) / 1e6
+  const freeMB = (): number =>
+    (statfsSync(resolveTemporaryRoot()).bavail * statfsSync(resolveTemporaryRoot()).bsize) / 1e6
   const [beforeMB, begunMs] = [freeMB(), performance.now()]
   let peakMB = 0
   const watch = setInterval(() => (peakMB = Math.max(peakMB, beforeMB - freeMB())), 20)

@@ -1,7 +1,7 @@
 import { execFileSync } from 'node:child_process'
-import { mkdtemp, writeFile } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
+import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { createTemporaryFolder } from '@instar/local-network'
 import { measureSelectedCases } from '../measurement/cases.js'
 import { compareWithBaselines } from '../measurement/measurement.js'
 import { labelAsOtherBuild, loadBuildsToCompare, type InstarBuild } from '../other-build.js'
@@ -49,7 +49,7 @@ export async function measureComposeUpgradePause(context: BenchmarkSuiteContext,
 }
 
 async function measureUpgradePause({ LocalNetwork, clone }: InstarBuild): Promise<{ pause: number }> {
-  const network = new LocalNetwork(await mkdtemp(join(tmpdir(), 'instar-bench-')))
+  const network = new LocalNetwork(createTemporaryFolder('instar-bench-'))
   const run = (file: string, ...words: string[]) => execFileSync(file, words, { cwd: network.directory, stdio: 'pipe' })
   const instar = (line: string) => run(join(clone, 'bin/instar'), ...`${line} --data peer-1 --keys keys`.split(' '))
   try {

@@ -1,8 +1,9 @@
 import { mkdir } from 'node:fs/promises'
-import { dirname, resolve } from 'node:path'
+import { dirname } from 'node:path'
 import { fileURLToPath, pathToFileURL } from 'node:url'
 import { InstarError } from '@instar/core'
 import { forkConfined, listModuleLookupPaths } from '@instar/simulator-runtime/confinement'
+import { resolveRealPath } from '@instar/simulator-runtime/internal'
 import {
   formatGeneratedTestId,
   type GeneratedTest,
@@ -20,12 +21,13 @@ const workerModule = fileURLToPath(new URL('../../dist/workers/worker.js', impor
  */
 const testTimeoutMs = 60_000
 
+/** Returns the URLs of the modules' real paths, because the restricted process cannot follow symbolic links. */
 export function toModuleUrls(
   versions: ReadonlyArray<string | URL>,
   specifications: ReadonlyArray<string | URL>
 ): CheckModuleUrls {
   const address = (each: string | URL): string =>
-    each instanceof URL || each.startsWith('file:') ? String(each) : pathToFileURL(resolve(each)).href
+    pathToFileURL(resolveRealPath(each instanceof URL || each.startsWith('file:') ? fileURLToPath(each) : each)).href
   return { versions: versions.map(address), specifications: specifications.map(address) }
 }
 

@@ -1,9 +1,8 @@
-import { mkdtemp, rm } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
+import { rm } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import type { AddAssetsToBundleInit, BuiltBundle, ModuleMetadata } from '@instar/bundler'
 import { classesAtVersion, InstarError, noServiceClassName, type CodeRef, type VersionLog } from '@instar/core'
-import { bundleFolderOf } from '@instar/node/control'
+import { bundleFolderOf, createTemporaryFolder } from '@instar/node/control'
 import { stripUpgradeCode, type BuiltClass } from '@instar/planner'
 import { describeForbiddenActions } from '@instar/simulator-runtime/confinement'
 import { buildProgram } from './build-program.js'
@@ -21,7 +20,7 @@ export async function buildClass(entry: string): Promise<BuiltClass> {
 /** Loads a bundle in a sandbox, and reads what it defines. @param entry the path of the bundle's source */
 export async function inspectClassBundle(built: BuiltBundle, entry: string): Promise<BuiltClass> {
   const { inspectModule, writeBundle } = await import('@instar/bundler')
-  const folder = await mkdtemp(join(tmpdir(), 'instar-build-'))
+  const folder = createTemporaryFolder('instar-build-')
   const path = join(folder, 'files', built.entry)
   try {
     await writeBundle(folder, built)

@@ -1,9 +1,7 @@
-import { realpathSync } from 'node:fs'
 import type { BuiltBundle } from '@instar/bundler'
 import { InstarError, omitUndefined, type Program, seemsToUseNoPort, validateProgram } from '@instar/core'
-import { isInsideFolder } from '@instar/node/control'
+import { isInsideFolder, resolveRealPath } from '@instar/node/control'
 import { generatedProgramClassName, type BuiltClass, type BuiltProgram } from '@instar/planner'
-import { isFolder } from '../files.js'
 import type { ProgramCliSettings } from '../options/program.js'
 import { inspectClassBundle } from './build-class.js'
 import { buildProgramFromFolder } from './build-program.js'
@@ -113,8 +111,7 @@ function validatePlaceholders(program: Program): string | undefined {
 
 /** Whether `inner` is `folder` itself or a path inside it. Both paths are absolute, and need not exist. */
 export function isSameOrInsideFolder(folder: string, inner: string): boolean {
-  const real = (path: string): string => (isFolder(path) ? realpathSync(path) : path)
-  return isInsideFolder(real(folder), real(inner))
+  return isInsideFolder(resolveRealPath(folder), resolveRealPath(inner))
 }
 
 /** Checks that a program's folder contains none of these private folders, because a bundle is public. @throws InstarError BadInput */

@@ -1,9 +1,9 @@
-import { mkdtempSync, realpathSync, rmSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { rmSync } from 'node:fs'
 import { basename, join, resolve } from 'node:path'
 import type { ProgramFiles } from '@instar/bundler'
 import { InstarError, listFolderVolumes, omitUndefined, type Program } from '@instar/core'
 import type { AuthorImageOptions, ImageBuildContext } from '@instar/images'
+import { createTemporaryFolder } from '@instar/node/control'
 import type { BuiltProgram } from '@instar/planner'
 import { interruptedExitCode } from '../exit-code.js'
 import { isFolderOrArchive } from '../files.js'
@@ -41,7 +41,7 @@ export async function withImageWorkspace<T>(io: Io, use: (workplace: ImageBuildC
   }
   const newPath = (): string => {
     if (folder === '') {
-      folder = realpathSync(mkdtempSync(join(tmpdir(), 'instar-image-')))
+      folder = createTemporaryFolder('instar-image-')
       process.once('exit', remove)
       unsubscribe = io.onInterrupt(() => io.exit(interruptedExitCode))
     }

@@ -1,10 +1,9 @@
 import { existsSync } from 'node:fs'
-import { mkdtemp, rm } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
+import { rm } from 'node:fs/promises'
 import { relative, resolve, extname, join } from 'node:path'
 import type { CheckGap, CheckReport, CheckUpgradeInit } from '@instar/check'
 import { InstarError, omitUndefined } from '@instar/core'
-import { instarVersion } from '@instar/node/control'
+import { createTemporaryFolder, instarVersion } from '@instar/node/control'
 import { InvalidArgumentError } from 'commander'
 import { inspectClassBundle } from '../authoring/build-class.js'
 import { writeCheckRecord } from '../authoring/check-record.js'
@@ -153,7 +152,7 @@ async function checkModules(
 ): Promise<CheckedModules> {
   const { buildBundle, buildSpecification, mayHaveAssets } = await import('@instar/bundler')
   const { checkUpgrade } = await import('@instar/check')
-  const folder = await mkdtemp(join(tmpdir(), 'instar-check-'))
+  const folder = createTemporaryFolder('instar-check-')
   try {
     const built = []
     for (const [i, entry] of entries.entries()) {

@@ -1,9 +1,9 @@
-import { mkdtempSync, rmSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { rmSync } from 'node:fs'
 import { join, resolve, sep } from 'node:path'
 import { formatBuildErrorExcerpts } from '@instar/bundler'
 import { InstarError, messageOf, omitUndefined } from '@instar/core'
 import { serveDashboard } from '@instar/dashboard'
+import { createTemporaryFolder } from '@instar/node/control'
 import pLimit from 'p-limit'
 import { interruptedExitCode } from '../exit-code.js'
 import { isFolderOrArchive } from '../files.js'
@@ -45,7 +45,7 @@ export class DevSession {
     this.#options = options
     this.#io = io
     this.#screen = new DevScreen(io)
-    this.#directory = mkdtempSync(join(tmpdir(), 'instar-dev-'))
+    this.#directory = createTemporaryFolder('instar-dev-')
     this.#sources = new SourceWatcher({
       directory: join(this.#directory, 'built'),
       entries,

@@ -75,7 +75,7 @@ export function assertPeerInstallable(directory: string, { dryRun }: InstallOpti
   const installed = findInstalledPeer()
   if (existsSync(systemdUnitFile) && installed === undefined)
     throw new InstarError('BadInput', `Instar has not written ${systemdUnitFile}: stop that unit, and remove the file.`)
-  if (installed !== undefined && dataPaths(installed.data).root !== root)
+  if (installed !== undefined && installed.data !== root)
     throw new InstarError(
       'BadInput',
       `The peer in ${installed.data} is installed, and a machine has only one such peer: run instar peer uninstall first.`

@@ -29,9 +29,10 @@ interface InstalledPeer {
   readonly isOurs: boolean
 }
 
-/** Returns the peer that this machine's systemd unit runs, or undefined if no peer is installed. */
+/** Returns the peer that this machine's systemd unit runs, with the real path of its directory. Undefined if no peer is installed. */
 export function findInstalledPeer(): InstalledPeer | undefined {
-  return extractPeerFromSystemdUnit(readFileOrEmpty(systemdUnitFile))
+  const found = extractPeerFromSystemdUnit(readFileOrEmpty(systemdUnitFile))
+  return found && { ...found, data: dataPaths(found.data).root }
 }
 
 /**

@@ -1,12 +1,12 @@
 // Instar's packages are not on a registry, so npm must never try to download them. A packed package therefore contains all Instar packages
 // that it uses (`bundleDependencies`). Only third-party packages come from the registry.
 import { execFile } from 'node:child_process'
-import { cp, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
+import { cp, readFile, rm, writeFile } from 'node:fs/promises'
 import { createRequire } from 'node:module'
-import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { promisify } from 'node:util'
 import { InstarError, messageOf } from '@instar/core'
+import { createTemporaryFolder } from '@instar/node/control'
 
 type Dependencies = Readonly<Record<string, string>>
 
@@ -52,7 +52,7 @@ export async function findInstarPackage(name: string): Promise<InstalledPackage>
 export async function packInstarPackage(name: string, destination: string): Promise<string> {
   const main = await findInstarPackage(name)
   const bundled = await collectInstarDependencies(main)
-  const stage = await mkdtemp(join(tmpdir(), 'instar-pack-'))
+  const stage = createTemporaryFolder('instar-pack-')
   try {
     await copyPackage(main, stage, {
       dependencies: Object.fromEntries([main, ...bundled].flatMap(each => Object.entries(each.dependencies))),

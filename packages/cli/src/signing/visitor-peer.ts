@@ -1,9 +1,7 @@
 import { rmSync } from 'node:fs'
-import { mkdtemp } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
-import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { encodeTicket, formatDuration, InstarError, parseTicket } from '@instar/core'
+import { createTemporaryFolder } from '@instar/node/control'
 import type { Keystore, TrustState } from '@instar/signer'
 import type { CliCommand } from '../command.js'
 import { withControlClient } from '../control/connect.js'
@@ -54,7 +52,7 @@ export async function runWithLocalOrVisitorPeer<Options extends KeystoreCommandO
       'Warning: the value of --ticket contains a secret, and other users of this machine can read command lines. The public output of instar ticket is enough.'
     )
   const [{ createPeer }, { isPrivateNetwork }] = await Promise.all([import('@instar/node'), import('@instar/signer')])
-  const options = { ...given, isVisitor: true as const, data: await mkdtemp(join(tmpdir(), 'instar-visit-')) }
+  const options = { ...given, isVisitor: true as const, data: createTemporaryFolder('instar-visit-') }
   const remove = (): void => rmSync(options.data, { recursive: true, force: true, maxRetries: 3 })
   const release = io.onInterrupt(() => {
     remove()

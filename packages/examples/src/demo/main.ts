@@ -1,13 +1,11 @@
 // The program behind `npm run demo`. It always stops the peers that it has started, and removes their folder.
 
 import { once } from 'node:events'
-import { mkdtempSync, rmSync } from 'node:fs'
-import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { rmSync } from 'node:fs'
 import { parseArgs, styleText } from 'node:util'
 import { errorCodeOf, messageOf } from '@instar/core'
 import { serveDashboard } from '@instar/dashboard'
-import { createLocalNetwork, type LocalNetwork, type LocalPeer } from '@instar/local-network'
+import { createLocalNetwork, createTemporaryFolder, type LocalNetwork, type LocalPeer } from '@instar/local-network'
 import { runDemoScenario } from './scenario.js'
 import { DemoScreen } from './screen.js'
 import { storeClassPaths, StoreNetwork } from './store-network.js'
@@ -35,7 +33,7 @@ else process.exit(await main())
 async function main(): Promise<number> {
   const screen = new DemoScreen()
   const interrupted = watchSignals(screen)
-  const directory = mkdtempSync(join(tmpdir(), 'instar-demo-'))
+  const directory = createTemporaryFolder('instar-demo-')
   let network: LocalNetwork | undefined
   process.once('exit', () => {
     for (const peer of network?.peers ?? []) killGroup(peer)

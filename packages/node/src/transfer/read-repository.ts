@@ -1,10 +1,9 @@
 // tuf-js reads a mirror in the strict order of the TUF standard, so that the mirror cannot mix old and new files. This is only a first
 // check: the peer verifies each document again. A running peer never loads this module.
-import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
+import { readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { InstarError, messageOf, toOneLine } from '@instar/core'
-import { translateDiskErrors } from '@instar/disk'
+import { createTemporaryFolder, resolveTemporaryRoot, translateDiskErrors } from '@instar/disk'
 import { delegatedRoles, documentBytesMax, type TrustState } from '@instar/signer'
 import { Updater, type Fetcher } from 'tuf-js'
 import { DownloadHTTPError } from 'tuf-js/dist/error.js'
@@ -38,7 +37,7 @@ const tufSizeLimits = {
  * @throws InstarError MirrorRefused, Unreachable, Timeout
  */
 export async function readTufRepository(init: ReadTufRepositoryInit): Promise<MirrorDocuments> {
-  const folder = await translateDiskErrors(tmpdir(), () => mkdtemp(join(tmpdir(), 'instar-mirror-')))
+  const folder = await translateDiskErrors(resolveTemporaryRoot(), async () => createTemporaryFolder('instar-mirror-'))
   const fetcher = new TufFetcher(init.mirror, folder)
   try {
     return await downloadAndVerify(folder, fetcher, init)

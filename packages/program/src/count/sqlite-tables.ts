@@ -1,10 +1,10 @@
 // Counts the rows and cells of a SQLite file. The service has written that file, so it is untrusted, and this code runs only in the
 // sandboxed counter process. The queries need none of the program's collations, functions and extensions.
 
-import { copyFileSync, lstatSync, mkdtempSync, rmSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { copyFileSync, lstatSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
+import { createTemporaryFolder } from '@instar/disk'
 import { loadFileHeader } from './database-files.js'
 import type { ColumnInventory, TableInventory } from './inventory.js'
 
@@ -22,7 +22,7 @@ export function withSqliteDatabase<T>(path: Buffer, work: (database: DatabaseSyn
     return withConnection(`${uri}?mode=ro&${sizeOfFile(log) > 0 ? 'vfs=unix-none' : 'immutable=1'}`, work)
   }
   if (sizeOfFile(path) + sizeOfFile(journal) > copiedBytesMax) throw new Error('the file is too large for a rollback')
-  const folder = mkdtempSync(join(tmpdir(), 'instar-count-'))
+  const folder = createTemporaryFolder('instar-count-')
   try {
     copyFileSync(path, join(folder, 'copy'))
     copyFileSync(journal, join(folder, 'copy-journal'))

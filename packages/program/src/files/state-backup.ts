@@ -6,7 +6,7 @@ import { existsSync } from 'node:fs'
 import { mkdir, realpath, rename } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import { InstarError, messageOf } from '@instar/core'
-import { removeDirectory, symlinkSafeFs } from '@instar/disk'
+import { removeDirectory, resolveRealPath, symlinkSafeFs } from '@instar/disk'
 import { copyDatabase } from '@instar/disk/level'
 import { DirectoryCopy } from './copy-directory.js'
 import { moveStateIntoDataFolder } from './data-folder.js'
@@ -80,7 +80,7 @@ export async function assertStateReplaceable(directory: string, folder: BackedUp
   try {
     // Check only for open files here, and not for container mounts. A backup tool or a file manager may have mounted the peer's own
     // folders, and that must not block the restore.
-    await assertNoOpenFiles(resolve(directory))
+    await assertNoOpenFiles(resolveRealPath(directory))
     if (folder?.isAdopted !== true) return
     await assertFolderUnused(folder.path, 'writers')
     const isEmpty = !symlinkSafeFs.list(folder.path).some(isServiceEntry)

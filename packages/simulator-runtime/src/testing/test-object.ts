@@ -1,6 +1,5 @@
 import { cp, readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { existsSync, realpathSync } from 'node:fs'
 import {
   addRetryHintIfImplementationError,
   assertNodeVersion,
@@ -14,6 +13,7 @@ import {
   type StateMeta,
   toCallError
 } from '@instar/core'
+import { resolveRealPath } from '@instar/disk'
 import {
   commitStatusMethodName,
   decodeValue,
@@ -144,7 +144,7 @@ export class TestObject {
   #host!: HostRuntime
 
   private constructor(init: TestObjectInit) {
-    this.#init = { ...init, directory: existsSync(init.directory) ? realpathSync(init.directory) : init.directory }
+    this.#init = { ...init, directory: resolveRealPath(init.directory) }
     this.id = init.overrides?.peer ?? placeholderPeerId
     this.#members = [createSinglePeerMembership(this.id)]
     this.#plans = new TestHostPlanBuilder(init)
