@@ -25,6 +25,13 @@ export default class ShortReport extends DefaultReporter {
     this.log(` ${ended.every(each => each.ok()) ? '✓' : '×'} ${folder.padEnd(28)}${counts.join(',')}`)
   }
 
+  onTestRunEnd(modules, ...rest) {
+    const tests = modules.flatMap(each => [...each.children.allTests('skipped')])
+    const lacking = new Set(tests.flatMap(test => test.meta().skippedFor ?? []))
+    if (lacking.size > 0) this.log(`\n The skipped tests need: ${[...lacking].join(', ')}.`)
+    return super.onTestRunEnd(modules, ...rest)
+  }
+
   printTestCase(moduleState, test) {
     if (!test.ok()) super.printTestCase(moduleState, test)
   }

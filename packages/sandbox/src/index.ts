@@ -21,7 +21,18 @@ export { findContainerMountConflict } from './mount-table.js'
 export type { SharedNamespaces } from './namespaces.js'
 export type { ForwardedPort } from './pasta-arguments.js'
 export { describeProcessExit, type ProcessExit } from './process-exit.js'
-export { killHostAndHelpers, listDescendantPids, readBootId, readProc, splitProcStatFields } from './process-table.js'
+export {
+  findOpenFileInside,
+  findProcessEntry,
+  hasProcFileSystem,
+  isListeningAtAllAddresses,
+  killHostAndHelpers,
+  listChildPids,
+  listDescendantPids,
+  readBootId,
+  readCommandLine,
+  readProc
+} from './process-table.js'
 export { createRedactor, type Redactor } from './redaction.js'
 export { RunningCommand } from './running-command.js'
 export { detectSandbox, type SandboxAvailability, sandboxSchema, startServiceProcess } from './sandbox.js'

@@ -14,7 +14,7 @@ import type { NamespacesInit } from './holder-arguments.js'
 import { SharedNamespaces } from './namespaces.js'
 import { detectPrivilegeRestriction, type PrivilegeRestriction } from './privileges.js'
 import type { ProcessExit } from './process-exit.js'
-import { findInodesOpenForWriting, findProcessEntry, hasProcessTable, listDescendantPids } from './process-table.js'
+import { findInodesOpenForWriting, findProcessEntry, hasProcFileSystem, listDescendantPids } from './process-table.js'
 import { commandIdVariable, ProcessTree } from './process-tree.js'
 import { RunningCommand } from './running-command.js'
 import { needsRehearsalNamespaces } from './sandbox-arguments.js'
@@ -75,6 +75,7 @@ interface PreparedSandbox extends ReturnType<typeof prepareServiceProcess> {
 const leftOverGraceMs = 5000
 /** Allow a large burst of output, because servers often print hundreds of lines when they start or crash. */
 const linesPerSecondMax = 500
+const whyNoSetpriv = process.platform === 'linux' ? 'setpriv of util-linux is not installed' : 'it needs Linux'
 
 /** Starts programs and migrations without a shell, each in its own process group and within the operator's limits. */
 export class Launcher {
@@ -160,7 +161,7 @@ export class Launcher {
 
   /** Returns the inode numbers of all files that the running commands have open or mapped for writing. Undefined if they are unknown. */
   async openFiles(): Promise<ReadonlySet<number> | undefined> {
-    if (!hasProcessTable) return undefined
+    if (!hasProcFileSystem) return undefined
     const pids = this.#runLoggingErrors('list the processes', () =>
       [...this.#running.values()].flatMap(each => each.tree.members())
     )
@@ -212,7 +213,7 @@ export class Launcher {
         memoryMiB: limit(this.#limits.memoryMiB, cgroups.failures.get('memory')),
         cpus: limit(this.#limits.cpus, cgroups.failures.get('cpu'))
       }),
-      noNewPrivileges: enforcement(noNewPrivileges ? undefined : 'setpriv of util-linux is not installed')
+      noNewPrivileges: enforcement(noNewPrivileges ? undefined : whyNoSetpriv)
     }
   }
 

@@ -1,27 +1,36 @@
-// Reads Linux's list of processes. On a system without /proc, the list is empty.
+// Reads the list of processes, from /proc on Linux. Elsewhere, the functions ask the system's tools (bsd-tools.ts), or find nothing if only
+// a sandbox needs them.
 
 import { readdirSync, readFileSync } from 'node:fs'
+import { readdir, readFile, readlink } from 'node:fs/promises'
 import { constants } from 'node:os'
+import { dirname, isAbsolute } from 'node:path'
 import { setImmediate as nextTurn } from 'node:timers/promises'
+import { isInsideFolder } from '@instar/disk'
+import {
+  listOpenFilesWithLsof,
+  listProcessesWithPs,
+  readBootIdWithSysctl,
+  readCommandLinesWithPs,
+  selectByEnvironmentWithPs,
+  type ProcessEntry
+} from './bsd-tools.js'
 
-export interface ProcessEntry {
-  readonly pid: number
-  readonly parent: number
-  readonly session: number
-  /** When the process started, in clock ticks since boot. This distinguishes two processes that got the same id. */
-  readonly startTicks: number
-}
+export type { ProcessEntry }
 
-export const hasProcessTable = process.platform === 'linux'
+/** Whether this system describes its processes in /proc. */
+export const hasProcFileSystem = process.platform === 'linux'
 const descriptorsPerBatch = 200
 
-export function listProcesses(): ProcessEntry[] {
-  if (!hasProcessTable) return []
+/** Lists the running processes. Undefined if the system has no /proc, and does not let the peer run `ps`. */
+export function listProcesses(): ProcessEntry[] | undefined {
+  if (!hasProcFileSystem) return listProcessesWithPs()
   return readdirSync('/proc').flatMap(name => (/^\d+$/.test(name) ? (findProcessEntry(Number(name)) ?? []) : []))
 }
 
 /** Returns `undefined` if the process does not exist or has ended. */
 export function findProcessEntry(pid: number): ProcessEntry | undefined {
+  if (!hasProcFileSystem) return listProcessesWithPs(pid)?.[0]
   // Read as UTF-8, which Node reads twice as fast as Latin-1. Speed matters, because the peer must list all processes before it can stop a program.
   const stat = readProc(`${pid}/stat`, 'utf8')
   if (stat === '') return undefined
@@ -29,11 +38,25 @@ export function findProcessEntry(pid: number): ProcessEntry | undefined {
   // The zombie state in /proc describes only the main thread. Other threads may still run and hold file locks, so check the thread count too.
   const hasEnded = (fields[0] === 'Z' || fields[0] === 'X') && Number(fields[17]) <= 1
   if (hasEnded) return undefined
-  return { pid, parent: Number(fields[1]), session: Number(fields[3]), startTicks: Number(fields[19]) }
+  const isSuspended = fields[0] === 'T'
+  return { pid, parent: Number(fields[1]), session: Number(fields[3]), startTicks: Number(fields[19]), isSuspended }
+}
+
+/** Returns the command line of a process. Without /proc, an argument that contains spaces is split. */
+export function readCommandLine(pid: number): string[] {
+  if (hasProcFileSystem) return readProc(`${pid}/cmdline`, 'utf8').split('\0')
+  return readCommandLinesWithPs([pid]).get(pid)?.split(' ') ?? []
+}
+
+/** Selects the processes whose environment has this entry, written as `NAME=value`. */
+export function selectByEnvironment(pids: readonly number[], entry: string): number[] {
+  if (!hasProcFileSystem) return selectByEnvironmentWithPs(pids, entry)
+  return pids.filter(pid => readProc(`${pid}/environ`).split('\0').includes(entry))
 }
 
 /** Lists the processes that the main thread of a process has started, oldest first. */
 export function listChildPids(pid: number): number[] {
+  if (!hasProcFileSystem) return (listProcesses() ?? []).flatMap(each => (each.parent === pid ? each.pid : []))
   return readProc(`${pid}/task/${pid}/children`).split(' ').filter(Boolean).map(Number)
 }
 
@@ -70,6 +93,30 @@ export async function findInodesOpenForWriting(pids: readonly number[]): Promise
   }
 }
 
+/**
+ * Finds a file inside a folder that some process has open. Processes that have ended, or that this user cannot see, are skipped.
+ * @param folder a path without symbolic links
+ */
+export async function findOpenFileInside(folder: string): Promise<{ pid: number; name: string } | undefined> {
+  if (!hasProcFileSystem) return (await listOpenFilesWithLsof(['+D', folder])).find(each => each.name !== folder)
+  const list = (path: string): Promise<string[]> => readdir(path).catch(() => [])
+  for (const pid of (await list('/proc')).filter(name => /^\d+$/.test(name))) {
+    const open = (await list(`/proc/${pid}/fd`)).map(fd => readlink(`/proc/${pid}/fd/${fd}`).catch(() => ''))
+    const name = (await Promise.all(open)).find(each => isAbsolute(each) && isInsideFolder(folder, dirname(each)))
+    if (name !== undefined) return { pid: Number(pid), name }
+  }
+  return undefined
+}
+
+/** Whether a server in the peer's network namespace listens on this port at all addresses. */
+export async function isListeningAtAllAddresses(protocol: 'tcp' | 'udp', port: number): Promise<boolean> {
+  if (!hasProcFileSystem)
+    return (await listOpenFilesWithLsof([`-i${protocol}:${port}`])).some(each => each.name === `*:${port}`)
+  const tables = await Promise.all(['', '6'].map(v => readFile(`/proc/net/${protocol}${v}`, 'latin1').catch(() => '')))
+  const line = new RegExp(`: 0+:0*${port.toString(16)} 0+:0000 ${protocol === 'udp' ? '07' : '0A'} `, 'i')
+  return tables.some(table => line.test(table))
+}
+
 /** Lists the listening TCP sockets in the network namespace of a process. */
 export function listTcpListeners(pid: number): Array<{ port: number; inode: number; isLoopback: boolean }> {
   const table = readProc(`${pid}/net/tcp`) + readProc(`${pid}/net/tcp6`)
@@ -99,9 +146,11 @@ function unlessProcessExited<T>(read: () => T): T | undefined {
   }
 }
 
-/** Returns an id that changes each time the machine starts. */
+let bootId: string | undefined
+
+/** Returns an id that changes each time the machine starts. It is empty on systems other than Linux and macOS. */
 export function readBootId(): string {
-  return readProc('sys/kernel/random/boot_id').trim()
+  return (bootId ??= hasProcFileSystem ? readProc('sys/kernel/random/boot_id').trim() : readBootIdWithSysctl())
 }
 
 /** Returns the text of a file below /proc. The text is empty if the process has ended or belongs to another user. */
@@ -143,8 +192,10 @@ export function killHostAndHelpers(hostPid: number): void {
  * processes leave it, such as those started by `timeout`.
  */
 function listHelperPids(hostPid: number): number[] {
+  // Without /proc, sessions are unknown.
+  if (!hasProcFileSystem) return []
   try {
-    return listProcesses().flatMap(({ pid, session }) => (session === hostPid && pid !== hostPid ? [pid] : []))
+    return (listProcesses() ?? []).flatMap(({ pid, session }) => (session === hostPid && pid !== hostPid ? [pid] : []))
   } catch {
     // A host process that runs a rehearsal (an isolated test run) cannot read the process list. Such a host has no helper processes anyway.
     return []

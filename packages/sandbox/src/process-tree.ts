@@ -2,11 +2,11 @@
 // own session. A process belongs to a command if any of these is true:
 // - The process's environment contains the command's id.
 // - The process is in the command's cgroup.
-// - The process's parent, or another process in the same session, belongs to the command.
+// - The process's parent, or another process in the same session, belongs to the command. On macOS, the process group stands in for the session.
 
 import { setTimeout } from 'node:timers/promises'
 import { computeBackoffMs } from '@instar/core'
-import { hasProcessTable, listProcesses, readProc, type ProcessEntry } from './process-table.js'
+import { listProcesses, readProc, selectByEnvironment, type ProcessEntry } from './process-table.js'
 
 /** The environment variable with the id of a command. Child processes inherit it. */
 export const commandIdVariable = 'INSTAR_COMMAND_ID'
@@ -38,17 +38,20 @@ export class ProcessTree {
   }
 
   /**
-   * Returns the ids of the running processes. On a system without /proc, returns only the process group's id as a negative number, which is
-   * how `kill` addresses a group.
+   * Returns the ids of the running processes. If the system does not list its processes, returns only the process group's id as a negative
+   * number, which is how `kill` addresses a group.
    */
   members(): number[] {
     const { pid, startTicks = 0 } = this.#root
     const ownSessions = this.#isOwnChild && pid !== undefined ? [pid] : []
-    if (!hasProcessTable) return ownSessions.map(each => -each).filter(group => sendSignal(group, 0))
-    const others = new Set(listProcesses().filter(each => each.startTicks >= startTicks && each.pid !== process.pid))
+    const all = listProcesses()
+    if (all === undefined) return ownSessions.map(each => -each).filter(group => sendSignal(group, 0))
+    const others = new Set(all.filter(each => each.startTicks >= startTicks && each.pid !== process.pid))
     const sessions = new Set(ownSessions)
     const members = new Set<number>()
-    let found = [...others].filter(each => sessions.has(each.session) || this.#isMarked(each))
+    const isKnown = (each: ProcessEntry) => sessions.has(each.session) || this.#known.get(each.pid) === each.startTicks
+    const marked = this.#selectMarked([...others].flatMap(each => (isKnown(each) ? [] : each.pid)))
+    let found = [...others].filter(each => isKnown(each) || marked.has(each.pid))
     while (found.length > 0) {
       for (const each of found) {
         others.delete(each)
@@ -83,13 +86,11 @@ export class ProcessTree {
     }
   }
 
-  #isMarked({ pid, startTicks }: ProcessEntry): boolean {
+  /** Selects the processes that have the command's id in their environment, or in the name of their cgroup. */
+  #selectMarked(pids: readonly number[]): Set<number> {
     const { id } = this.#root
-    return (
-      this.#known.get(pid) === startTicks ||
-      readProc(`${pid}/environ`).split('\0').includes(`${commandIdVariable}=${id}`) ||
-      readProc(`${pid}/cgroup`).includes(id)
-    )
+    const marked = new Set(selectByEnvironment(pids, `${commandIdVariable}=${id}`))
+    return new Set(pids.filter(pid => marked.has(pid) || readProc(`${pid}/cgroup`).includes(id)))
   }
 }
 

@@ -2,15 +2,16 @@ import { addAbortListener } from 'node:events'
 import { setTimeout as delay } from 'node:timers/promises'
 import { formatHintToRaiseTimeout, omitUndefined } from '@instar/core'
 import type { Logger } from 'pino'
+import { listTcpPortsWithLsof } from './bsd-tools.js'
 import type { HostOutput } from './host-output.js'
 import type { ProcessExit } from './process-exit.js'
 import {
   findInodesOpenForWriting,
   findProcessEntry,
+  hasProcFileSystem,
   isSignalHandled,
   listDescendantPids,
-  listTcpListeners,
-  readProc
+  listTcpListeners
 } from './process-table.js'
 import type { ProcessTree } from './process-tree.js'
 import { findServerProcesses, type ServerProcess } from './server-processes.js'
@@ -114,7 +115,7 @@ export class RunningCommand {
    * they notice that their child is suspended. They may do so after the first SIGCONT has already reached them.
    */
   async #wakeParents(): Promise<void> {
-    const isStopped = (pid: number): boolean => /^State:\tT/m.test(readProc(`${pid}/status`))
+    const isStopped = (pid: number): boolean => findProcessEntry(pid)?.isSuspended === true
     do await delay(wakeAfterMs, undefined, { ref: false })
     while (this.#phase !== 'gone' && !this.isSuspended && this.#tree.signal(['SIGCONT'], isStopped) > 0)
   }
@@ -126,6 +127,7 @@ export class RunningCommand {
 
   /** Lists the TCP ports on which the processes listen. A container's loopback ports are left out, because no other container can reach them. */
   async ports(): Promise<number[]> {
+    if (!hasProcFileSystem) return listTcpPortsWithLsof(this.#tree.members())
     const pid = this.#started.pid()
     const listeners = listTcpListeners(pid).filter(each => !each.isLoopback || this.runtimePid() === undefined)
     // Until the command starts, `pid` is the id of bubblewrap. Bubblewrap may still be in the machine's network namespace, whose listeners

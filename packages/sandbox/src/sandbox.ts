@@ -78,7 +78,7 @@ export async function detectSandbox(
   if (!hasHadOne) return { whyNoSandbox }
   throw new InstarError(
     'BadConfig',
-    `This peer has had a sandbox, but now ${whyNoSandbox}, or run the service without one with --set sandbox=false.`
+    `This peer has had a sandbox, but now ${whyNoSandbox}. To run the service without one, add --set sandbox=false.`
   )
 }
 
@@ -214,7 +214,7 @@ function spawnDetached(
 
 /** Tests the sandbox by starting Node in it. Returns the reason and a remedy if that fails, and undefined otherwise. */
 async function findSandboxBlocker(sandbox: SandboxConfig): Promise<string | undefined> {
-  if (process.platform !== 'linux') return 'bubblewrap needs Linux: move the peer there'
+  if (process.platform !== 'linux') return 'bubblewrap needs Linux'
   if (sandbox.bubblewrap.length === 0) return 'bubblewrap (`bwrap`) is not installed: install the package bubblewrap'
   const [argv, stdio] = [
     [process.execPath, '--version'],

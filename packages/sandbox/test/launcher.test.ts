@@ -1,4 +1,5 @@
-import { EventEmitter, on } from 'node:events'
+import { spawn } from 'node:child_process'
+import { EventEmitter, on, once } from 'node:events'
 import { cp, mkdtemp, readdir, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -8,9 +9,9 @@ import { describeProcessExit } from '../src/process-exit.js'
 import { RunningCommandRegistry } from '../src/command-record.js'
 import { Launcher, type LaunchCommand } from '../src/launcher.js'
 import { findProcessEntry, readProc } from '../src/process-table.js'
-import { needs } from '../../../test/fixtures/needs.js'
+import { commandIdVariable } from '../src/process-tree.js'
 
-describe('the launcher', needs('Linux'), () => {
+describe('the launcher', () => {
   const logged = new EventEmitter()
   const log = pino({ base: null }, { write: line => void logged.emit('line', JSON.parse(line)) })
   let folder: string
@@ -37,6 +38,11 @@ describe('the launcher', needs('Linux'), () => {
   const nextPid = async () => Number((await nextLine()).msg)
   /** A process that prints its id and ignores SIGTERM. */
   const stubborn = `sh -c 'trap "" TERM; echo $$; exec sleep 600'`
+  /** Starts such a process in a new session. It runs Node, because macOS has no `setsid`, and hides the environment of its own programs. */
+  const detach = (options: string, then = ''): string => {
+    const child = 'process.on(`SIGTERM`, () => {}); console.log(`${process.pid}`); setTimeout(() => {}, 600_000)'
+    return `"${process.execPath}" -e 'child_process.spawn(process.execPath, ["-e", "${child}"], { detached: true, stdio: "inherit", ${options} })${then}'`
+  }
 
   it('passes arguments unchanged, and logs output with the version and without secrets', async () => {
     await start(['printf', '%s', '$HOME * secret'], { redact: text => text.replace('secret', '[KEY]') })
@@ -47,7 +53,7 @@ describe('the launcher', needs('Linux'), () => {
     const { pid } = await script('echo "home=$HOME"; sleep 600')
     expect((await nextLine()).msg).toBe('home=')
     expect(findProcessEntry(pid)?.session).toBe(pid)
-    expect(readProc(`${pid}/status`)).toContain(`NoNewPrivs:\t${Number(launcher.status().noNewPrivileges.enforced)}`)
+    expect(readProc(`${pid}/status`).includes('NoNewPrivs:\t1')).toBe(launcher.status().noNewPrivileges.enforced)
   })
 
   it('names a missing executable', async () => {
@@ -68,8 +74,8 @@ describe('the launcher', needs('Linux'), () => {
   it.each([
     ['a program', `exec ${stubborn}`],
     ['an orphan with an empty environment', `(env -i ${stubborn} &); sleep 600`],
-    ['a worker with its own session and an empty environment', `setsid env -i ${stubborn} & wait`],
-    ['a daemon', `(setsid ${stubborn} &); sleep 600`]
+    ['a worker with its own session and an empty environment', `${detach('env: {}')} & wait`],
+    ['a daemon', `${detach('', '; process.exit()')}; sleep 600`]
   ])('kills %s that ignores SIGTERM', async (_what, text) => {
     const command = await script(text)
     const pid = await nextPid()
@@ -95,6 +101,18 @@ describe('the launcher', needs('Linux'), () => {
     await new Launcher({ directory: join(folder, 'copy'), log }).stopLeftoverProcesses(0)
     expect(findProcessEntry(pid)).toBeDefined()
     await new Launcher({ directory, log }).stopLeftoverProcesses(0)
+    expect(findProcessEntry(pid)).toBeUndefined()
+  })
+
+  it('kills a daemon of an earlier run whose first process is unknown', async () => {
+    const id = 'b'.repeat(32)
+    new RunningCommandRegistry(directory).add(id)
+    const { stdout } = spawn('sh', ['-c', detach('', '; process.exit()')], {
+      env: { [commandIdVariable]: id },
+      detached: true
+    })
+    const pid = Number(String(await once(stdout, 'data')))
+    await launcher.stopLeftoverProcesses(0)
     expect(findProcessEntry(pid)).toBeUndefined()
   })
 

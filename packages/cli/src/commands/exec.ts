@@ -48,7 +48,8 @@ export function addExecCommand(program: CliCommand): void {
 async function streamExec(client: ControlClient, request: object, { streams }: Io): Promise<ExecOutput> {
   invariant(streams !== undefined, 'instar exec has a process of its own')
   const { stdin, stdout, stderr } = streams
-  const hasTerminal = stdin.isTTY && stdout.isTTY
+  // The peer opens a terminal with Linux's `script`. The tool of macOS has other options, and refuses a socket as its input.
+  const hasTerminal = process.platform === 'linux' && stdin.isTTY && stdout.isTTY
   const size = () => (hasTerminal ? { terminal: { columns: stdout.columns, rows: stdout.rows } } : {})
   const lines = new PassThrough().on('drain', () => stdin.resume())
   const send = (line: object): boolean => lines.writableEnded || lines.write(`${JSON.stringify(line)}\n`)

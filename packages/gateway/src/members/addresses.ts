@@ -12,7 +12,7 @@ import { readFile } from 'node:fs/promises'
 import { createServer, type Server, type Socket } from 'node:net'
 import { setImmediate } from 'node:timers/promises'
 import { errorCodeOf, ignoreMissingFile, InstarError, maybeParseJson, messageOf, shortenPeerId } from '@instar/core'
-import { replaceFileAtomically, translateDiskErrors } from '@instar/disk'
+import { fileDescriptorsMax, replaceFileAtomically, translateDiskErrors } from '@instar/disk'
 import type { Logger } from 'pino'
 import * as z from 'zod'
 import { formatListenAddress, parseListenAddress, type ListenAddress } from '../http/listen-address.js'
@@ -89,7 +89,7 @@ export class MemberLoopbackListeners {
     const assigned = { ...before, addresses: { ...before.addresses } }
     const failures: unknown[] = []
     const taken = new Set(Object.values(assigned.addresses))
-    const filesMax = this.#init.openFilesMax ?? (await findOpenFilesMax())
+    const filesMax = this.#init.openFilesMax ?? fileDescriptorsMax()
     const capacity = Math.max(0, Math.floor((filesMax * openFilesShare) / filesEach) - this.#open.size)
     if (missing.length > capacity) failures.push(createFileLimitError(wanted.length, filesEach, filesMax))
     for (const [index, to] of missing.slice(0, capacity).entries()) {
@@ -182,12 +182,6 @@ export class MemberLoopbackListeners {
     )
     this.#assigned = assigned
   }
-}
-
-/** Returns the open-file limit of this process, or Infinity on systems other than Linux. */
-async function findOpenFilesMax(): Promise<number> {
-  const limits = await readFile('/proc/self/limits', 'utf8').catch(() => '')
-  return Number(/^Max open files +(\d+)/m.exec(limits)?.[1] ?? Infinity)
 }
 
 function createFileLimitError(addressCount: number, filesEach: number, filesMax: number): InstarError {

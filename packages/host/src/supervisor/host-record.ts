@@ -1,14 +1,14 @@
-import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { mkdir, readdir, readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout } from 'node:timers/promises'
 import { errorCodeOf, messageOf } from '@instar/core'
 import type { Logger } from 'pino'
-import { killHostAndHelpers, readProc, splitProcStatFields } from '@instar/sandbox'
+import { findProcessEntry, killHostAndHelpers, readBootId, readCommandLine } from '@instar/sandbox'
 
 interface ProcessIdentity {
   readonly boot: string
-  /** The time from the boot of the machine to the start of the process, in clock ticks. */
+  /** When the process started, as `findProcessEntry` reports it. */
   readonly startTicks: string
 }
 
@@ -17,7 +17,7 @@ interface ProcessIdentity {
  * keeps the state locked. When the peer restarts, it uses this record to kill such orphans.
  *
  * Process ids are reused, so a process is killed only if its id, its start time and the machine's boot id all match the record. Its command
- * line must also be that of a host. On systems without /proc, nothing is recorded or killed.
+ * line must also be that of a host.
  */
 export class HostPidRegistry {
   readonly #directory: string
@@ -73,11 +73,7 @@ export async function killOrphanedHosts(
     const path = join(directory, name)
     const pid = /^[1-9]\d*$/.test(name) ? Number(name) : undefined
     const recorded = await readFile(path, 'utf8')
-    if (
-      pid !== undefined &&
-      loadProcessIdentity(pid) === recorded &&
-      isHost(readProc(`${pid}/cmdline`, 'utf8').split('\0'))
-    ) {
+    if (pid !== undefined && loadProcessIdentity(pid) === recorded && isHost(readCommandLine(pid))) {
       log.warn({ pid }, 'stopping a host process that is left over from an earlier start')
       await killAndWait(pid, recorded)
       ended.push(pid)
@@ -98,17 +94,13 @@ async function killAndWait(pid: number, recorded: string): Promise<void> {
     await setTimeout(pollIntervalMs)
 }
 
-/** Reads a process's identifying data from /proc. Undefined if the process does not exist or is a zombie. */
+/** Reads a process's identifying data. Undefined if the process does not exist or has ended. */
 function loadProcessIdentity(pid: number): string | undefined {
   try {
-    const stat = readFileSync(`/proc/${pid}/stat`, 'utf8')
-    const fields = splitProcStatFields(stat)
-    const [state, startTicks] = [fields[0], fields[19]]
-    if (startTicks === undefined || state === 'Z' || state === 'X') return undefined
-    const boot = readFileSync('/proc/sys/kernel/random/boot_id', 'utf8').trim()
-    return JSON.stringify({ boot, startTicks } satisfies ProcessIdentity)
+    const found = findProcessEntry(pid)
+    return found && JSON.stringify({ boot: readBootId(), startTicks: `${found.startTicks}` } satisfies ProcessIdentity)
   } catch {
-    // There is no such process, or the system has no /proc.
+    // Too many files are open. A process without a known identity is neither recorded nor killed.
     return undefined
   }
 }

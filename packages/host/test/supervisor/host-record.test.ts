@@ -3,10 +3,10 @@ import { once } from 'node:events'
 import { mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { readCommandLine } from '@instar/sandbox'
 import { pino } from 'pino'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { HostPidRegistry, killOrphanedHosts } from '../../src/supervisor/host-record.js'
-import { needs } from '../../../../test/fixtures/needs.js'
 
 const log = pino({ enabled: false })
 let directory: string
@@ -15,8 +15,8 @@ let child: ChildProcess
 beforeEach(async () => {
   directory = await mkdtemp(join(tmpdir(), 'instar-hosts-'))
   child = spawn('sleep', ['1000'])
-  // The `spawn` event can come before /proc shows the new command line.
-  await expect.poll(() => readFile(`/proc/${child.pid!}/cmdline`, 'utf8'), { timeout: 10_000 }).toMatch(/^sleep/)
+  // The `spawn` event can come before the system shows the new command line.
+  await expect.poll(() => readCommandLine(child.pid!)[0], { timeout: 10_000 }).toBe('sleep')
 })
 
 afterEach(async () => {
@@ -26,7 +26,7 @@ afterEach(async () => {
 
 const isSleep = (commandLine: readonly string[]): boolean => commandLine[0] === 'sleep'
 
-describe('a host process that outlives its peer', needs('Linux'), () => {
+describe('a host process that outlives its peer', () => {
   it('is killed at the next start, even if it is suspended', async () => {
     child.kill('SIGSTOP')
     const exited = once(child, 'exit')

@@ -38,7 +38,7 @@ export async function measureMachineResources({
   const [freeDiskBytes, stateBytes, freeMemoryBytes] = await Promise.all([
     tryMeasure('the free disk space', () => measureFreeBytesForStates(directory)),
     tryMeasure('the size of the state', () => stateSize.measureNow()),
-    tryMeasure('the free memory', async () => Math.min(freemem(), await measureFreeCgroupMemory()))
+    tryMeasure('the free memory', measureFreeMemory)
   ])
   return {
     platform: thisPlatform,
@@ -55,6 +55,14 @@ export async function measureMachineResources({
 async function measureFreeBytesForStates(directory: string): Promise<number> {
   const own = await measureFreeDiskBytes(directory)
   return own < (await computeDiskReserveBytes(directory)) ? own : measureFreeDiskBytes(snapshotStoreOf(directory))
+}
+
+/**
+ * Returns the memory that a new process can get, or undefined outside Linux. On macOS, `freemem` leaves out caches and memory that the
+ * system can compress, so a healthy machine reports almost none.
+ */
+async function measureFreeMemory(): Promise<number | undefined> {
+  return process.platform === 'linux' ? Math.min(freemem(), await measureFreeCgroupMemory()) : undefined
 }
 
 /**

@@ -307,8 +307,8 @@ function createCallComponents(
     host: driver,
     plan: () => driver.lastServed()?.plan,
     forgetRuns: runs => host.forgetRuns(runs),
-    // A changed boot id means that the machine has rebooted, possibly after a power cut. Only Linux provides a boot id. On other systems,
-    // use a new random id at each start, so that a power cut is always assumed.
+    // A changed boot id means that the machine has rebooted, possibly after a power cut. Only Linux and macOS provide a boot id. On other
+    // systems, use a new random id at each start, so that a power cut is always assumed.
     bootId: readBootId() || randomUUID(),
     // If a call uses a version that this peer does not know, fetch the version's descriptor from the caller, which must have it (R3).
     onHigherVersion: pullInBackground,

@@ -6,7 +6,7 @@ import { lstat, mkdir, readdir, readlink, realpath, stat } from 'node:fs/promise
 import { dirname, isAbsolute, join, relative, resolve } from 'node:path'
 import { InstarError, messageOf, type HostPlan } from '@instar/core'
 import { fileHelper, isInsideFolder, removeDirectory, syncPath } from '@instar/disk'
-import { findContainerMountConflict } from '@instar/sandbox'
+import { findContainerMountConflict, findOpenFileInside } from '@instar/sandbox'
 import { readStateMeta } from '@instar/simulator-runtime/host'
 import { describeUnrestorableEntry } from './attributes.js'
 import { DirectoryCopy } from './copy-directory.js'
@@ -92,12 +92,8 @@ export async function assertFolderUnused(root: string, containers: 'all' | 'writ
 
 /** Refuses a folder in which a process has a file open. Processes that have ended, or that this user cannot see, are skipped. */
 export async function assertNoOpenFiles(root: string): Promise<void> {
-  const list = (path: string): Promise<string[]> => readdir(path).catch(() => [])
-  for (const pid of (await list('/proc')).filter(name => /^\d+$/.test(name))) {
-    const open = (await list(`/proc/${pid}/fd`)).map(fd => readlink(`/proc/${pid}/fd/${fd}`).catch(() => ''))
-    const path = (await Promise.all(open)).find(each => isAbsolute(each) && isInsideFolder(root, dirname(each)))
-    if (path !== undefined) throw new Error(`process ${pid} has ${path} open, so stop the service first`)
-  }
+  const open = await findOpenFileInside(root)
+  if (open !== undefined) throw new Error(`process ${open.pid} has ${open.name} open, so stop the service first`)
 }
 
 /**

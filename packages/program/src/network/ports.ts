@@ -3,7 +3,7 @@
 //
 // - The kernel must not give it to an outgoing connection, so it lies outside the ephemeral range.
 // - Another peer must not choose it, so a running peer claims it with an abstract Unix socket. Like a port, such a socket is unique in its
-//   network namespace, and ends with its process. Only Linux has abstract sockets.
+//   network namespace, and ends with its process. Only Linux has abstract sockets, so other systems bind a second, higher UDP port.
 // - A stopped peer holds no such sockets, so other peers cannot see its ports. So the search for a port starts at a number that advances
 //   with the clock, which avoids recently chosen ports.
 //
@@ -12,7 +12,7 @@
 import { createSocket } from 'node:dgram'
 import { once } from 'node:events'
 import { readFile } from 'node:fs/promises'
-import { createServer, isIPv6, type Server } from 'node:net'
+import { createServer, isIPv6 } from 'node:net'
 import {
   endpointsOf,
   errorCodeOf,
@@ -25,7 +25,7 @@ import {
   type Program
 } from '@instar/core'
 import { replaceFileAtomically, translateDiskErrors } from '@instar/disk'
-import { readProc } from '@instar/sandbox'
+import { isListeningAtAllAddresses, readProc } from '@instar/sandbox'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import pLimit from 'p-limit'
 import * as z from 'zod'
@@ -54,6 +54,10 @@ export const loopback = '127.0.0.1'
 /** The range from which the peer chooses ports. It lies below the usual ephemeral ranges, and below the node ports of Kubernetes. */
 const [portFirst, portsCount] = [20_000, 10_000]
 const msPerPort = 250
+/** Outside Linux, the distance from a port to the UDP port that claims it. */
+const claimPortOffset = 16_384
+/** The ephemeral ports of macOS, which follows RFC 6335. */
+const standardEphemeralRange = '49152 65535'
 const fileSchema = z.record(z.string(), z.int().min(1).max(65_535))
 
 type ProgramNetworkFields = ProgramImageFields & Pick<Program, 'endpoints' | 'privateNetwork'>
@@ -80,7 +84,7 @@ export function usesSecondaryPorts(endpoints: readonly BoundEndpoint[]): boolean
 export class PortAllocator {
   readonly #path: string | undefined
   readonly #now: () => number
-  readonly #claims: Server[] = []
+  readonly #claims: Array<{ close(): void }> = []
   #chosen = new Map<string, number>()
   readonly #serialize = pLimit(1)
 
@@ -181,14 +185,18 @@ export class PortAllocator {
   }
 
   async #claim(port: number): Promise<boolean> {
-    if (process.platform !== 'linux') return true
-    // `once` reports an error of `listen`. Later errors concern only connections, which do not matter for a reservation.
-    const claim = createServer(socket => socket.destroy()).on('error', () => undefined)
-    const isOwn = await once(claim.unref().listen(`\0instar-port-${port}`), 'listening').then(
+    const claim =
+      process.platform === 'linux'
+        ? createServer(socket => socket.destroy()).listen(`\0instar-port-${port}`)
+        : createSocket('udp4').bind((port + claimPortOffset) % 65_536, loopback)
+    // `once` reports an error of `listen` or `bind`. Later errors concern only connections, which do not matter for a reservation.
+    claim.unref().on('error', () => undefined)
+    const isOwn = await once(claim, 'listening').then(
       () => true,
       () => false
     )
     if (isOwn) this.#claims.push(claim)
+    else claim.close()
     return isOwn
   }
 }
@@ -212,13 +220,7 @@ export async function listExposedPortWarnings(endpoints: readonly BoundEndpoint[
   const warnings = []
   for (const { name, kind, host, port, inside } of endpoints) {
     if (inside !== undefined || host !== loopback) continue
-    const protocol = kind === 'udp' ? 'udp' : 'tcp'
-    // Only Linux has these socket tables.
-    const tables = await Promise.all(
-      ['', '6'].map(v => readFile(`/proc/net/${protocol}${v}`, 'latin1').catch(() => ''))
-    )
-    const line = new RegExp(`: 0+:0*${port.toString(16)} 0+:0000 ${kind === 'udp' ? '07' : '0A'} `, 'i')
-    if (tables.some(table => line.test(table)))
+    if (await isListeningAtAllAddresses(kind === 'udp' ? 'udp' : 'tcp', port))
       warnings.push(
         `The program listens on port ${port} at all addresses, so other machines can reach it past the peer. A later release can get another port, so let your firewall block all ports that callers do not need. Or ask the authors to listen on {${name}.host} or to set \`privateNetwork\`.`
       )
@@ -246,7 +248,9 @@ function tryBindUdp(host: string, port: number): Promise<unknown> {
 
 /** Returns the ports to try, in order. Ports outside this machine's ephemeral range come first, even if they lie outside the peer's usual range. */
 function listCandidatePorts(nowMs: number): number[] {
-  const [low = 0, high = 0] = readProc('sys/net/ipv4/ip_local_port_range').split(/\s+/).map(Number)
+  const [low = 0, high = 0] = (readProc('sys/net/ipv4/ip_local_port_range') || standardEphemeralRange)
+    .split(/\s+/)
+    .map(Number)
   const rotate = (first: number, count: number): number[] =>
     Array.from({ length: count }, (_, i) => first + ((Math.floor(nowMs / msPerPort) + i) % count))
   const usual = rotate(portFirst, portsCount)

@@ -1,8 +1,8 @@
-import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
+import { mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { readProc } from '@instar/sandbox'
 import { expect, it, onTestFinished } from 'vitest'
-import { needs } from '../../../../test/fixtures/needs.js'
 import { PortAllocator } from '../../src/network/ports.js'
 
 /** All peers of these tests start their search at the same port. */
@@ -23,14 +23,14 @@ async function newFile(): Promise<string> {
 
 const portOf = async (ports: PortAllocator) => (await ports.bind({}, {}))[0]!.port
 
-it('gives peers different ports outside the ephemeral range, although no program listens', needs('Linux'), async () => {
+it('gives peers different ports outside the ephemeral range, although no program listens', async () => {
   const ports = await Promise.all(Array.from({ length: 8 }, () => start().then(portOf)))
   expect(new Set(ports).size).toBe(8)
-  const [low, high] = (await readFile('/proc/sys/net/ipv4/ip_local_port_range', 'utf8')).split('\t').map(Number)
+  const [low, high] = (readProc('sys/net/ipv4/ip_local_port_range') || '49152\t65535').split('\t').map(Number)
   expect(ports.filter(port => port >= low! && port <= high!)).toEqual([])
 })
 
-it('claims its stored ports again after a restart', needs('Linux'), async () => {
+it('claims its stored ports again after a restart', async () => {
   const path = await newFile()
   const first = await start(path)
   const port = await portOf(first)

@@ -5,7 +5,7 @@ import type { ConfigValues } from '@instar/simulator-runtime'
 export function listSandboxWarnings(whyNoSandbox: string | undefined): string[] {
   if (whyNoSandbox === undefined) return []
   return [
-    `This peer has no sandbox, because ${whyNoSandbox}. Until then, the service can read and change all files of this user, including keys and its own release. Its processes can outlive it, and programs are not rehearsed.`
+    `This peer has no sandbox, because ${whyNoSandbox}. Without one, the service can read and change all files of this user, including keys and its own release. Its processes can outlive it, and programs are not rehearsed.`
   ]
 }
 
