@@ -8,7 +8,7 @@ import {
   isMoreThanOneMinorVersionAhead,
   satisfiesInstarRequirement
 } from '@instar/core'
-import { replaceFileAtomically, translateDiskErrors } from '@instar/disk'
+import { replaceFileAtomically, resolveRealPath, translateDiskErrors } from '@instar/disk'
 import { findControlSocket } from './control-socket.js'
 
 /** The address and the secret of a peer's control API. */
@@ -42,7 +42,9 @@ export async function readControlApiAccess(dataDirectory: string): Promise<Contr
       `${path} is a link, which no peer creates: find out who has changed that directory.`
     )
   })
-  return { socketPath: await findControlSocket(dataDirectory), authorization: header.slice(headerName.length).trim() }
+  // The peer has chosen the socket by the real path. A path through a link can be too long for a socket.
+  const socketPath = await findControlSocket(resolveRealPath(dataDirectory))
+  return { socketPath, authorization: header.slice(headerName.length).trim() }
 }
 
 /** Creates a new secret, in the form of an `Authorization` header. */

@@ -1,6 +1,6 @@
 import { lstat, readFile, rm, writeFile } from 'node:fs/promises'
-import { dirname, join } from 'node:path'
-import { createTemporaryFolder, resolveRealPath } from '@instar/disk'
+import { dirname, join, resolve } from 'node:path'
+import { createTemporaryFolder } from '@instar/disk'
 
 /** The longest path for a socket. Operating systems allow 104 to 108 bytes (`sun_path`). */
 const socketPathBytesMax = 100
@@ -15,7 +15,7 @@ const addressFileName = 'control.address'
 /** Returns the path of the control socket for a data directory, even if the peer is not running. */
 export async function findControlSocket(dataDirectory: string): Promise<string> {
   const address = await readFile(join(dataDirectory, addressFileName), 'utf8').catch(() => undefined)
-  return address?.trim() ?? join(resolveRealPath(dataDirectory), socketName)
+  return address?.trim() ?? join(resolve(dataDirectory), socketName)
 }
 
 /**
@@ -24,7 +24,7 @@ export async function findControlSocket(dataDirectory: string): Promise<string> 
  */
 export async function prepareControlSocket(dataDirectory: string): Promise<string> {
   await removeControlSocket(dataDirectory)
-  const near = join(resolveRealPath(dataDirectory), socketName)
+  const near = join(resolve(dataDirectory), socketName)
   if (Buffer.byteLength(near) <= socketPathBytesMax) return near
   // Use a folder with a random name that only this user can access. In a shared folder, other users could guess the name and create the
   // file first.
@@ -39,7 +39,7 @@ export async function removeControlSocket(dataDirectory: string): Promise<void> 
   // If the file does not exist or cannot be read, there is nothing to remove.
   const found = await lstat(path).catch(() => undefined)
   if (found?.isSocket() === true) await rm(path, { force: true })
-  if (dirname(path) === resolveRealPath(dataDirectory)) return
+  if (dirname(path) === resolve(dataDirectory)) return
   await rm(join(dataDirectory, addressFileName), { force: true })
   await rm(dirname(path), { recursive: true, force: true })
 }

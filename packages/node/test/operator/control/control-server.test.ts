@@ -1,11 +1,11 @@
 import { once } from 'node:events'
-import { mkdir, mkdtemp, readFile, rm, stat, symlink, writeFile } from 'node:fs/promises'
+import { mkdir, readFile, rm, stat, symlink, writeFile } from 'node:fs/promises'
 import { connect } from 'node:net'
-import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { text } from 'node:stream/consumers'
 import { CallError, InstarError, manifestBytesMax } from '@instar/core'
+import { createTemporaryFolder } from '@instar/disk'
 import { pino } from 'pino'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { requestJson, sendRequest } from './control-client.js'
@@ -22,7 +22,7 @@ let fake: ReturnType<typeof createFakePeerControl>
 let server: ControlServer
 
 beforeEach(async () => {
-  directory = await mkdtemp(join(tmpdir(), 'instar-control-'))
+  directory = createTemporaryFolder('instar-control-')
   fake = createFakePeerControl()
   server = serverIn(directory)
   await server.start()
