@@ -12,9 +12,9 @@ const manifestOf = folder => JSON.parse(readFileSync(join(root, folder, 'package
 /** Writes the archive into a folder, and returns its name. Tests pass other options of tar, to save time. */
 export function packServer(destination, tarOptions = ['--gzip']) {
   const node = `node_modules/node-${platform}`
-  if (!existsSync(join(root, node)))
+  if (process.platform !== 'linux' || !existsSync(join(root, node)))
     throw new Error(
-      `This clone has no Node of its own for ${platform}: pack on Linux, with the server's kind of processor.`
+      `This clone cannot pack a server's archive on ${platform}: pack on Linux, with the server's kind of processor.`
     )
   const paths = [
     'bin',
