@@ -1,8 +1,7 @@
 import { chmod, mkdir, mkdtemp, readFile, rm, symlink, writeFile } from 'node:fs/promises'
-import { SourceMap, type SourceMapPayload } from 'node:module'
+import { createRequire, SourceMap, type SourceMapPayload } from 'node:module'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
-import { pathToFileURL } from 'node:url'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { parseBundleManifest } from '@instar/core'
 import { buildBundle } from '../src/build-bundle.js'
@@ -53,7 +52,8 @@ describe('building a bundle', () => {
     await write({ ...below('one', source), ...below('one/node_modules/old-style', dependency) })
     const built = await buildBundle({ entry: join(folder, 'one/upgrade.ts'), outDir: join(folder, 'out') })
     expect(parseBundleManifest(built.manifestBytes, built.bundle).verdict).toBe('accept')
-    const module = (await import(pathToFileURL(join(folder, 'out/files', built.entry)).href)) as {
+    // Let Node load the module. Vitest would transform an import, and resolve its dependencies.
+    const module = createRequire(import.meta.url)(join(folder, 'out/files', built.entry)) as {
       default: new () => { say(): string }
     }
     expect(new module.default().say()).toBe('colour/')

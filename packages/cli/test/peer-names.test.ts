@@ -16,8 +16,9 @@ const peers = [
   { peer: id('rome'), admitted: false }
 ]
 const status = { peer: id('A'), name: 'ada', peers, admission: { groups: [], excluded: [] } } as unknown as PeerStatus
+const processIo = createProcessIo()
 const ioWith = (answer?: string) =>
-  createIo({ ...createProcessIo(), hasColours: false, canAsk: answer !== undefined, ask: async () => answer ?? '' })
+  createIo({ ...processIo, hasColours: false, canAsk: answer !== undefined, ask: async () => answer ?? '' })
 
 test.each([
   ['ada', 'A'],

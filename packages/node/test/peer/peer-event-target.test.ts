@@ -1,6 +1,6 @@
 import { once } from 'node:events'
 import type { PeerState } from '@instar/core'
-import { expect, test } from 'vitest'
+import { expect, onTestFinished, test } from 'vitest'
 import { PeerEvents } from '../../src/engine/peer-events.js'
 import { PeerEventTarget } from '../../src/peer/peer-event-target.js'
 
@@ -70,6 +70,10 @@ test.each<[string, () => unknown]>([
 ])('a listener that %s causes a warning, and the next listener still runs', async (_, listener) => {
   const { target, change } = createTarget()
   target.addEventListener('member:join', listener)
+  // Node's own listener would print the expected warning.
+  const printers = process.listeners('warning')
+  process.removeAllListeners('warning')
+  onTestFinished(() => printers.forEach(each => process.on('warning', each)))
   const both = Promise.all([once(process, 'warning'), once(target, 'member:join')])
   await change({ b: true })
   expect(await both).toMatchObject([
