@@ -66,6 +66,12 @@ describe('lint', () => {
     expect(await refused(joined, ...files)).toEqual([joined, []])
   })
 
+  test('refuses the unresolved temporary folder in sources, but not in tests', async () => {
+    const raw: Sample[] = [["export { tmpdir } from 'node:os'", 'no-restricted-imports']]
+    const files = ['packages/node/src/index.ts', 'packages/cli/src/main.ts', 'test/a.test.ts']
+    expect(await refused(raw, ...files)).toEqual([raw, raw, []])
+  })
+
   test('refuses a promise that is not awaited, in sources and in tests', async () => {
     const floating: Sample[] = [['export function start(work: () => Promise<void>) { work() }', 'no-floating-promises']]
     expect(await refused(floating, 'packages/node/src/index.ts', 'test/a.test.ts')).toEqual([floating, floating])

@@ -1,10 +1,11 @@
 // The set-up and the steps that the tests of the adopted notes service share.
 
-import { mkdir, mkdtemp, readFile, symlink } from 'node:fs/promises'
+import { mkdir, mkdtemp, symlink } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
 import type { LocalPeer } from '@instar/local-network'
+import { readCommandLine } from '@instar/sandbox'
 import { exampleModule } from '../fixtures/modules.js'
 import { createNetwork } from '../fixtures/network.js'
 import { listHostPids } from '../fixtures/processes.js'
@@ -26,6 +27,5 @@ export async function adoptNotes(link?: string): Promise<string> {
 /** Finds the child processes of a peer whose command line contains a text. */
 export async function findChildPids(peer: LocalPeer, text: string): Promise<number[]> {
   const children = await listHostPids(peer.pid!)
-  const lines = await Promise.all(children.map(pid => readFile(`/proc/${pid}/cmdline`, 'utf8').catch(() => '')))
-  return children.filter((_, i) => lines[i]!.includes(text))
+  return children.filter(pid => readCommandLine(pid).some(word => word.includes(text)))
 }

@@ -61,7 +61,7 @@ test.each([
   ['join --install --dry-run --data peer --file other', 'line 1 is malformed'],
   ['join --install --dry-run --data peer --file -', 'The invitation and --file - cannot both come from standard input'],
   ['join --install --dry-run --data peer --listen nonsense', 'nonsense'],
-  ['join --install --dry-run --data peer --adopt /etc', 'would give all of /etc'],
+  ['join --install --dry-run --data peer --adopt /usr', 'would give all of /usr'],
   ['join --data peer --file other', '--file has no effect without --install'],
   ['peer start --install --dry-run --data peer', 'There is no peer'],
   ['network create --class a.ts --install --dry-run --data peer --keys peer/keys', 'would own the keys']
@@ -71,14 +71,18 @@ test.each([
   expect(await readdir(cwd)).toEqual(['other'])
 })
 
-test('systemd-analyze finds no fault in the unit, and rates it 4.5 or better', needs('systemd-analyze'), async () => {
-  const file = join(cwd, 'instar.service')
-  await writeFile(file, (await planOf('join', '--data', '/var/lib/instar-of-a-test')).unit)
-  const analyze = (...words: string[]) => spawnSync('systemd-analyze', [...words, file], { encoding: 'utf8' })
-  expect(analyze('verify', '--man=no').stderr).not.toContain('instar.service')
-  const [, exposure] = /exposure level.*: ([\d.]+)/.exec(analyze('security', '--offline=true').stdout) ?? []
-  expect(Number(exposure)).toBeLessThanOrEqual(4.5)
-})
+test(
+  'systemd-analyze finds no fault in the unit, and rates it 4.5 or better',
+  needs('Linux', 'systemd-analyze'),
+  async () => {
+    const file = join(cwd, 'instar.service')
+    await writeFile(file, (await planOf('join', '--data', '/var/lib/instar-of-a-test')).unit)
+    const analyze = (...words: string[]) => spawnSync('systemd-analyze', [...words, file], { encoding: 'utf8' })
+    expect(analyze('verify', '--man=no').stderr).not.toContain('instar.service')
+    const [, exposure] = /exposure level.*: ([\d.]+)/.exec(analyze('security', '--offline=true').stdout) ?? []
+    expect(Number(exposure)).toBeLessThanOrEqual(4.5)
+  }
+)
 
 test('the unit delegates its cgroup, and lets crun enter a running container', async () => {
   const { unit } = await planOf('join', '--data', '/var/lib/instar-of-a-test')

@@ -5,6 +5,7 @@ import { buffer, text } from 'node:stream/consumers'
 import { ProgramGate } from '@instar/program'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { assertValidTcpSettings, TcpListener, type TcpListenerInit } from '../src/tcp-listener.js'
+import { needs } from '../../../test/fixtures/needs.js'
 
 async function start(init: Partial<TcpListenerInit> = {}) {
   const gate = new ProgramGate()
@@ -88,7 +89,7 @@ test.for([
   expect(warn.mock.calls).toEqual([[`closing TCP connections: ${reason}`]])
 })
 
-test('an address that fills the port loses its idle connections to other callers', async () => {
+test('an address that fills the port loses its idle connections to other callers', needs('Linux'), async () => {
   const { run, call } = await start({ connectionsMax: 3 })
   await run(echo)
   async function used(socket: Socket) {

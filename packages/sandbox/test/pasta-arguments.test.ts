@@ -1,6 +1,7 @@
 import { expect, it } from 'vitest'
 import { toPastaOptions } from '../src/pasta-arguments.js'
 import { groupArgumentsByOption } from './fake-machine.js'
+import { needs } from '../../../test/fixtures/needs.js'
 
 it("has fixed addresses, and opens neither a port nor the machine's loopback by default", () => {
   expect(groupArgumentsByOption(toPastaOptions(42, [], false))).toEqual([
@@ -24,7 +25,7 @@ it('forwards each port only for its protocol and its address', () => {
   ])
 })
 
-it('stays root, and then takes the network from its input', () => {
+it('stays root, and then takes the network from its input', needs('Linux'), () => {
   expect(groupArgumentsByOption(toPastaOptions(42, [], true)).slice(-3)).toEqual([
     '--runas 0',
     '--no-netns-quit',

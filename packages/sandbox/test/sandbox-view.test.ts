@@ -1,6 +1,7 @@
 import { expect, it } from 'vitest'
 import { type SandboxFileSystemView, toBubblewrapMountOptions } from '../src/sandbox-view.js'
 import { createMachine, groupArgumentsByOption } from './fake-machine.js'
+import { needs } from '../../../test/fixtures/needs.js'
 
 /** Returns the options for a view, with the path of each descriptor in place of its number. */
 function build(parts: Partial<SandboxFileSystemView>): string[] {
@@ -17,12 +18,16 @@ function build(parts: Partial<SandboxFileSystemView>): string[] {
   )
 }
 
-it('creates the parent of each mount, and makes the root and the settings of the kernel read-only', () => {
-  expect(build({ temporary: ['/var/tmp'] })).toEqual([
-    ...['--dev /dev', '--proc /proc', '--ro-bind /proc/sys /proc/sys'],
-    ...['--dir /var', '--perms 1777', '--tmpfs /var/tmp', '--remount-ro /']
-  ])
-})
+it(
+  'creates the parent of each mount, and makes the root and the settings of the kernel read-only',
+  needs('Linux'),
+  () => {
+    expect(build({ temporary: ['/var/tmp'] })).toEqual([
+      ...['--dev /dev', '--proc /proc', '--ro-bind /proc/sys /proc/sys'],
+      ...['--dir /var', '--perms 1777', '--tmpfs /var/tmp', '--remount-ro /']
+    ])
+  }
+)
 
 it.each<[string, Partial<SandboxFileSystemView>, string[]]>([
   ['a readable path is read-only', { read: ['/a'] }, ['--ro-bind-fd /a /a']],

@@ -8,6 +8,7 @@ import { CallError } from '@instar/core'
 import { expect, test } from 'vitest'
 import { resolveQuotaAccount } from '../../src/http/connection-limiter.js'
 import { startListener } from '../http-listener.js'
+import { needs } from '../../../../test/fixtures/needs.js'
 
 const mirror: RequestListener = (request, response) => void request.pipe(response)
 const silent: RequestListener = () => undefined
@@ -118,6 +119,7 @@ test('neither a busy caller nor idle connections lock out another caller', async
 
 test.for(['directly', 'through a local proxy'])(
   'an address that fills a public port %s makes room for others',
+  needs('Linux'),
   async way => {
     const { raw } = await startListener({ settings: { public: true }, connectionsMax: 3, program: mirror })
     async function idle(address: string) {
@@ -135,7 +137,7 @@ test.for(['directly', 'through a local proxy'])(
   }
 )
 
-test('silent connections of one address do not displace a slow caller', async () => {
+test('silent connections of one address do not displace a slow caller', needs('Linux'), async () => {
   const { raw } = await startListener({ settings: { public: true }, unknownConnectionsMax: 2 })
   const slow = raw('')
   await once(slow, 'connect')

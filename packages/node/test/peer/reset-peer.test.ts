@@ -1,7 +1,7 @@
-import { appendFile, mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
+import { appendFile, mkdir, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { useAndClose } from '@instar/core'
+import { createTemporaryFolder } from '@instar/disk'
 import { openDataDirectory } from '@instar/network/store'
 import { afterEach, beforeEach, expect, it } from 'vitest'
 import { Journal } from '../../src/storage/journal.js'
@@ -11,7 +11,7 @@ const now = (): number => Date.parse('2026-02-01T10:20:30.000Z')
 let root: string
 
 beforeEach(async () => {
-  root = await mkdtemp(join(tmpdir(), 'instar-reset-'))
+  root = createTemporaryFolder('instar-reset-')
 })
 afterEach(async () => {
   await rm(root, { recursive: true, force: true })

@@ -1,7 +1,7 @@
-import { cp, mkdtemp, readdir, readFile, rm, stat, writeFile } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
+import { cp, readdir, readFile, rm, stat, writeFile } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import { InstarError, sha256Hex } from '@instar/core'
+import { createTemporaryFolder } from '@instar/disk'
 import { openDataDirectory } from '@instar/network/store'
 import fc from 'fast-check'
 import { afterAll, beforeAll, expect, test } from 'vitest'
@@ -50,7 +50,7 @@ async function freshCopy(): Promise<void> {
 }
 
 beforeAll(async () => {
-  folder = await mkdtemp(join(tmpdir(), 'instar-changed-'))
+  folder = createTemporaryFolder('instar-changed-')
   written = join(folder, 'written')
   copy = join(folder, 'copy')
   // Open the directory several times. Each time, LevelDB moves records from its log to a table file, so both kinds of files exist.

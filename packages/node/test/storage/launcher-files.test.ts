@@ -4,13 +4,12 @@ import { join } from 'node:path'
 import { instarVersion } from '@instar/core'
 import { expect, it, onTestFinished } from 'vitest'
 import { shouldLaunchNewerInstar } from '../../src/storage/launcher-files.js'
-
-const here = `${process.platform}-${process.arch}`
+import { thisPlatform } from '../../src/peer/machine.js'
 
 it.each([
-  ['a newer delivered release runs, whatever else it has written into config.json', `99.0.0 ${here}`, [], true],
-  ['the installed release runs once it is as new as the delivered one', `${instarVersion} ${here}`, [], false],
-  ['the installed release runs after an opt-out', `99.0.0 ${here}`, ['selfUpdate='], false],
+  ['a newer delivered release runs, whatever else it has written into config.json', `99.0.0 ${thisPlatform}`, [], true],
+  ['the installed release runs once it is as new as the delivered one', `${instarVersion} ${thisPlatform}`, [], false],
+  ['the installed release runs after an opt-out', `99.0.0 ${thisPlatform}`, ['selfUpdate='], false],
   ['the installed release runs after a restore on another platform', '99.0.0 linux-other', [], false]
 ])('%s', async (_, delivered, settings, expected) => {
   const dataDirectory = await mkdtemp(join(tmpdir(), 'instar-'))

@@ -6,6 +6,7 @@ import { countFilesAndRows } from '../../src/count/count-files.js'
 import { parseCounterOutputLine, toDataInventory, type CounterOutputLine } from '../../src/count/counter-output.js'
 import { compareInventories } from '../../src/count/find-losses.js'
 import { createTree } from '../jobs.js'
+import { needs } from '../../../../test/fixtures/needs.js'
 
 const numbers = (count: number) =>
   `WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT ${count}) SELECT i FROM n`
@@ -83,7 +84,8 @@ it('counts a table with the most columns that SQLite allows', () => {
   expect(listTables(root)[0]?.columns.filter(each => each.filled === 1)).toHaveLength(2000)
 })
 
-it('opens a file with any name, and shows no control character', () => {
+// macOS refuses a file name that is not UTF-8.
+it('opens a file with any name, and shows no control character', needs('Linux'), () => {
   const root = crashAfter('CREATE TABLE t (a)')
   renameSync(join(root, 'app'), Buffer.from(`${root}/a%#\xff\n`, 'latin1'))
   expect(count(root).databases).toMatchObject([{ name: 'data/a%#\ufffd?', tables: [{ name: 't' }] }])

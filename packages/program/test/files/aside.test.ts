@@ -46,12 +46,12 @@ describe('a failed attempt (R24)', () => {
 
   it('replaces an earlier one only if both have the same files', async () => {
     const { state, attempt, paths } = await create('echo 0 > note')
-    for (const n of [1, 2, 1, 1]) await attempt(`echo ${n} > note; touch -d 2020-01-01 note`)
+    for (const n of [1, 2, 1, 1]) await attempt(`echo ${n} > note; touch -t 202001010000 note`)
     expect([join(state, 'data'), ...paths()].map(path => shell(path, 'cat note').trim())).toEqual(['0', '2', '1'])
   })
 
   // Like a peer after a crash, a tmpfs has no fingerprints.
-  it('shares large data with the next one, also without fingerprints', needs('root'), async () => {
+  it('shares large data with the next one, also without fingerprints', needs('Linux', 'root'), async () => {
     const { attempt, paths } = await create('truncate -s 65M large', 8)
     for (const n of [1, 2]) await attempt(`echo ${n} > note`)
     expect(paths().map(path => statSync(join(path, 'large')).nlink)).toEqual([2, 2])
@@ -62,7 +62,7 @@ describe('a failed attempt (R24)', () => {
     for (const n of [1, 2]) {
       shell(
         state,
-        `mkdir -p files; cp -a data files/${n}; echo ${n} > files/${n}/note; touch -d 2020-01-01 files/${n}/note`
+        `mkdir -p files; cp -a data files/${n}; echo ${n} > files/${n}/note; touch -t 202001010000 files/${n}/note`
       )
       await setFilesAsideDeduplicated(state, `${n}`, 2, signal)
     }
@@ -74,13 +74,13 @@ describe('a failed attempt (R24)', () => {
     expect(await estimateChangedBytes(paths(), join(state, 'data'))).toBeLessThan(100_000)
   })
 
-  it('is set aside on a full disk', needs('root'), async () => {
+  it('is set aside on a full disk', needs('Linux', 'root'), async () => {
     const { attempt, paths } = await create('echo 0 > note', 4)
     await attempt('echo 1 > note; cat /dev/zero > ballast 2>&- || :')
     expect(shell(paths()[0]!, 'cat note')).toBe('1\n')
   })
 
-  it('makes a retry wait before the disk is full, but no other version', needs('root'), async () => {
+  it('makes a retry wait before the disk is full, but no other version', needs('Linux', 'root'), async () => {
     const { state, attempt } = await create(':', 8)
     await attempt('head -c 2M /dev/urandom > converted')
     await assertDiskSpaceForUpgradeRetry([state], 2, [])

@@ -4,6 +4,7 @@ import { describe, expect, it } from 'vitest'
 import { buildOciRuntimeFiles, toOciProcess, type ContainerSettings } from '../../src/images/container-spec.js'
 import type { ImageRoot } from '../../src/images/image-root.js'
 import { rootUserImage } from '../fake-machine.js'
+import { needs } from '../../../../test/fixtures/needs.js'
 
 interface Spec {
   mounts: Array<{ type: string; source: string; destination: string; options: string[] }>
@@ -40,7 +41,7 @@ describe('a container', () => {
     ])
   })
 
-  it("can neither read the kernel's secrets nor change its settings", () => {
+  it("can neither read the kernel's secrets nor change its settings", needs('Linux'), () => {
     expect(build().spec).toMatchObject({
       linux: {
         maskedPaths: ['/proc/acpi', '/proc/kcore', '/proc/keys', '/proc/scsi', '/proc/timer_list', '/sys/firmware'],
@@ -49,7 +50,7 @@ describe('a container', () => {
     })
   })
 
-  it('has the system mounts of Docker', () => {
+  it('has the system mounts of Docker', needs('Linux'), () => {
     expect(build().fstab).toEqual([
       'proc /proc proc nosuid,noexec,nodev',
       'tmpfs /dev tmpfs nosuid,mode=755,size=64m',

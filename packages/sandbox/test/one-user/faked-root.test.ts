@@ -5,8 +5,9 @@ import {
   toSingleUserImageOptions
 } from '../../src/one-user/faked-root.js'
 import { groupArgumentsByOption, rootUserImage } from '../fake-machine.js'
+import { needs } from '../../../../test/fixtures/needs.js'
 
-it('mounts the root and then the outer folders, and keeps a read-only mount read-only', () => {
+it('mounts the root and then the outer folders, and keeps a read-only mount read-only', needs('Linux'), () => {
   const mounts = [
     { from: '/conf', to: '/db/conf', isReadOnly: true },
     { from: '/data', to: '/db' }

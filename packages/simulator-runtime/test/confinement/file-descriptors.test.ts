@@ -1,6 +1,5 @@
-import { mkdtemp, readdir, readlink, rm } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { readdir, readlink, rm } from 'node:fs/promises'
+import { createTemporaryFolder } from '@instar/disk'
 import { Level } from 'level'
 import { expect, it } from 'vitest'
 import { maskInheritedFileDescriptors } from '../../src/confinement/file-descriptors.js'
@@ -8,7 +7,7 @@ import { needs } from '../../../../test/fixtures/needs.js'
 
 it('hides files that LevelDB has opened after an earlier call', needs('Linux'), async () => {
   maskInheritedFileDescriptors(0)
-  const folder = await mkdtemp(join(tmpdir(), 'instar-descriptors-'))
+  const folder = createTemporaryFolder('instar-descriptors-')
   const database = new Level(folder)
   await database.open()
   const open = await readdir('/proc/self/fd')

@@ -1,14 +1,14 @@
-import { mkdir, mkdtemp, readdir, rm, writeFile } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
+import { mkdir, readdir, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { defaultTiming, encodeTicket } from '@instar/core'
+import { createTemporaryFolder } from '@instar/disk'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { resolvePeerConfig, type PeerOptions } from '../../../src/operator/settings/options.js'
 
 const network = 'a'.repeat(64)
 let directory: string
 beforeEach(async () => {
-  directory = await mkdtemp(join(tmpdir(), 'instar-options-'))
+  directory = createTemporaryFolder('instar-options-')
 })
 afterEach(() => rm(directory, { recursive: true, force: true }))
 
