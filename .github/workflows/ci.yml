@@ -33,3 +33,19 @@ jobs:
       - name: Give the clone to the container's user
         run: chown -R root:root .
       - run: .ci/run
+
+  # A Mac has no sandbox, so this job runs only what an author needs there. The tests that need Linux are skipped.
+  mac:
+    runs-on: macos-15
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 20
+          package-manager-cache: false
+      - run: npm run demo
+      - run: npm test
+      - run: npm run test:slow -- test/docs/readme

@@ -5,17 +5,14 @@ import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { loadSchedule } from '@instar/cli/testing'
 import { expect, test } from 'vitest'
-import { readRepositoryFile, repositoryRoot } from './guides.js'
-import { createFolder, follow } from './walkthroughs.js'
-
-const sections = readRepositoryFile('README.md').split(/^## /m)
-const findSection = (heading: string): string => sections.find(each => each.startsWith(`${heading}\n`))!
+import { repositoryRoot } from './guides.js'
+import { createFolder, findReadmeSection, follow } from './walkthroughs.js'
 
 test(
   'a peer starts, a second one joins, and an upgrade published there reaches the first',
   { timeout: 300_000 },
   async () => {
-    const steps = findSection('Start, join, publish')
+    const steps = findReadmeSection('Start, join, publish')
     const selectFirstPeer = '```console\n$ export INSTAR_DATA=/tmp/try/ada\n```'
     expect(await follow(steps + selectFirstPeer, await createFolder(), repositoryRoot)).toMatchObject({ floor: 2 })
   }
@@ -26,7 +23,7 @@ test('the scheduling function upgrades Europe first', async () => {
   const file = join(folder, 'europe-first.ts')
   await symlink(join(repositoryRoot, 'node_modules'), join(folder, 'node_modules'))
   await writeFile(join(folder, 'package.json'), '{ "type": "module" }')
-  await writeFile(file, /^```ts\n([^`]*)/m.exec(findSection('A scheduling function'))![1]!)
+  await writeFile(file, /^```ts\n([^`]*)/m.exec(findReadmeSection('A scheduling function'))![1]!)
   const decide = await loadSchedule(pathToFileURL(file))
   const eu = { labels: { region: 'eu' } }
   const us = { labels: { region: 'us' } }
