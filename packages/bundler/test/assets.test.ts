@@ -10,7 +10,9 @@ import { createModuleBundle } from '../src/build-bundle.js'
 async function pack(files: Record<string, string>, change?: (root: string) => void, folder = 'public') {
   const temporary = mkdtempSync(join(tmpdir(), 'instar-assets-'))
   onTestFinished(() => rmSync(temporary, { recursive: true }))
-  const root = join(temporary, 'project/public')
+  // Reach the project through a link, as in the temporary folder of macOS.
+  symlinkSync('.', join(temporary, 'link'))
+  const root = join(temporary, 'link/project/public')
   for (const [path, text] of Object.entries({ '../board.ts': '', ...files })) {
     mkdirSync(dirname(join(root, path)), { recursive: true })
     writeFileSync(join(root, path), text)
@@ -34,7 +36,7 @@ async function pack(files: Record<string, string>, change?: (root: string) => vo
 const page = { 'index.html': '<script type="module" src="./app.tsx"></script>' }
 
 test('packs files of any name, and leaves out hidden files, packages and sources', async () => {
-  const served = ['.well-known/a', 'A.js', '[id] ü@2x.png', 'a.js']
+  const served = ['.well-known/a', 'B.js', '[id] ü@2x.png', 'a.js']
   const files = Object.fromEntries([...served, '.git/config', 'node_modules/a.js', 'b.ts'].map(name => [name, name]))
   const { texts } = await pack({ ...files, 'video.ts': 'G\0' }, root => symlinkSync('a.js', join(root, 'link.js')))
   expect(Object.keys(texts)).toEqual([...served, 'link.js', 'video.ts'].map(name => `/${name}`))

@@ -71,6 +71,15 @@ test.each([
   expect(await readdir(cwd)).toEqual(['other'])
 })
 
+test('a link does not hide that new keys would lie inside the data directory', async () => {
+  await mkdir(join(cwd, 'peer'))
+  await symlink('peer', join(cwd, 'link'))
+  const { err } = await instar(
+    ...'network create --class a.ts --install --dry-run --data link --keys link/keys'.split(' ')
+  )
+  expect(err).toContain('would own the keys')
+})
+
 test(
   'systemd-analyze finds no fault in the unit, and rates it 4.5 or better',
   needs('Linux', 'systemd-analyze'),

@@ -1,4 +1,7 @@
-import { describe, expect, it } from 'vitest'
+import { rmSync, symlinkSync } from 'node:fs'
+import { join } from 'node:path'
+import { createTemporaryFolder } from '@instar/simulator-runtime/internal'
+import { describe, expect, it, onTestFinished } from 'vitest'
 import { checkUpgrade } from '../../src/index.js'
 import { moduleUrl, specifications } from './module-files.js'
 
@@ -15,6 +18,15 @@ describe('a check of modules', () => {
     })
     expect(report).toMatchObject({ passed: true, histories: 20, unspecified: [] })
     expect(progress).toEqual(Array.from({ length: 20 }, (_, i) => i + 1))
+  })
+
+  it('loads modules whose path leads through a link', { timeout: 60_000 }, async () => {
+    const folder = createTemporaryFolder('instar-linked-')
+    onTestFinished(() => rmSync(folder, { recursive: true }))
+    symlinkSync(import.meta.dirname, join(folder, 'link'))
+    const versions = ['names.mjs', 'tags.mjs'].map(name => join(folder, 'link/modules', name))
+    const report = await checkUpgrade({ versions, specifications, seed: 1, workers: 1, budget: { histories: 2 } })
+    expect(report.passed).toBe(true)
   })
 
   it('finds a transform that loses the state of a simulation object', { timeout: 60_000 }, async () => {
