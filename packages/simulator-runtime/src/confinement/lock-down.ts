@@ -1,5 +1,6 @@
 import { subscribe } from 'node:diagnostics_channel'
 import Module, { syncBuiltinESMExports } from 'node:module'
+// oxlint-disable-next-line no-restricted-imports -- this file replaces functions of the module, and creates no temporary folder
 import os, { constants } from 'node:os'
 import traceEvents from 'node:trace_events'
 import v8 from 'node:v8'
