@@ -13,7 +13,7 @@ test('R28: a release that loses rows stops without traffic, until it declares th
   expect(await fetchJson(peer, '/comments', {})).toBe(1204)
 
   const released = await author.succeed(`${toRelease(cascadingDeleteScript)} --drops comments,drafts`)
-  expect(released).toContain('DROPS DATA: peers accept any loss in comments, drafts')
+  expect(released).toContain('The upgrade deletes data in comments, drafts')
   expect(released).toContain(`dropped data on purpose ${loss}`)
   expect(await fetchJson(peer, '/comments', {})).toBe(0)
 })

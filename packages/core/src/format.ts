@@ -1,6 +1,7 @@
 // Formats durations, sizes, counts and peer ids for all messages. This module imports no package, because scheduling functions load it too.
 
 import { isTokenOrHttpCaller, toCallerNameSeenByService } from './caller-name.js'
+import type { SourceCommit } from './descriptor/source-commit.js'
 
 const timeUnits = [
   ['d', 86_400_000],
@@ -33,9 +34,26 @@ export function formatCount(count: number, noun: string): string {
   return `${count} ${noun}${count === 1 ? '' : 's'}`
 }
 
+/** Joins names for a sentence: `a, b and c`. Above `countMax` names, the last ones are replaced by their number. */
+export function formatNameList(names: readonly string[], countMax = Infinity): string {
+  const shown =
+    names.length > countMax ? [...names.slice(0, countMax - 1), `${names.length - countMax + 1} more`] : names
+  return shown.length <= 1 ? shown.join('') : `${shown.slice(0, -1).join(', ')} and ${shown.slice(-1).join('')}`
+}
+
 /** Removes the full stop from the end of a text, so that the text can stand inside a sentence. */
 export function stripFullStop(text: string): string {
   return text.replace(/\.$/, '')
+}
+
+/** Shortens the id of a commit for messages and folder names. Twelve digits stay unique even in a very large repository. */
+export function shortenCommit(commit: string): string {
+  return commit.slice(0, 12)
+}
+
+/** Describes a commit in a few words, such as `commit 3f9a2c1b04de with uncommitted changes`. */
+export function describeSourceCommit({ commit, isClean }: SourceCommit): string {
+  return `commit ${shortenCommit(commit)}${isClean ? '' : ' with uncommitted changes'}`
 }
 
 /** Shortens a peer id to its last eight characters, because all ids share a prefix. The command line replaces this short id with the peer's name. */

@@ -134,6 +134,9 @@ export {
   describeDownloadProgress,
   formatCount,
   formatDuration,
+  describeSourceCommit,
+  formatNameList,
+  shortenCommit,
   formatSize,
   shortenPeerId,
   stripFullStop
@@ -216,6 +219,18 @@ export {
   listProgramChangeWarnings,
   markVolumesExcludedFromCopies
 } from './descriptor/volumes.js'
+export {
+  describeRollbackLoss,
+  describeUpgradeLosses,
+  mayRollbackLoseWrites,
+  splitDeclaredLosses
+} from './descriptor/data-loss.js'
+export {
+  authorNotesLengthMax,
+  joinReleaseNotes,
+  splitReleaseNotes,
+  type SourceCommit
+} from './descriptor/source-commit.js'
 export { findRemovedFeature } from './descriptor/removed-features.js'
 export { serviceTraitsOf } from './service-traits.js'
 export {

@@ -54,7 +54,7 @@ it.each<Partial<ClassUpgrade>>([
 
 it('names what a rollback loses', () => {
   const { back } = describeClassUpgrade(classUpgrade(2, asExtension), { old: 'version 1', new: 'version 2' })
-  expect(back).toContain('all stored data is kept, but the service LOSES the method has')
+  expect(back).toContain('all stored data is kept, but the service no longer has the method has')
 })
 
 it("does not revert a program's extension by a rollback, which might return to the snapshot", () => {

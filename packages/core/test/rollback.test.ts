@@ -30,7 +30,7 @@ test('signers and planners see what rolling back loses', () => {
   const words = (upgrade: ClassUpgrade): string =>
     describeClassUpgrade(upgrade, { old: 'version 1', new: 'version 2' }).back
   expect(words(classUpgrade(2, { back: 'transform', loses: `${loses}.` }))).toMatch(
-    /the service LOSES: the colours that version 2 gave$/
+    /it LOSES the colours that version 2 gave;/
   )
   expect(words(classUpgrade(2, { back: 'copy' }))).toContain('SET ASIDE')
 })

@@ -217,6 +217,7 @@ export const descriptorSchema = z.strictObject({
    */
   previous: hexDigestSchema,
   title: z.string().min(1).max(200),
+  /** The authors' text, followed by the git commit of the release; see `splitReleaseNotes`. */
   notes: z.string().max(4000),
   createdAt: isoTimeSchema,
   /** The releases of Instar that can run this version, for example `>=0.1.0` (§16). */

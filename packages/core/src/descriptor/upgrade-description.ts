@@ -4,6 +4,7 @@ import { describeSnapshotCoverage, listDatabaseVolumes } from './volumes.js'
 import type { SimulationModel } from './fields.js'
 import type { ClassUpgrade, InstarUpdate } from './descriptor.js'
 import { describeHealthPolicy } from '../health/policy.js'
+import { splitDeclaredLosses, type VersionNames } from './data-loss.js'
 import { findOverlapBlocker } from './overlap.js'
 
 /** Describes a class upgrade to callers and operators. Each field is one sentence without a full stop. */
@@ -20,11 +21,6 @@ export interface UpgradeDescription {
   readonly back: string
   /** What makes a trial succeed or fail (§15). */
   readonly health: string
-}
-
-interface VersionNames {
-  readonly old: string
-  readonly new: string
 }
 
 /**
@@ -69,9 +65,20 @@ export function describeClassUpgrade(
     ...(upgrade.drops && { drops: `DROPS DATA: peers accept any loss in ${upgrade.drops.join(', ')}` }),
     back:
       describeOverlapRollback(upgrade) ??
-      (loses === undefined ? rollback + condition + queued : `${rollback} ${loses.replace(/\.\s*$/, '')}`) + coverage,
+      rollback + condition + queued + (back === 'transform' ? describeReverseLosses(loses, names) : '') + coverage,
     health: describeHealthPolicy(upgrade)
   }
+}
+
+function describeReverseLosses(loses: string | undefined, names: VersionNames): string {
+  const { inUpgrade, inRollback, maybeInRollback } = splitDeclaredLosses(loses)
+  const lost = [
+    ...(inRollback === undefined ? [] : [`LOSES ${inRollback}`]),
+    ...(maybeInRollback === undefined ? [] : [`MAY LOSE details of ${maybeInRollback} that ${names.old} cannot store`])
+  ]
+  const kept =
+    lost.length === 0 ? 'all writes are kept' : `it ${lost.join(', and ')}; that data is SET ASIDE for the operator`
+  return `; ${kept}${inUpgrade === undefined ? '' : `; it does not restore ${inUpgrade}, which the upgrade DELETES`}`
 }
 
 function describeExtension(adds: string, names: VersionNames): Pick<UpgradeDescription, 'before' | 'after'> {
@@ -153,14 +160,13 @@ const replicatedText =
  */
 function describeExactRollback(adds: string | undefined, names: VersionNames): string {
   if (adds !== undefined)
-    return `exact: all stored data is kept, but the service LOSES ${adds}; ${names.old} may refuse or overwrite stored values that it does not know`
+    return `exact: all stored data is kept, but the service no longer has ${adds}; ${names.old} may refuse or overwrite stored values that it does not know`
   return `exact: ${names.old} keeps the effects of every acknowledged call; data that only ${names.new} can store is SET ASIDE for the operator`
 }
 
 const rollbackTexts: Readonly<Record<ClassUpgrade['back'], string>> = {
   exact: 'exact: the state keeps the effects of all acknowledged calls of both versions',
-  transform:
-    'by the reverse transform, and callers wait as long as that takes; data that it may drop is SET ASIDE for the operator, and the service LOSES:',
+  transform: 'by the reverse transform, and callers wait as long as that takes',
   copy: 'to the state before the upgrade; calls acknowledged during the trial are UNDONE, and their data is SET ASIDE for the operator; calls that the trial has made to other peers are NOT undone',
   none: 'NONE: a peer that has upgraded stays on the new version'
 }

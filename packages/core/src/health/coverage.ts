@@ -113,7 +113,7 @@ function describeCount(count: DataCount): Details {
   if (Object.values(counted).some(Boolean)) {
     details.counted = `counted ${describeCountedData(count)}`
     if (gaps.length > 0) details.gaps = `did not count all data: ${joinTruncated(gaps)}`
-  } else details.uncounted = gaps.length > 0 ? `counted no data: ${joinTruncated(gaps)}` : 'found no data to count'
+  } else if (gaps.length > 0) details.uncounted = `counted no data: ${joinTruncated(gaps)}`
   if (losses.length > 0) details.losses = `dropped data on purpose (${joinTruncated(losses.map(describeDataLoss))})`
   return details
 }

@@ -1,4 +1,4 @@
-import { formatCount, formatDuration } from '@instar/core/format'
+import { describeSourceCommit, formatCount, formatDuration } from '@instar/core/format'
 import type { RollOut, RollOutHistory, RollOutPeer, TimelineStepKind } from '@instar/node/control'
 import { useNetwork, usePolling, useRollOutWithAllMembers } from './api.js'
 import {
@@ -73,12 +73,17 @@ export function ReleaseView({ version }: { version: number }) {
   )
 }
 
-function ReleaseDetails({ rollOut: { notes, signedBy, upgrades } }: { rollOut: RollOut }) {
+function ReleaseDetails({ rollOut: { notes, source, signedBy, upgrades } }: { rollOut: RollOut }) {
   const keys = signedBy.map(id => `key ${id.slice(0, 8)}`).join(', ') || 'not recorded at this peer'
   return (
     <Card title="About this release">
       {notes !== '' && <p class="notes">{notes}</p>}
-      <DefinitionList of={{ 'Signed by': keys }} />
+      <DefinitionList
+        of={{
+          'Signed by': keys,
+          Source: source !== undefined && `${describeSourceCommit(source)}, as the authors claim`
+        }}
+      />
       {upgrades.map(({ class: name, schedule, deadline, trial, back }) => (
         <DefinitionList
           of={{

@@ -91,7 +91,7 @@ function* listActionCandidates(
   }
   if (phase === 'trial') {
     const terms = describeRollbackCausesAndLosses(state, progress)
-    const loss = terms?.backLosesWrites === true ? 'The old version will lack some writes.' : 'No write is lost.'
+    const loss = terms?.backLosesWrites === true ? 'The old version can lack some writes.' : 'No write is lost.'
     if (terms !== undefined) yield ['rollBack', 'Roll back', `${loss} The rollback is ${terms.back}.`, risky]
     if (isUpdate) yield ['rollBack', 'Roll back', 'This peer restarts with its previous release of Instar.', risky]
     if (scope === 'version') yield ['resume', 'Resume', 'This peer releases the hold, and can then commit the version.']

@@ -1,6 +1,7 @@
 import {
   channelsOf,
   describeClassUpgrade,
+  splitReleaseNotes,
   describeInstarUpdate,
   describePhase,
   type Descriptor,
@@ -77,6 +78,7 @@ const statesByUrgency: readonly VersionState[] = ['failed', 'upgrading', 'trial'
 export function buildRollOutReport(snapshot: RollOutSnapshot, version: number, peersMax = Infinity): RollOut {
   const { state, now, history } = snapshot
   const { descriptor } = versionEntryOf(state.log, version)
+  const { text, source } = splitReleaseNotes(descriptor.notes)
   const rows = toParticipantCohorts(state.log, listMemberCohorts(state, now), version)
   const { outcome, summary } = summariseRollOut(state, rows, version)
   const { parts, endMs } = forecastWaves(state, version, rows, now.wallMs, peer => history.lastStepAtMs(peer, version))
@@ -84,7 +86,8 @@ export function buildRollOutReport(snapshot: RollOutSnapshot, version: number, p
   return {
     version,
     title: descriptor.title,
-    notes: descriptor.notes,
+    notes: text,
+    ...omitUndefined({ source }),
     createdAt: descriptor.createdAt,
     ...toChannelsField(descriptor),
     signedBy: history.signersOf(version),

@@ -18,6 +18,11 @@ const channels = z
   .optional()
   .describe('The channels that get the version. Absent in a network without channels.')
 
+export const sourceCommitSchema = z
+  .object({ commit: z.string(), isClean: z.boolean().describe('False if the working tree had uncommitted changes.') })
+  .optional()
+  .describe('The git commit from which the authors claim to have built the version. No peer verifies it.')
+
 export const networkOverviewSchema = z.object({
   summary: z.string().describe('One sentence on the state of the network.'),
   level: z
@@ -65,6 +70,7 @@ export const rollOutSchema = z.object({
   version,
   title: z.string(),
   notes: z.string(),
+  source: sourceCommitSchema,
   createdAt: isoTime,
   channels,
   signedBy: z

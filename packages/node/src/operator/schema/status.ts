@@ -8,6 +8,7 @@ import {
 } from './rehearsal.js'
 import { awaitedApprovalSchema } from './approval.js'
 import * as z from 'zod'
+import { sourceCommitSchema } from './roll-out.js'
 import { programLimitsSchema } from './program-limits.js'
 import { problemSchema } from './problem.js'
 
@@ -87,6 +88,7 @@ const versionStatusSchema = z.object({
   ...versionFlagFields,
   version,
   title: z.string(),
+  source: sourceCommitSchema,
   phase: z.enum(versionPhases),
   reason: z.string().optional().describe('Why the version waits or has failed.'),
   code: z.string().optional().describe('The kind of `reason`, such as `migration`. Most waits have none.'),

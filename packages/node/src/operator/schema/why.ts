@@ -60,6 +60,7 @@ const versionExplanationSchema = z.object({
     .optional()
     .describe('Present while the version is on trial. `judged` describes the criteria.'),
   backLosesWrites: z.boolean().optional().describe('Whether the old version would lack some writes after a rollback.'),
+  backLoss: z.string().optional().describe('Which writes, in whole sentences. Absent before Instar 0.6.0.'),
   judged: z.string().optional().describe('When the trial succeeds, and when it fails. Absent if `back` is absent.'),
   back: z
     .string()

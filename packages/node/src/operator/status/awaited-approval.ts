@@ -3,6 +3,7 @@ import {
   chainIdPrefixOf,
   classAtVersion,
   describeClassUpgrade,
+  splitReleaseNotes,
   describeDataLoss,
   describeInstarUpdate,
   effectivePolicy,
@@ -45,7 +46,9 @@ export function describeAwaitedApproval(
   if (!waitsForApproval(state, progress)) return undefined
   const { log, lineage } = state
   const { version } = progress
-  const { notes, instar, classes } = versionEntryOf(log, version).descriptor
+  const { descriptor } = versionEntryOf(log, version)
+  const { instar, classes } = descriptor
+  const notes = splitReleaseNotes(descriptor.notes).text
   const chainId = chainIdPrefixOf(log, version) ?? ''
   if (instar !== undefined)
     return { chainId, notes, pause: 'the peer and its service restart once', back: describeInstarUpdate(instar).back }

@@ -51,6 +51,7 @@ import {
   type StateRehearsalSummary,
   stripFullStop,
   type TrialReport,
+  splitReleaseNotes,
   versionEntryOf,
   type VersionProgress
 } from '@instar/core'
@@ -235,6 +236,7 @@ function buildVersionStatus(
     title: versionEntryOf(state.log, version).descriptor.title,
     phase,
     ...omitUndefined({
+      source: splitReleaseNotes(versionEntryOf(state.log, version).descriptor.notes).source,
       reason,
       code: progress.skippedFor === undefined ? reasonCodeOf(progress.reason ?? progress.cause) : 'skipped',
       doubt: fullTextOf(findInconclusiveReason(progress)),

@@ -5,6 +5,8 @@ import {
   channelOf,
   classAtVersion,
   describeClassUpgrade,
+  describeRollbackLoss,
+  mayRollbackLoseWrites,
   describeDivergence,
   describeMissingUpgradePath,
   describePhase,
@@ -44,7 +46,6 @@ import {
   silenceDurationMs,
   skipsEarlierVersion,
   takeFirst,
-  upgradeSharesState,
   usesChannels,
   versionEntryOf,
   type VersionProgress
@@ -105,7 +106,7 @@ function listOwnFacades({ host, log, lineage, running }: Readonly<PeerState>): F
 export function describeRollbackCausesAndLosses(
   state: Readonly<PeerState>,
   progress: VersionProgress
-): Pick<VersionExplanation, 'back' | 'backLosesWrites' | 'judged'> | undefined {
+): Pick<VersionExplanation, 'back' | 'backLosesWrites' | 'backLoss' | 'judged'> | undefined {
   const { version, phase } = progress
   if (state.lineage === undefined || phase === 'committed' || phase === 'retired') return undefined
   const upgrade = findClassUpgrade(state.log, state.lineage, version)
@@ -115,11 +116,13 @@ export function describeRollbackCausesAndLosses(
   const here = fallback === undefined ? upgrade : { ...upgrade, back: 'copy' as const }
   const before = usesChannels(state) ? previousVersionOnUpgradePath(state.log, state.lineage, version) : version - 1
   const old = skipsEarlierVersion(state, version) ? rollbackTargetOf(state, version) : before
-  const description = describeClassUpgrade(here, { old: `version ${old}`, new: `version ${version}` })
+  const names = { old: `version ${old}`, new: `version ${version}` }
+  const description = describeClassUpgrade(here, names)
   return {
     back:
       fallback === undefined ? description.back : `${description.back}; this mode applies here, because ${fallback}`,
-    backLosesWrites: here.back === 'exact' ? !upgradeSharesState(here) : here.back !== 'none',
+    backLosesWrites: mayRollbackLoseWrites(here),
+    ...omitUndefined({ backLoss: mayRollbackLoseWrites(here) ? describeRollbackLoss(here, names) : undefined }),
     judged: description.health
   }
 }

@@ -89,7 +89,7 @@ describe('the dashboard', () => {
   it('asks before a rollback, and names the loss', () => {
     const { actions, buttons } = start([{}, { back: 'copy', stableMs: hourMs }])
     expect(buttons()).toEqual(['Roll back…'])
-    expect(actions()[0]?.effect).toContain('will lack some writes')
+    expect(actions()[0]?.effect).toContain('can lack some writes')
   })
 
   it('asks before a rollback of Instar', () => {
