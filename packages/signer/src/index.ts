@@ -21,7 +21,7 @@ export {
   type CertificateInit
 } from './admission/issue.js'
 export { invitationLifetimeMaxMs } from './admission/terms.js'
-export { describeProposal } from './authoring/describe-proposal.js'
+export { describeProposal, listProposalWarnings } from './authoring/describe-proposal.js'
 export {
   buildNextGroupConfiguration,
   findAdmissionOverflow,

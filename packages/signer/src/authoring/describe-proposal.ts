@@ -26,6 +26,20 @@ export function describeProposal(proposal: Proposal, trusted: TrustState): reado
   ].map(toOneLine)
 }
 
+/**
+ * Returns the lines of {@link describeProposal} that even the author of a proposal must see: side effects on other entries of the document,
+ * and reasons why the proposal cannot be signed.
+ */
+export function listProposalWarnings<Kind extends ProposalKind>(
+  proposal: ProposalOf<Kind>,
+  trusted: TrustState
+): readonly string[] {
+  return [
+    ...(proposalRulesByKind[proposal.kind].warn?.(trusted, proposal.change, proposal.body) ?? []),
+    ...describeSigningBlocker(proposal as Proposal, trusted)
+  ].map(toOneLine)
+}
+
 function describeChange<Kind extends ProposalKind>(proposal: ProposalOf<Kind>, trusted: TrustState): readonly string[] {
   try {
     return proposalRulesByKind[proposal.kind].describe(trusted, proposal.change, proposal.body)

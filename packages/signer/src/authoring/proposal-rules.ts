@@ -53,6 +53,8 @@ export interface ProposalRules<Change> {
    */
   readonly next: (trusted: TrustState, change: Change, header: NextDocumentHeader) => JsonObject
   readonly describe: (trusted: TrustState, change: Change, body: JsonObject) => readonly string[]
+  /** Returns the lines of `describe` about effects that the author has not asked for. A short summary of the change must show them too. */
+  readonly warn?: (trusted: TrustState, change: Change, body: JsonObject) => readonly string[]
   /** Parses a change from an untrusted file. @throws Error if the change is malformed */
   readonly parse: (value: unknown) => Change
   /** Adapts a change to a newer trusted document. If this function is absent, the change is used unmodified. */

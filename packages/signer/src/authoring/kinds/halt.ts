@@ -38,6 +38,7 @@ export const haltProposalRules: ProposalRules<HaltChange> = {
   role: 'halt',
   next: buildNextHaltBody,
   describe: describeHalt,
+  warn: describeLostOrders,
   parse: value => changeSchema.parse(value)
 }
 
@@ -99,16 +100,25 @@ function selectOrderToEvict(current: ReadonlyMap<number, HaltOrder>, changed: Re
 }
 
 /** Describes the halt and resume orders that a proposed halt document adds, keeps and drops. */
-function describeHalt(trusted: TrustState, _change: HaltChange, body: JsonObject): readonly string[] {
+function describeHalt(trusted: TrustState, change: HaltChange, body: JsonObject): readonly string[] {
   const [before, { orders: after }] = [effectiveHaltOrders(trusted), readHaltMetadata(body)]
   const same = [...after.values()].filter(each => isDeepStrictEqual(each, before.get(each.version)))
   const changed = [...after.values()].filter(each => !same.includes(each))
-  const gone = [...before.values()].filter(each => !after.has(each.version))
+  const isRenewal = changed.length === 0 && same.length === before.size
   return [
-    ...describeMissingBaseDocument(trusted, 'halt', 'halts'),
-    ...(changed.length + gone.length === 0 ? ['renews the halt document: its orders stay the same'] : []),
+    ...(isRenewal ? ['renews the halt document: its orders stay the same'] : []),
     ...changed.flatMap(each => describeOrder(trusted, each)),
     ...same.map(each => `keeps: version ${each.version} ${pastTense[each.order]} (${each.reason})`),
+    ...describeLostOrders(trusted, change, body)
+  ]
+}
+
+/** Describes the earlier orders that a proposed halt document lacks, or may lack. */
+function describeLostOrders(trusted: TrustState, _change: HaltChange, body: JsonObject): readonly string[] {
+  const { orders } = readHaltMetadata(body)
+  const gone = [...effectiveHaltOrders(trusted).values()].filter(each => !orders.has(each.version))
+  return [
+    ...describeMissingBaseDocument(trusted, 'halt', 'halts'),
     ...gone.map(each => `leaves out because the document is full: version ${each.version} was ${pastTense[each.order]}`)
   ]
 }

@@ -24,6 +24,7 @@ import {
   sortMigrationStepNames,
   sourceVersionOf,
   sourceVersionsOf,
+  splitReleaseNotes,
   totalBundleBytes,
   validateDescriptorHistory,
   withMinimumInstarVersion,
@@ -63,6 +64,7 @@ export const upgradeProposalRules: ProposalRules<UpgradeChange> = {
   role: 'targets',
   next: buildNextTargetsBody,
   describe: describeUpgrade,
+  warn: describeChangesOfOtherVersions,
   parse: parseUpgrade
 }
 
@@ -210,8 +212,7 @@ function unwrapVerdict<T>(verdict: Verdict<T>): T {
 
 function describeUpgrade(trusted: TrustState, change: UpgradeChange, body: JsonObject): readonly string[] {
   const { descriptor } = change
-  const others = (upgrades: TargetsMetadata['upgrades']) =>
-    new Map([...upgrades].filter(([version]) => version !== descriptor.version))
+  const { text: notes, source } = splitReleaseNotes(descriptor.notes)
   return [
     `version ${descriptor.version} "${descriptor.title}" of network ${trusted.network.slice(0, 8)}`,
     `created ${descriptor.createdAt}, for Instar ${descriptor.runtime}`,
@@ -221,13 +222,28 @@ function describeUpgrade(trusted: TrustState, change: UpgradeChange, body: JsonO
     ...descriptor.classes.flatMap(each => describeClass(each, change)),
     ...(descriptor.steps ?? []).flatMap(describeSteps),
     ...describeUpdate(descriptor),
-    ...(descriptor.notes === '' ? [] : [`notes: ${descriptor.notes}`]),
-    ...describeVersionListChanges(
-      trusted,
-      others(trusted.targets?.model.upgrades ?? new Map()),
-      others(readTargetsMetadata(body).upgrades)
-    )
+    ...(notes === '' ? [] : [`notes: ${notes}`]),
+    ...(source === undefined
+      ? []
+      : [
+          `source, as the author claims: commit ${source.commit}, ${source.isClean ? 'without' : 'WITH'} uncommitted changes`
+        ]),
+    ...describeChangesOfOtherVersions(trusted, change, body)
   ]
+}
+
+function describeChangesOfOtherVersions(
+  trusted: TrustState,
+  { descriptor }: UpgradeChange,
+  body: JsonObject
+): readonly string[] {
+  const others = (upgrades: TargetsMetadata['upgrades']) =>
+    new Map([...upgrades].filter(([version]) => version !== descriptor.version))
+  return describeVersionListChanges(
+    trusted,
+    others(trusted.targets?.model.upgrades ?? new Map()),
+    others(readTargetsMetadata(body).upgrades)
+  )
 }
 
 function describeChannels(descriptor: Descriptor): readonly string[] {
