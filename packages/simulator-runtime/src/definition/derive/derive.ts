@@ -13,6 +13,7 @@ import type { EntriesTransform } from '../entries.js'
 import type { ReverseDefinition } from '../reverse.js'
 import type { SimulationDefinition } from '../simulation.js'
 import { ConverterCompiler } from './converters.js'
+import { diffContractShapes, type ContractDiffLine, type DeclaredChanges } from './diff.js'
 import { compareTopLevelTypes, UnexplainedDifferencesError, type ContractTypeComparison } from './differences.js'
 import { listLinksRecursively, ShapeLinker, type OldAndNew, type ShapeLink } from './link.js'
 import {
@@ -25,8 +26,15 @@ import {
   type NewToOldCallConverter
 } from './methods.js'
 import { assertValidChanges, assertValidDeriveOptions } from './options.js'
+import { isProvablyReversible } from './reversible.js'
 import { inspectContract, type ContractShape } from './shapes/inspect.js'
-import { listShapesRecursively, mapNestedShapes, mapValues, type ValidatorShape } from './shapes/shape.js'
+import {
+  customConditionDescription,
+  listShapesRecursively,
+  mapNestedShapes,
+  mapValues,
+  type ValidatorShape
+} from './shapes/shape.js'
 import {
   createStoredTypeLookup,
   deriveEntriesTransform,
@@ -36,6 +44,14 @@ import {
   type StoredTypeLookup
 } from './stored.js'
 
+export {
+  draftGapName,
+  draftUpgradeOptions,
+  type DraftedVersion,
+  type DraftUpgradeOptionsInit,
+  type StoredDataSample
+} from './draft.js'
+export type { ContractDiffLine } from './diff.js'
 export {
   formatContractDifferences,
   UnexplainedDifferencesError,
@@ -61,6 +77,8 @@ export interface DerivedUpgradeMetadata {
   readonly additions: readonly string[]
   /** The commands of the new contract that a peer may refuse while it still runs the old version. */
   readonly refusable: readonly string[]
+  /** The author's options. Absent if the bundle contains the authoring functions of Instar 0.5.0. */
+  readonly declared?: DeclaredChanges
 }
 
 /** The past and future simulation objects that were derived for two contracts. */
@@ -119,7 +137,7 @@ function deriveSimulations(
   contracts: OldAndNew<Contract>,
   linker: ShapeLinker,
   linked: ReturnType<typeof pairContractMethods>,
-  options: DerivedMethodOptions
+  options: DerivedMethodOptions & DeclaredChanges
 ): DerivedSimulations {
   const converters = new ConverterCompiler(linker, 'calls')
   const methods = linked.methods.map(each => ({
@@ -138,7 +156,8 @@ function deriveSimulations(
     removed: linker.changes.flatMap(each => Object.keys(each.removed ?? {})),
     loses: linker.changes.flatMap(each => each.loses ?? []),
     additions: linked.additions,
-    refusable: listRefusableCommands(contracts.new.methods, linked.methods, options)
+    refusable: listRefusableCommands(contracts.new.methods, linked.methods, options),
+    declared: options
   }
   return { future: simulate('future'), past: simulate('past'), derivation }
 }
@@ -148,8 +167,9 @@ function listRefusableCommands(
   methods: ReadonlyArray<MethodPair<ShapeLink>>,
   { future = {} }: DerivedMethodOptions = {}
 ): string[] {
-  const canLose = ({ change, notes }: ShapeLink): boolean =>
-    notes.length > 0 || (change?.down ?? change?.added) !== undefined
+  const canLose = (link: ShapeLink): boolean =>
+    link.change?.added !== undefined ||
+    ((link.notes.length > 0 || link.change?.down !== undefined) && !isProvablyReversible(link))
   return Object.keys(next).filter(name => {
     if (next[name]?.kind !== 'command') return false
     if (Object.hasOwn(future, name)) return typeof future[name] === 'string'
@@ -200,6 +220,32 @@ export function compareContractTypes(
     ],
     refusable: listRefusableCommands(next.methods, methods)
   }
+}
+
+/** Returns the diff of two contracts that no upgrade explains. */
+export function diffContractTypes(old: SerialisedContractTypes, next: SerialisedContractTypes): ContractDiffLine[] {
+  return diffContractShapes({ old: toContractShape(old), new: toContractShape(next) })
+}
+
+/** Returns the diff of the two contracts of a derived upgrade, with its renamed and converted fields and its stored types. */
+export function diffDerivedUpgrade(
+  contracts: OldAndNew<Contract>,
+  { declared }: DerivedUpgradeMetadata
+): ContractDiffLine[] {
+  const lines = diffContractShapes(
+    { old: inspectContract(contracts.old), new: inspectContract(contracts.new) },
+    declared
+  )
+  if (declared !== undefined) return lines
+  const text = 'A renamed or converted field shows as - and +, until you update @instar/simulator-runtime.'
+  return [...lines, { text, methods: [], stored: [] }]
+}
+
+/** Whether a contract has a condition or a transform that is written as code, such as `refine`. No comparison sees a change of that code. */
+export function hasConditionsInCode({ shapes }: SerialisedContractTypes): boolean {
+  return (shapes as readonly ValidatorShape[]).some(
+    each => each.transforms === true || each.rules?.includes(customConditionDescription) === true
+  )
 }
 
 function toContractShape({ methods, shapes }: SerialisedContractTypes): ContractShape {

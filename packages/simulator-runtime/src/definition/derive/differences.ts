@@ -1,6 +1,7 @@
 // Finds the differences between two contracts that no `change(…)` covers, and writes a code stub of the missing change for each.
 
 import type { Convert } from '../change.js'
+import { writeChangeOptions, type UnexplainedType } from './change-stub.js'
 import type { ConversionDirection } from './converters.js'
 import {
   findObjectShapesConvertedByField,
@@ -12,7 +13,7 @@ import {
   type ShapeLink,
   type TypeChange
 } from './link.js'
-import { formatShape, isNullishShape, listUnionOptions, sharesFieldValidators } from './shapes/shape.js'
+import { isNullishShape, listUnionOptions, sharesFieldValidators } from './shapes/shape.js'
 import { createSampleValue, isObjectWithFields, type PlainObject } from './values.js'
 
 /** A difference between two contracts that needs the author's code. */
@@ -51,6 +52,7 @@ interface Finding {
   readonly note: ShapeDifference
   readonly path: string
   readonly owner: Owner
+  readonly root: TopLevelTypePair
 }
 
 /**
@@ -76,7 +78,7 @@ export function compareTopLevelTypes(
   for (const root of roots)
     for (const finding of collectFindings(root, sameShapeChanges)) {
       const { note, path } = finding
-      if (note.kind !== 'added' && (note.kind !== 'wider' || root.role !== 'arguments')) unexplained.push(finding)
+      if (needsChange(finding)) unexplained.push(finding)
       else if (!additions.has(note)) additions.set(note, `${describeAddition(note)} ${path}`)
     }
   const differences = unexplained.map(({ note, path, owner }) => ({
@@ -86,6 +88,25 @@ export function compareTopLevelTypes(
     isUncertain: note.kind === 'opaque' || note.isInCode === true
   }))
   return { additions: [...additions.values()], differences }
+}
+
+/** Lists the types that need a `change(…)`, if the upgrade has none yet. */
+export function listUnexplainedTypes(roots: readonly TopLevelTypePair[]): UnexplainedType[] {
+  const findings = roots.flatMap(root => collectFindings(root, [])).filter(needsChange)
+  return [...Map.groupBy(findings, each => each.owner.link).values()].map(toUnexplainedType)
+}
+
+function needsChange({ note, root }: Finding): boolean {
+  return note.kind !== 'added' && (note.kind !== 'wider' || root.role !== 'arguments')
+}
+
+/** @param findings all differences of one type */
+function toUnexplainedType(findings: readonly Finding[]): UnexplainedType {
+  const { link, path, field } = (findings[0] as Finding).owner
+  const keys = (side: 'old' | 'new') => [...new Set(findings.flatMap(each => each.owner.field?.[side] ?? []))]
+  const methods = [...new Set(findings.flatMap(({ root }) => (root.role === 'stored' ? [] : root.name)))]
+  const hasOtherRules = findings.some(({ owner }) => (owner.field?.old ?? owner.field?.new) === undefined)
+  return { link, path, methods, fields: field && { old: keys('old'), new: keys('new') }, hasOtherRules }
 }
 
 /** Thrown if the contracts have differences that no `change(…)` covers. Its message has several lines, which the build prints unchanged. */
@@ -124,10 +145,8 @@ function describeAddition({ kind, field }: ShapeDifference): string {
  *
  * @param sameShapeChanges the changes whose two types have the same shape, such as a change from dollars to cents
  */
-function collectFindings(
-  { link: root, name, role }: TopLevelTypePair,
-  sameShapeChanges: readonly TypeChange[]
-): Finding[] {
+function collectFindings(root: TopLevelTypePair, sameShapeChanges: readonly TypeChange[]): Finding[] {
+  const { name, role } = root
   const findings: Finding[] = []
   const visited = { open: new Set<ShapeLink>(), covered: new Set<ShapeLink>() }
   const toPath = (steps: string): string => {
@@ -143,17 +162,19 @@ function collectFindings(
     if (isCovered && listUnionOptions(link.old).filter(each => each.kind !== 'literal').length > 1) return
     const isComputed = probeConverters(link)
     const ownerFor = (field: Owner['field']): Owner => (field ? { link, path: toPath(steps), field } : outer)
+    // A rule of a whole object, such as `refine`, belongs to that object, and to none of its fields.
+    const ownField = findObjectShapesConvertedByField(link) && {}
     const covers = isCovered || link.change?.up !== undefined
     for (const note of [...link.notes, ...findPartlyAppliedChanges(link, sameShapeChanges)])
       if (!isComputed(note.field) && (!covers || note.kind === 'mismatch' || note.kind === 'added'))
-        findings.push({ note, path: toPath(steps + (note.step ?? '')), owner: ownerFor(note.field) })
+        findings.push({ note, path: toPath(steps + (note.step ?? '')), owner: ownerFor(note.field ?? ownField), root })
     const seen = isCovered ? visited.covered : visited.open
     if (seen.has(link)) return
     seen.add(link)
     for (const { link: nested, step, field } of link.parts)
       if (!isComputed(field) && !isNullishShape(nested.old)) visit(nested, steps + step, ownerFor(field), covers)
   }
-  visit(root, '', { link: root, path: toPath('') }, false)
+  visit(root.link, '', { link: root.link, path: toPath('') }, false)
   return findings
 }
 
@@ -202,30 +223,12 @@ function probeConverters(link: ShapeLink): (field: Partial<OldAndNew<string>> | 
 
 /** Writes a code stub of the `change(…)` that would cover all differences of one type. */
 function writeStub(findings: readonly Finding[]): string {
-  const { link, path, field } = (findings[0] as Finding).owner
   if (findings.every(each => each.note.kind === 'opaque'))
     return 'Use one validator object in both contracts, or write change(Old, New, { up: value => …, down: value => … })'
-  const start = `// ${link.change === undefined ? `Old and New are the validators of ${path}` : `Add this to ${link.change.name}`}\nchange(Old, New, `
-  if (field === undefined) return `${start}{ up: value => …, down: value => … })`
-  const keys = (side: 'old' | 'new') => [...new Set(findings.flatMap(each => each.owner.field?.[side] ?? []))]
-  const [olds, news] = [keys('old'), keys('new')]
-  const values = (names: string[]): string => `{ ${names.map(each => `${each}: …`).join(', ')} }`
-  const renamed = findings.every(each => each.note.field) ? findRenamed(link, olds, news) : undefined
-  if (renamed !== undefined) return `${start}{ renamed: { ${olds.join()}: '${renamed}' } })`
-  if (olds.length === 0) return `${start}{ added: ${values(news)} })`
-  if (news.length === 0) return `${start}{ removed: ${values(olds)} })`
-  const converter = (from: string[], to: string[]): string => `({ ${from.join(', ')} }) => (${values(to)})`
-  return `${start}{\n  up: ${converter(olds, news)},\n  down: ${converter(news, olds)}\n})`
-}
-
-/**
- * Guesses whether a field was renamed. If exactly one old field is gone, returns the new field that probably replaces it. Optional new
- * fields are considered only if there is no required new field.
- */
-function findRenamed(link: ShapeLink, [old = '', ...otherOlds]: string[], required: string[]): string | undefined {
-  const [next = '', ...others] = required.length > 0 ? required : link.notes.flatMap(each => each.field?.new ?? [])
-  const objects = findObjectShapesConvertedByField(link)
-  const [before, after] = [objects?.old.fields[old], objects?.new.fields[next]]
-  if (before === undefined || after === undefined || old === next) return undefined
-  return otherOlds.length + others.length === 0 && formatShape(before) === formatShape(after) ? next : undefined
+  const type = toUnexplainedType(findings)
+  const { link, path, fields } = type
+  const options = writeChangeOptions(type, () => '…')
+  const body =
+    fields === undefined || options.length === 1 ? `{ ${options.join(', ')} }` : `{\n  ${options.join(',\n  ')}\n}`
+  return `// ${link.change === undefined ? `Old and New are the validators of ${path}` : `Add this to ${link.change.name}`}\nchange(Old, New, ${body})`
 }

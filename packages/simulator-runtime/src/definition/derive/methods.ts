@@ -75,16 +75,20 @@ export function pairContractMethods(
       methods.push({ old: name, new: newName, args, result, byHand })
     }
   }
-  const roots = methods.flatMap(({ old: name, args, result }): TopLevelTypePair[] => [
-    { name, link: args, role: 'arguments' },
-    { name, link: result, role: 'result' }
-  ])
-  const types = compareTopLevelTypes(roots, linker.changes)
+  const types = compareTopLevelTypes(listTopLevelTypes(methods), linker.changes)
   return {
     methods,
     additions: [...[...unpaired.keys()].map(name => `the method ${name}`), ...types.additions],
     differences: [...differences, ...types.differences]
   }
+}
+
+/** Lists the arguments and the result of each method. */
+export function listTopLevelTypes(methods: ReadonlyArray<MethodPair<ShapeLink>>): TopLevelTypePair[] {
+  return methods.flatMap(({ old: name, args, result }): TopLevelTypePair[] => [
+    { name, link: args, role: 'arguments' },
+    { name, link: result, role: 'result' }
+  ])
 }
 
 const roles = {

@@ -16,6 +16,7 @@ import {
   type ShapeLink,
   type ShapeLinker
 } from './link.js'
+import { isProvablyReversible } from './reversible.js'
 import { inspectValidator } from './shapes/inspect.js'
 import { listShapesRecursively, mapNestedShapes, sharesFieldValidators, type ValidatorShape } from './shapes/shape.js'
 import { findPathOfLostValue, isObjectWithFields, validateAgainstShape, type PlainObject } from './values.js'
@@ -252,24 +253,30 @@ export function deriveReverseTransform(findStored: StoredTypeLookup): ReverseEnt
   }
 }
 
-/** Describes the data that the reverse transform can lose, for display in the release plan. */
+/** Describes the data that the upgrade and its reverse transform lose. `splitDeclaredLosses` in `@instar/core` parses this text. */
 export function describeDataLostInRollback(roots: readonly TopLevelTypePair[]): string {
-  const [lost, dropped] = [new Set<string>(), new Set<string>()]
+  const [lost, unknown] = [new Set<string>(), new Set<string>()]
+  const [declared, dropped] = [new Set<string>(), new Set<string>()]
   for (const { name, link: root } of roots)
-    for (const { change, notes } of listLinksRecursively(root)) {
+    for (const link of listLinksRecursively(root)) {
+      const { change, notes } = link
+      const isReversible = isProvablyReversible(link)
       const optional = notes.flatMap(({ kind, field, step }) =>
-        kind === 'added' ? (field?.new ?? `item ${step}`) : []
+        kind === 'added' && !isReversible ? (field?.new ?? `item ${step}`) : []
       )
       for (const field of [...Object.keys(change?.added ?? {}), ...optional]) lost.add(`${field} in ${name}`)
-      if (change?.down !== undefined) lost.add(`any detail of ${name} that \`down\` drops`)
+      if (change?.down !== undefined && !isReversible) unknown.add(`any detail of ${name} that \`down\` drops`)
       for (const field of Object.keys(change?.removed ?? {})) dropped.add(`${field} in ${name}`)
-      if (change?.loses !== undefined) dropped.add(change.loses)
+      if (change?.loses !== undefined) declared.add(change.loses)
     }
-  const list = (names: Set<string>): string => [...names].join(', ').replace(/^(.{100}).+$/s, '$1…')
-  const losses = [
-    ...(lost.size === 0 ? [] : [`${list(lost)} (the original entries are set aside)`]),
-    ...(dropped.size === 0 ? [] : [`${list(dropped)} (already lost in the upgrade)`])
-  ]
+  const lists = [
+    { names: [...lost, ...unknown], remark: 'the original entries are set aside' },
+    { names: [...declared, ...dropped], remark: 'already lost in the upgrade' }
+  ].filter(each => each.names.length > 0)
+  // A descriptor has room for 300 characters. Cut a longer list between two names, if possible.
+  const lengthMax = lists.length === 1 ? 260 : 110
+  const cut = new RegExp(`^(?=.{${lengthMax + 1}})(.{1,${lengthMax}}(?=, )|.{${lengthMax}}).*$`, 's')
+  const losses = lists.map(({ names, remark }) => `${names.join(', ').replace(cut, '$1…')} (${remark})`)
   return losses.join('; ') || 'nothing'
 }
 

@@ -1,0 +1,151 @@
+// Each test runs the drafted options as code, so it also shows that the build accepts them.
+
+import { runInThisContext } from 'node:vm'
+import { type } from 'arktype'
+import * as v from 'valibot'
+import { expect, it } from 'vitest'
+import { z } from 'zod'
+import { draftUpgradeOptions, type StoredDataSample } from '../../src/definition/derive/derive.js'
+import {
+  change,
+  command,
+  defineClass,
+  defineUpgrade,
+  query,
+  type Method,
+  type UpgradeDefinition
+} from '../../src/index.js'
+import { contract } from './builders.js'
+
+interface Version {
+  readonly methods: Record<string, Method>
+  readonly exports?: object
+}
+
+function draft(old: Version, next: Version, stored: Record<string, unknown[]> = {}, unsampled: string[] = []) {
+  const toClass = ({ methods }: Version) => defineClass(contract(methods), Object as never)
+  const scope = {
+    v1: toClass(old),
+    v2: toClass(next),
+    V1: old.exports ?? {},
+    V2: next.exports ?? {},
+    change,
+    defineUpgrade
+  }
+  const { lines, isNeeded } = draftUpgradeOptions({
+    old: { definition: scope.v1, name: 'v1', modules: { V1: scope.V1 } },
+    new: { definition: scope.v2, name: 'v2', modules: { V2: scope.V2 } },
+    stored: Object.entries(stored).map(([name, values]): StoredDataSample => ({ name, values, hasChanged: false })),
+    unsampled
+  })
+  const run = (FILL_IN?: unknown): UpgradeDefinition => {
+    const names = Object.keys({ ...scope, FILL_IN }).join()
+    const define = runInThisContext(`({ ${names} }) => defineUpgrade({\n${lines.join('\n')}\n})`) as (
+      given: object
+    ) => UpgradeDefinition
+    return define({ ...scope, FILL_IN })
+  }
+  const code = lines.map(line => line.trim()).filter(line => !line.startsWith('//'))
+  return { text: code.join(' '), lines, isNeeded, run }
+}
+
+const saving = (Task: z.ZodType, isExported = true): Version => ({
+  methods: { save: command(z.tuple([Task]), z.void()), list: query(z.tuple([]), z.array(z.object({ task: Task }))) },
+  exports: isExported ? { Task } : {}
+})
+const Task = z.object({ title: z.string(), done: z.boolean() })
+const Renamed = z.object({ summary: z.string(), done: z.boolean() })
+const task = { title: 'a', done: true }
+
+it('finishes a rename, and names only the stored data that has the type', () => {
+  const { text, run } = draft(saving(Task), saving(Renamed), { tasks: [task], sessions: [{ endMs: 1 }], count: [1] })
+  expect(text).toBe(
+    "from: v1, to: v2, changes: [ change(V1.Task, V2.Task, { renamed: { title: 'summary' } }) ], stored: { tasks: V1.Task }"
+  )
+  expect(
+    run()
+      .derivation?.findStored({ sublevel: ['tasks'], key: '1' })
+      ?.up(task)
+  ).toEqual({ summary: 'a', done: true })
+})
+
+it.each([
+  ['zod', (key: string) => saving(z.object({ [key]: z.string() }), false), 'input.def.items[0]'],
+  [
+    'valibot',
+    (key: string): Version => ({
+      methods: { save: command(v.strictTuple([v.object({ [key]: v.string() })]), v.void()) }
+    }),
+    'input.items[0]'
+  ]
+])('reaches a %s validator that the old sources do not export', (_, version, path) => {
+  const { text, run } = draft(version('title'), version('summary'))
+  expect(text).toContain(`change(v1.contract.methods.save.${path}, v2.contract.methods.save.${path}, {`)
+  expect(run().derivation?.methods[0]?.args.up([{ title: 'a' }])).toEqual([{ summary: 'a' }])
+})
+
+it('gives both stored types for arktype, which cannot infer the new one', () => {
+  const version = (Item: type.Any): Version => ({ methods: { get: query(type([]), Item) }, exports: { Item } })
+  const { text, run } = draft(version(type({ title: 'string' })), version(type({ summary: 'string' })), {
+    items: [{ title: 'a' }]
+  })
+  expect(text).toContain('items: [V1.Item, V2.Item]')
+  expect(run().reverse?.loses).toBe('nothing')
+})
+
+it.each<[string, z.ZodType, unknown]>([
+  ['removed: { done: FILL_IN /* boolean */ }', Task.omit({ done: true }), false],
+  ['added: { rank: FILL_IN /* number */ }', Task.extend({ rank: z.number() }), 0],
+  [
+    'up: ({ done }) => ({ state: FILL_IN /* "open" | "done" */ }), down: ({ state }) => ({ done: FILL_IN /* boolean */ })',
+    z.object({ title: z.string(), state: z.enum(['open', 'done']) }),
+    'open'
+  ],
+  ["renamed: { title: 'summary' }, up: () => ({}), down: () => ({})", Renamed.refine(Boolean), undefined],
+  ['down: value => ({ done: FILL_IN', z.object({ title: z.string(), default: z.number() }), 1]
+])('writes one stub for the type, and none for the types around it: %s', (stub, next, value) => {
+  const { text, run } = draft(saving(Task), saving(next))
+  expect(text).toContain(stub)
+  expect(text.match(/change\(/g)).toHaveLength(1)
+  expect(() => run(value)).not.toThrow()
+})
+
+it('guesses a renamed method, and leaves a removed method and changed arguments to the author', () => {
+  const [count, clear] = [query(z.tuple([]), z.int()), command(z.tuple([]), z.void())]
+  const { text, run } = draft(
+    { methods: { count, clear, add: command(z.tuple([z.int()]), z.void()) } },
+    { methods: { size: count, add: command(z.tuple([z.int(), z.string()]), z.void()) } }
+  )
+  expect(text).toContain(
+    "renamed: { count: 'size' }, past: { clear: (args, ctx) => FILL_IN, add: (args, ctx) => FILL_IN },"
+  )
+  expect(text).toContain('future: { add: (args, ctx) => FILL_IN }')
+  expect(() => run()).not.toThrow()
+})
+
+it.each<[string, Record<string, unknown[]>, string[]]>([
+  ['stored: { history: FILL_IN }', { history: [{ at: 1, before: task }] }, []],
+  ['stored: { tasks: V1.Task, archive: FILL_IN }', { tasks: [task], archive: [] }, []],
+  ['stored: { ...FILL_IN }', {}, ['save']]
+])('does not guess stored data whose type is unknown: %s', (stub, stored, unsampled) => {
+  expect(draft(saving(Task), saving(Renamed), stored, unsampled).text).toContain(stub)
+})
+
+it('names the commands whose writes it has not seen', () => {
+  expect(draft(saving(Task), saving(Renamed), { tasks: [task] }, ['promote']).lines).toContain(
+    '// Instar could not see what these commands store: promote.'
+  )
+})
+
+it('converts a stored type that no method has', () => {
+  const version = (Row: z.ZodType): Version => ({ methods: {}, exports: { Row } })
+  const { text, isNeeded, run } = draft(version(Task), version(Renamed), { rows: [task] })
+  expect([text, isNeeded]).toEqual([expect.stringContaining('rows: [V1.Row, V2.Row]'), true])
+  expect(() => run()).not.toThrow()
+})
+
+it('needs no upgrade for an extension', () => {
+  expect(draft(saving(Task), saving(Task.extend({ note: z.string().optional() })), { tasks: [task] }).isNeeded).toBe(
+    false
+  )
+})
