@@ -1,8 +1,9 @@
-import { existsSync, realpathSync } from 'node:fs'
+import { existsSync, readFileSync, realpathSync } from 'node:fs'
 import { isBuiltin } from 'node:module'
 import { basename, dirname, extname, resolve } from 'node:path'
 import { build, type BuildFailure, type BuildOptions, type BuildResult, type Plugin } from 'esbuild'
 import { bundleBytesMax, encodeBundleManifest, InstarError } from '@instar/core'
+import { draftGapName } from '@instar/simulator-runtime/derive'
 import { writeBundle, type Bundle } from './bundle-files.js'
 import { computeNativeSha256, createSingleFileManifest } from './file-hashes.js'
 import { createImportRestrictionPlugin, listInstarModuleFolders } from './project-files.js'
@@ -73,7 +74,9 @@ async function compileModule(source: string, { forDebugger, onSource }: BuildBun
       createSourceReporterPlugin(onSource),
       ignoreInputSourceMapsPlugin
     ],
-    minifyIdentifiers: forDebugger !== true
+    minifyIdentifiers: forDebugger !== true,
+    // The compiler replaces only an undeclared name, so an author's own constant or string of this name does not count.
+    define: { [draftGapName]: JSON.stringify(gapMarker) }
   }
   let built = await runEsbuild(source, mapped)
   // CommonJS packages load built-in modules with `require`, which ES modules lack. So define `require` in the bundle.
@@ -81,7 +84,21 @@ async function compileModule(source: string, { forDebugger, onSource }: BuildBun
     built = await runEsbuild(source, { ...mapped, banner: { js: requireBanner } })
   assertNoNativeCode(source, built)
   assertNoExternalImports(source, built)
+  assertNoDraftGaps(source, built)
   return built
+}
+
+const gapMarker = 'instar-unfinished-draft'
+
+/** Refuses an upgrade from `instar upgrade draft` that the author has not finished. A gap in a converter would otherwise fail only at a peer. */
+function assertNoDraftGaps(source: string, built: CompilerOutput): void {
+  if (!built.outputFiles.some(each => each.text.includes(gapMarker))) return
+  const lines = readFileSync(source, 'utf8').split('\n')
+  const index = lines.findIndex(line => line.replace(/\/\/.*/, '').includes(draftGapName))
+  throw new InstarError(
+    'BundleBuildFailed',
+    `${source}${index < 0 ? '' : `:${index + 1}`} is not finished: replace each ${draftGapName} with your code.`
+  )
 }
 
 /** Returns a plugin that passes the path of each source file to `onSource`. */
@@ -96,7 +113,8 @@ export function createSourceReporterPlugin(onSource: BuildBundleInit['onSource']
   }
 }
 
-const requireBanner =
+/** Defines `require` in an ES module, for the CommonJS packages in it. */
+export const requireBanner =
   "import{createRequire as createRequire_}from'node:module';const require=createRequire_(import.meta.url);"
 
 /** The compiler options that bundles and specifications share. */

@@ -1,8 +1,8 @@
 import { existsSync } from 'node:fs'
-import { resolve } from 'node:path'
+import { dirname, resolve } from 'node:path'
 import { build, type BuildFailure, type Plugin } from 'esbuild'
 import { InstarError, messageOf } from '@instar/core'
-import { createBaseCompilerOptions } from './build-bundle.js'
+import { createBaseCompilerOptions, requireBanner } from './build-bundle.js'
 import { createImportRestrictionPlugin } from './project-files.js'
 
 /** Leaves `@instar/check` out of the built module, because the specification and the checker must share one instance of that package. */
@@ -24,9 +24,24 @@ const externalCheckPackagePlugin: Plugin = {
 export async function buildSpecification(entry: string, outFile: string): Promise<void> {
   const source = resolve(entry)
   if (!existsSync(source)) throw new InstarError('BundleBuildFailed', `There is no specification ${source}.`)
+  await buildLocalModule(source, outFile)
+}
+
+/**
+ * Builds a module that runs only on this machine, and may import `@instar/check`.
+ *
+ * @param contents the code to build instead of the file `source`. It may import the same files as `source`
+ * @throws InstarError BundleBuildFailed, with the first error of the compiler
+ */
+export async function buildLocalModule(source: string, outFile: string, contents?: string): Promise<void> {
   try {
     await build({
       ...createBaseCompilerOptions(source),
+      ...(contents !== undefined && {
+        entryPoints: [],
+        stdin: { contents, resolveDir: dirname(source) },
+        banner: { js: requireBanner }
+      }),
       plugins: [externalCheckPackagePlugin, createImportRestrictionPlugin(source)],
       outfile: outFile
     })

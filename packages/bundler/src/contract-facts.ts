@@ -2,8 +2,11 @@ import { omitUndefined } from '@instar/core'
 import type { Contract, MethodKind } from '@instar/simulator-runtime'
 import {
   compareContractTypes,
+  diffContractTypes,
   formatContractDifferences,
+  hasConditionsInCode,
   serialiseContractTypes,
+  type ContractDiffLine,
   type SerialisedContractTypes
 } from '@instar/simulator-runtime/derive'
 import { describeGrpcMethodChange, type GrpcMethodSummary, summarizeGrpcMethod } from './grpc-compatibility.js'
@@ -92,6 +95,33 @@ export function compareContracts(before: ContractSummary, after: ContractSummary
   if (difference === undefined) return { uncompared }
   if (differences.length > 0) return { difference, uncompared, unexplained: formatContractDifferences(differences) }
   return { difference, uncompared, ...(before.name === after.name && additions.length > 0 && { additions, refusable }) }
+}
+
+/** Returns the diff of two contracts, for the plan of a release. */
+export function diffContracts(before: ContractSummary, after: ContractSummary): ContractDiffLine[] {
+  const toLine = (text: string): ContractDiffLine => ({ text, methods: [], stored: [] })
+  const onlyIn = ({ methods }: ContractSummary, other: ContractSummary) =>
+    methods.filter(({ name }) => !other.methods.some(each => each.name === name))
+  const lines =
+    before.types && after.types
+      ? diffContractTypes(before.types, after.types)
+      : [
+          ...onlyIn(before, after).map(each => `- method ${each.name}`),
+          ...onlyIn(after, before).map(each => `+ method ${each.name}`),
+          ...after.methods.flatMap(({ name, grpc }) => {
+            const old = before.methods.find(each => each.name === name)?.grpc
+            const change = old && grpc && describeGrpcMethodChange(old, grpc, 'all')
+            return change === undefined ? [] : `~ method ${name}: ${change}`
+          })
+        ].map(toLine)
+  // A JSON Schema can differ although the types look the same, for example in a default.
+  const other = lines.length === 0 ? describeFirstDifference({ ...before, name: after.name }, after) : undefined
+  return other === undefined ? lines : [toLine(`~ method ${other}`)]
+}
+
+/** Whether a contract has rules that {@link compareContracts} cannot compare, because they are written as code. */
+export function hasRulesInCode({ types }: ContractSummary): boolean {
+  return types !== undefined && hasConditionsInCode(types)
 }
 
 function describeFirstDifference(before: ContractSummary, after: ContractSummary): string | undefined {

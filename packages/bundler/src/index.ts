@@ -10,7 +10,13 @@ export {
 export { buildScheduleBundle, toScheduleEntryName } from './build-schedule.js'
 export { buildSpecification } from './build-specification.js'
 export { loadBundleManifest, readBundle, verifyBundle, writeBundle, type Bundle } from './bundle-files.js'
-export { compareContracts, type ContractSummary } from './contract-facts.js'
+export { compareContracts, diffContracts, type ContractSummary } from './contract-facts.js'
+export {
+  draftUpgradeFile,
+  type DraftedUpgradeFile,
+  type DraftSources,
+  type DraftUpgradeFileInit
+} from './draft/draft-upgrade-file.js'
 export { inspectModule, prepareModuleInspection, type PreparedModuleInspection } from './inspect-module.js'
 export { computeNativeSha256, hashFile } from './file-hashes.js'
 export type { DeclaredCallSummary, ModuleMetadata } from './module-metadata.js'

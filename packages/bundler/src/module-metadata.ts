@@ -16,6 +16,7 @@ import type {
   SimulationDefinition,
   UpgradeDefinition
 } from '@instar/simulator-runtime'
+import { diffDerivedUpgrade, type ContractDiffLine } from '@instar/simulator-runtime/derive'
 import { compareContracts, type ContractSummary, summarizeContract } from './contract-facts.js'
 import { assertGrpcChangesHandled } from './grpc-upgrade.js'
 import { extractProgramMetadata, type ProgramMetadata } from './program-metadata.js'
@@ -39,6 +40,14 @@ export interface ModuleMetadata {
   readonly past?: SimulationModel
   /** The commands that a peer may refuse until it has switched to the new version. Present only if the simulation objects are derived. */
   readonly refusable?: readonly string[]
+  /** How the contracts and the stored types differ, and what the upgrade does about it. Present only for a derived upgrade. */
+  readonly diff?: readonly ContractDiffLine[]
+  /** The names in `stored` of a derived upgrade. Absent if the author has written the transform. */
+  readonly stored?: readonly string[]
+  /** The methods of the old contract that a peer refuses after its upgrade. Absent if there are none. */
+  readonly refused?: readonly string[]
+  /** The options of the new class that decide how it behaves, by name. The value is a short text, or empty for a flag or a function. */
+  readonly options?: Readonly<Record<string, string>>
   /** The methods of the contract that the code may queue with `ctx.after`. They are found by a text search of the code. */
   readonly queued?: readonly string[]
   readonly transform: TransformKind
@@ -108,6 +117,7 @@ export function extractModuleMetadata(exported: unknown): ModuleMetadata {
       ...program,
       ...extractCallsAndSimulations(definition),
       ...listCapabilities(definition),
+      ...summarizeOptions(definition),
       compatible: false
     }
   }
@@ -116,6 +126,7 @@ export function extractModuleMetadata(exported: unknown): ModuleMetadata {
   if (from === undefined || to === undefined) throw new TypeError('the upgrade lacks its `from` or its `to`')
   const contract = inspectClass(to)
   const oldContract = summarizeContract(from)
+  const refused = Object.keys(past?.disallow ?? {})
   assertGrpcChangesHandled(from, to.contract, upgrade)
   return {
     kind: 'upgrade',
@@ -136,11 +147,34 @@ export function extractModuleMetadata(exported: unknown): ModuleMetadata {
     ...listCapabilities(to, upgrade),
     ...inspectHealth(upgrade),
     ...inspectDrops(upgrade),
-    ...omitUndefined({ refusable: upgrade.derivation?.refusable }),
+    ...summarizeOptions(to),
+    ...summarizeDerivation(from, to.contract, upgrade),
+    ...(refused.length > 0 && { refused }),
     state: stateKindOf(to),
     compatible:
       future === undefined && past === undefined && compareContracts(oldContract, contract).difference === undefined
   }
+}
+
+function summarizeDerivation(
+  old: Contract,
+  next: Contract,
+  { derivation }: Partial<UpgradeDefinition>
+): Pick<ModuleMetadata, 'refusable' | 'diff' | 'stored'> {
+  if (derivation === undefined) return {}
+  const { refusable, stored, hasOwnTransform } = derivation
+  return { refusable, diff: diffDerivedUpgrade({ old, new: next }, derivation), ...(!hasOwnTransform && { stored }) }
+}
+
+function summarizeOptions(code: Partial<ClassDefinition>): Pick<ModuleMetadata, 'options'> {
+  const { onMembersChanged, calls = [] } = code
+  const flags = (['assets', 'headers', 'initialize', 'readEntry'] as const).filter(name => code[name] !== undefined)
+  const called = calls.map(each => ('contract' in each ? each.contract : each).name).join(', ') || undefined
+  const options = {
+    ...Object.fromEntries(flags.map(name => [name, ''])),
+    ...omitUndefined({ onMembersChanged, calls: called, config: listRequiredConfig(code)?.join(', ') })
+  }
+  return Object.keys(options).length === 0 ? {} : { options }
 }
 
 /** Lists the runtime capabilities that a class and its upgrade need because of their options. */

@@ -35,9 +35,19 @@ export function toSourceMapComment(compiled: string, metafile: Metafile, debugge
   return `//# sourceMappingURL=data:application/json;base64,${Buffer.from(map).toString('base64')}\n`
 }
 
+const sourceMapCommentPattern = /^\/\/# sourceMappingURL=data:application\/json;base64,(\S+)\n(?![^])/m
+
+/** Lists the author's own files in a bundle, by their paths relative to the author's module. */
+export function listBundledAuthorFiles(code: string): string[] {
+  const [, encoded] = sourceMapCommentPattern.exec(code) ?? []
+  return encoded === undefined
+    ? []
+    : (JSON.parse(Buffer.from(encoded, 'base64').toString()) as { sources: string[] }).sources
+}
+
 /** Returns the parts of a bundle that come from the author's own files. Returns the whole code if it has no source map. */
 export function extractAuthorCode(code: string): string {
-  const [, encoded] = /^\/\/# sourceMappingURL=data:application\/json;base64,(\S+)\n(?![^])/m.exec(code) ?? []
+  const [, encoded] = sourceMapCommentPattern.exec(code) ?? []
   if (encoded === undefined) return code
   const { mappings } = JSON.parse(Buffer.from(encoded, 'base64').toString()) as { mappings: string }
   const segments = decode(mappings)

@@ -25,3 +25,4 @@ export {
   type NetworkSpecification,
   type RestingNode
 } from './network-specification.js'
+export { sampleStoredData, type StoredSamples } from './stored-samples.js'

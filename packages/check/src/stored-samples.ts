@@ -1,0 +1,80 @@
+// A class does not declare what it stores. So `instar upgrade draft` finds that out by running the commands of the class in memory.
+
+import type { ClassDefinition } from '@instar/simulator-runtime'
+import {
+  byteKeyToBuffer,
+  createContractStub,
+  placeholderPeerId,
+  splitSublevelKey
+} from '@instar/simulator-runtime/internal'
+import { TestBrowser } from '@instar/simulator-runtime/testing'
+import { generateCallPools } from './arguments/call-pools.js'
+import type { CallsSpecification } from './calls-specification.js'
+import { decodeStoredValue } from './reference/memory-state.js'
+import { isErrorResponse, ReferenceObject } from './reference/reference-object.js'
+import { classOfRevision, prepareVersionsUnderTest } from './versions.js'
+
+/** What a class has stored during some sample calls. */
+export interface StoredSamples {
+  /** Each entry that the class has written. `sublevel` is the outermost one, and `value` is a buffer if it is not JSON. */
+  readonly entries: ReadonlyArray<{
+    readonly sublevel: string | undefined
+    readonly key: string
+    readonly value: unknown
+  }>
+  /** The commands that have failed in every call, so that their writes are unknown. */
+  readonly failed: readonly string[]
+}
+
+const callsPerCommand = 8
+const seed = 1
+
+/**
+ * Makes the same sample calls to each class, and returns what each has stored. The arguments suit the first class.
+ *
+ * @param calls how clients call the first class, such as their login
+ * @throws TypeError if no arguments can be generated
+ */
+export async function sampleStoredData(
+  classes: readonly [ClassDefinition, ...ClassDefinition[]],
+  calls?: CallsSpecification
+): Promise<StoredSamples[]> {
+  const commands = generateCallPools(prepareVersionsUnderTest([classes[0]], [calls]), {}, seed)[0]?.commands ?? []
+  const samples: StoredSamples[] = []
+  for (const definition of classes) {
+    const stored = new Map<string, StoredSamples['entries'][number]>()
+    const succeeded = new Set<string>()
+    const browser = new TestBrowser()
+    let count = 0
+    const call = async (object: ReferenceObject, method: string, args: readonly unknown[], client?: TestBrowser) => {
+      const headers = Object.fromEntries(browser.headers)
+      // The object calls itself, because a class may reserve some commands for peers.
+      const response = await object.call(
+        method,
+        args,
+        { now: 0, seed: ++count, caller: placeholderPeerId, headers },
+        client
+      )
+      if (isErrorResponse(response)) return undefined
+      succeeded.add(method)
+      for (const [bytes, value] of object.state.entries()) {
+        const { names, rest } = splitSublevelKey(bytes)
+        const entry = { sublevel: names[0], key: byteKeyToBuffer(rest).toString(), value: decodeStoredValue(value) }
+        stored.set(`${bytes}=${value.toString('latin1')}`, entry)
+      }
+      return response.value
+    }
+    const shared = await ReferenceObject.create(classOfRevision(prepareVersionsUnderTest([definition], []), 1), 1)
+    const stub = createContractStub(definition.contract, (method, args) => call(shared, method, args, browser))
+    // The opening calls were written for the first class, and may fail at another one. The list `failed` then shows the effect.
+    await calls?.opening?.(stub, browser).catch(() => undefined)
+    // Run each command once on the opened state, which a logout cannot spoil, and once after all other commands.
+    const opened = shared.copy()
+    for (let i = 0; i < callsPerCommand; i++)
+      for (const { method, args } of commands.flatMap(each => each.calls[i] ?? []))
+        for (const object of [opened.copy(), shared]) await call(object, method, args)
+    const failed = commands.map(each => each.method).filter(method => !succeeded.has(method))
+    samples.push({ entries: [...stored.values()], failed })
+  }
+  return samples
+}
