@@ -31,7 +31,8 @@ import {
   type ReleaseSettings,
   type ReleaseSource,
   type RevertDataChoice,
-  type SourceVersionOptions
+  type SourceVersionOptions,
+  listProgramSettingChanges
 } from '@instar/planner'
 import { classUpgrade, descriptor } from '../../packages/core/test/descriptors.js'
 import type { SimulatedPeer } from '../../packages/core/test/simulation.js'
@@ -95,6 +96,8 @@ export class SimulatedAuthor {
   /** The errors with which the planner rejected attempts of the last release or promotion. `hints` holds the hints of the accepted draft. */
   refusals: InstarError[] = []
   hints: readonly string[] = []
+  /** The changed settings that the plan of the accepted draft shows. */
+  settings: ReturnType<typeof listProgramSettingChanges> = []
   /**
    * Called for each release with its descriptor, the run command in the author's sources, and whether the author explicitly chose the
    * versions that it supersedes.
@@ -250,8 +253,10 @@ export class SimulatedAuthor {
       try {
         options = this.#truthful(options, write(options).sources)
         written = write(options)
-        const { descriptor, hints } = await written.draft(options)
-        this.hints = hints
+        const draft = await written.draft(options)
+        const { descriptor } = draft
+        this.hints = draft.hints
+        this.settings = listProgramSettingChanges(draft, this.#world.status(peer))
         this.#world.sources.set(descriptor.version, written.sources)
         const isChosen = options.supersedes !== undefined || (options.from ?? []).some(each => !each.entry)
         this.onRelease?.(descriptor, written.sources.run, isChosen)

@@ -1,5 +1,5 @@
 // What `instar promote` asks, shows and refuses, and what a halt of the promoted version concerns.
-import { findVersionsToHaltTogether, type ReleaseSource } from '@instar/planner'
+import { findVersionsToHaltTogether, type ReleaseSource, listProgramSettingChanges } from '@instar/planner'
 import { expect, it } from 'vitest'
 import { toBuiltProgram } from './sources.js'
 import type { StormStep } from './steps.js'
@@ -32,7 +32,7 @@ it('asks one question after a failed beta, a fix and a repair, and then runs the
     ]
   )
   expect(asked()).toEqual(['--reads 3'])
-  expect(author.hints.join()).toContain('`migrations` changes from the default to "steps"')
+  expect(author.settings.flatMap(each => each.lines)).toContain('+ setting migrations: "steps"')
   expect([running(), had()]).toEqual([
     [5, 5, 4],
     [[1], [1], [1]]
@@ -46,9 +46,11 @@ it('shows the changed settings, and warns that no peer has run the version', asy
     readProgram: earlier => Promise.resolve(toBuiltProgram({ ...earlier!, ready: '/up' }, []))
   }
   world.sign(first, (await draft({ channel: ['beta'] }, [source])).descriptor)
-  const { hints } = await draftPromotion(2)
-  expect(hints).toContain('NO peer has run version 2 yet.')
-  expect(hints.join()).toContain('`ready` changes from "/" to "/up"')
+  const promoted = await draftPromotion(2)
+  expect(promoted.hints).toContain('NO peer has run version 2 yet.')
+  expect(listProgramSettingChanges(promoted, world.status(first))).toMatchObject([
+    { lines: ['~ setting ready: "/" becomes "/up"'] }
+  ])
 })
 
 it.for<[what: string, steps: StormStep[]]>([

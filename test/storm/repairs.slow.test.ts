@@ -27,7 +27,7 @@ it('keeps the command and the step of a resumed version, and repairs the peer th
 
   await author.release(first, {}, { supersedes: 2, hasAllFiles: true })
   expect(asked()).toEqual(['--reads 3'])
-  expect(author.hints.join()).toMatch(/At 1 live peer with version 1, `run` changes from .* to .*--flag-1/)
+  expect(author.settings.find(each => each.from === 1)?.lines.join()).toMatch(/setting run: .* becomes .*--flag-1/)
   await take({ does: 'return', thenMs })
   expect([running(), had()]).toEqual([
     [4, 4],
@@ -90,7 +90,7 @@ it('asks before a rollback by hand loses writes, and then blocks the versions be
     false
   )
   const instar = await startControl(world, 0)
-  expect((await instar('halt --local 2')).err).toMatch(/does not keep all writes.*--yes/)
+  expect((await instar('halt --local 2')).err).toMatch(/A rollback .*loses.*--yes/)
   expect([(await instar('halt --local 2', 'n')).code, running()]).toEqual([4, [2]])
   expect([(await instar('halt --local 2', 'y')).code, running()]).toEqual([0, [1]])
   expect((await instar('why')).out).toContain('It is blocked by version 2, which has failed here')

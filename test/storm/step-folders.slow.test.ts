@@ -35,7 +35,7 @@ const build = (settings: ProgramCliSettings) =>
 function tryRelease(author: SimulatedAuthor, knowledge: PlannerContext, program: ProgramCliSettings) {
   const view = { ...knowledge, published: { ...knowledge.published, prefetchPrograms: () => undefined } }
   const { nowMs, schedule, ...terms } = author.terms({})
-  const options = { ...terms, schedule: schedule.strategy, data: 'peer', program }
+  const options = { ...terms, schedule: schedule.strategy, data: 'peer', out: 'upgrade', program }
   const io = { cwd, env: {}, now: () => nowMs }
   return buildNextVersion(
     ['app'],

@@ -47,7 +47,7 @@ it('drafts a class with an added field as an extension, and keeps the types out 
 })
 
 it('refuses another difference with its path and a stub', async () => {
-  await expect(draft(classWith(renamed))).rejects.toThrow(/defineUpgrade\(\{ changes \}\).*put\(0\).*change\(/s)
+  await expect(draft(classWith(renamed))).rejects.toThrow(/put\(0\).*change\(.*instar upgrade draft new.ts/s)
 })
 
 it('takes a validator that cannot be inspected in a patch, but not in an extension', async () => {
@@ -59,7 +59,7 @@ it('takes a validator that cannot be inspected in a patch, but not in an extensi
   ]
   expect(await draft(classWith(before), before)).toMatchObject({
     compatible: true,
-    hints: [containing('the validators of get(), which cannot be inspected')]
+    hints: [containing('cannot compare the validators of get()')]
   })
   await expect(draft(classWith(after), before)).rejects.toThrow('inspect')
 })

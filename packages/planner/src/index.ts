@@ -20,6 +20,7 @@ export {
   type BuiltProgram,
   type BuiltSchedule,
   type FromOptionValue,
+  type GitCheckout,
   type PlannerContext,
   type ReleaseSettings,
   type SourceVersionOptions
@@ -32,6 +33,8 @@ export {
   resolveChannelNames
 } from './draft/release-position.js'
 export { planChannelUpgradePaths, type ChannelUpgradePath } from './draft/release-position.js'
+export { listProgramSettingChanges } from './draft/program-settings.js'
+export { findSourceCommit, type ReleasedCommit } from './draft/source-commits.js'
 export { UnansweredQuestionsError } from './draft/questions.js'
 export { chooseRollbackMode } from './draft/rollback-mode.js'
 export {

@@ -285,9 +285,6 @@ export function listUpgrades({ descriptor }: ReleaseDraft): string[] {
   return descriptor.classes.map(each => `${sourceVersionOf(each, descriptor.version)} ${each.entry}`)
 }
 
-/** Returns the hints of a draft, except the hint about the contract comparison, which every patch has. */
-export const listHints = ({ hints }: ReleaseDraft) => hints.filter(each => !each.startsWith('The contract of'))
-
 /** Matches any string that contains this text. */
 export const containing = (text: string): unknown => expect.stringContaining(text)
 

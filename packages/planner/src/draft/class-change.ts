@@ -1,15 +1,18 @@
 import type { ModuleMetadata } from '@instar/bundler'
-import { compareContracts } from '@instar/bundler/contracts'
+import { compareContracts, hasRulesInCode } from '@instar/bundler/contracts'
 import {
   type ClassUpgrade,
   type DeclaredHealthPolicy,
   extensionDescriptionLengthMax,
   findRemovedFeature,
   formatCount,
+  formatNameList,
   InstarError,
-  omitUndefined
+  omitUndefined,
+  shortenCommit
 } from '@instar/core'
 import { type BuiltClass, createBadInputError } from './inputs.js'
+import type { MergeState } from './source-commits.js'
 
 /** The fields of a class upgrade that come from the author's code rather than from command-line options. */
 export interface ClassChange {
@@ -71,6 +74,8 @@ function warnOfQueuedCalls({ queued = [] }: ModuleMetadata, refusable: readonly 
   ]
 }
 
+type PublishedClass = ModuleMetadata & MergeState & { readonly version: number }
+
 /**
  * Determines what a plain class (one without upgrade code) changes. If the contract stays the same, the release is a patch (§6). If the
  * class only adds to the contract, the release is an extension.
@@ -79,7 +84,7 @@ function warnOfQueuedCalls({ queued = [] }: ModuleMetadata, refusable: readonly 
  */
 export function deriveChangeFromPlainClass(
   { facts, source, builtProgram }: BuiltClass,
-  before: ModuleMetadata & { readonly version: number },
+  before: PublishedClass,
   isRepair = false
 ): ClassChange {
   const { newClass, contract, state } = facts
@@ -91,34 +96,41 @@ export function deriveChangeFromPlainClass(
     state,
     ...omitUndefined({ program: builtProgram?.program })
   } as const
+  const hints = warnOfUncomparedRules(facts, uncompared, before.version)
   if (additions !== undefined)
     return {
       fields: { ...fields, compatible: false, adds: formatAdditions(additions), future: 'direct', past: 'direct' },
-      hints: [
-        `The contract of ${newClass} only adds to that of version ${before.version}, so it needs no upgrade code. Check yourself that conditions in code, such as refine, have not changed.`,
-        ...warnOfQueuedCalls(facts, refusable)
-      ]
+      hints: [...hints, ...warnOfQueuedCalls(facts, refusable)]
     }
-  if (difference !== undefined) {
-    const refusal = `${source} is neither a patch nor an extension of ${newClass}, because its contract differs from version ${before.version}`
-    const ofRepair = isRepair ? `: release one, or add it with --from ${before.version}=<module>` : ''
-    if (unexplained === undefined)
-      throw createBadInputError(
-        `${refusal}: ${difference}. A changed contract needs an upgrade (defineUpgrade)${ofRepair}.`
-      )
-    const lead = `${refusal}. These differences need an upgrade with defineUpgrade({ changes })${ofRepair}.`
-    throw new InstarError('BadInput', [lead, ...unexplained].join('\n'), { detail: { isListing: true } })
-  }
-  const count = contract.methods.length
-  const compared = `The contract of ${newClass} has the same ${count} methods, kinds and types as in version ${before.version}.`
-  const advice =
-    uncompared.length === 0
-      ? 'Check yourself that conditions in code, such as refine, have not changed.'
-      : `Check yourself that conditions in code, such as refine, have not changed, and neither have the validators of ${uncompared.join(', ')}, which cannot be inspected.`
-  return {
-    fields: { ...fields, compatible: true },
-    hints: count === 0 ? [] : [`${compared} ${advice}`]
-  }
+  if (difference === undefined) return { fields: { ...fields, compatible: true }, hints }
+  const refusal = `${source} is neither a patch nor an extension of ${newClass}, because its contract differs from version ${before.version}`
+  const ofRepair = isRepair ? ` You can also add that upgrade with --from ${before.version}=<module>.` : ''
+  const remedy = `${suggestMerge(facts, before)}To write the upgrade that a changed contract needs, run instar upgrade draft ${source}.${ofRepair}`
+  if (unexplained === undefined) throw createBadInputError(`${refusal}: ${difference}. ${remedy}`)
+  throw new InstarError('BadInput', [`${refusal}.`, ...unexplained, '', remedy].join('\n'), {
+    detail: { isListing: true }
+  })
+}
+
+/** Suggests a merge if the class lacks released methods, unless the author's branch contains their release and has removed them since. */
+function suggestMerge({ contract }: ModuleMetadata, { version, commit, isMerged, ...before }: PublishedClass): string {
+  const missing = before.contract.methods.filter(({ name }) => !contract.methods.some(each => each.name === name))
+  if (missing.length === 0 || isMerged === true) return ''
+  const names = formatNameList(missing.map(each => each.name))
+  return commit !== undefined && isMerged === false
+    ? `Your branch lacks the commit of version ${version}, which has ${names}: first run git merge ${shortenCommit(commit)}. `
+    : `If ${names} was released from another branch, first merge that branch. `
+}
+
+/** Names the parts of a contract whose changes the build cannot see. */
+function warnOfUncomparedRules({ contract }: ModuleMetadata, uncompared: readonly string[], version: number): string[] {
+  const parts = [
+    ...(hasRulesInCode(contract) ? ['conditions in code, such as refine'] : []),
+    ...(uncompared.length === 0 ? [] : [`the validators of ${uncompared.join(', ')}`])
+  ]
+  return parts.length === 0
+    ? []
+    : [`Instar cannot compare ${parts.join(', or ')}: check that they are the same as in version ${version}.`]
 }
 
 /**

@@ -2,7 +2,6 @@ import {
   channelOf,
   channelsOf,
   classesAtVersion,
-  type ClassUpgrade,
   compareVolumes,
   findInstarUpdate,
   formatCount,
@@ -16,7 +15,6 @@ import {
   shortenPeerId,
   sourceVersionOf,
   stableChannel,
-  takesPartInRollOut,
   type VersionLog
 } from '@instar/core'
 import type { PeerStatus } from '@instar/node/control'
@@ -54,6 +52,7 @@ import {
   type ReleaseSettings,
   type SourceVersionOptions
 } from './inputs.js'
+import { flattenProgramSettings } from './program-settings.js'
 import { assertNoUnansweredQuestions, draftOrThrowAllQuestions, type QuestionForAuthor } from './questions.js'
 import { canPeerSkipVersion } from '../roll-out/predictions.js'
 import { listAuthorQuestionsAboutMigrationSteps } from './steps.js'
@@ -138,13 +137,7 @@ export function runFinalDraftChecks(
   const { questions, hints } = checkUpgradePaths(draft.log, status, choices)
   assertNoUnansweredQuestions([...questions, ...own])
   const warnings = listProgramPairs(draft).flatMap(each => listProgramChangeWarnings(...each))
-  const all = [
-    ...draft.hints,
-    ...warnings,
-    ...hints,
-    ...warnOfBlockedPeers(draft, status),
-    ...describeSettingChanges(draft, status)
-  ]
+  const all = [...draft.hints, ...warnings, ...hints, ...warnOfBlockedPeers(draft, status)]
   return { ...draft, hints: [...new Set(all)] }
 }
 
@@ -335,55 +328,4 @@ function warnOfBlockedPeers({ log, descriptor }: ReleaseDraft, status: PeerStatu
         ? []
         : `Version ${version} has not passed at ${formatCount(peers.length, 'peer')} (${names.join(', ')}), and this release waits behind it there. To let those peers skip it, add --supersedes ${version}.`
     })
-}
-
-/**
- * Lists the program settings in which the release differs from what live peers run. The author needs this list, because inherited settings
- * are easy to overlook.
- */
-function describeSettingChanges({ descriptor, log }: ReleaseDraft, status: PeerStatus): string[] {
-  const peers = listLiveServiceMembers(status).filter(
-    each => each.running < descriptor.version && takesPartInRollOut(log, each, descriptor.version)
-  )
-  return [...Map.groupBy(peers, each => `${each.running} ${each.class}`).values()].flatMap(same => {
-    const { running, class: name } = same[0] ?? { running: 1, class: '' }
-    const before = flattenProgramSettings(classesAtVersion(log, running).get(name))
-    const after = flattenProgramSettings(descriptor.classes.find(each => each.oldClass === name))
-    if (before === undefined || after === undefined) return []
-    const shown = (value: unknown): string => (value === undefined ? 'the default' : JSON.stringify(value))
-    // Explain that a changed `settled` check does not apply to this upgrade yet. That check delays an upgrade while the program is busy. A
-    // peer always uses the check of its running version, because the running code may not support the new check's path.
-    const late = (key: string): string =>
-      key === 'settled'
-        ? ` This upgrade ${before[key] === undefined ? 'does not wait' : 'uses the old check'}, because a peer uses the check of the version that it currently runs.`
-        : ''
-    return Object.keys({ ...before, ...after })
-      .filter(key => !isSameJson(before[key], after[key]))
-      .map(
-        key =>
-          `At ${formatCount(same.length, 'live peer')} with version ${running}, \`${key}\` changes from ${shown(before[key])} to ${shown(after[key])}.${late(key)}`
-      )
-  })
-}
-
-function flattenProgramSettings(upgrade: ClassUpgrade | undefined): Record<string, unknown> | undefined {
-  if (upgrade?.program === undefined) return undefined
-  const { migrate: _migrate, reverse: _reverse, chosen: _chosen, processes = {}, ...main } = upgrade.program
-  const ofProcesses = Object.entries(processes).flatMap(([name, process]) =>
-    flattenProcessSettings(process, `processes.${name}.`)
-  )
-  return {
-    ...Object.fromEntries([...flattenProcessSettings(main, ''), ...ofProcesses]),
-    durability: upgrade.durability
-  }
-}
-
-/** Flattens the settings of a process into name–value pairs. Each environment variable gets its own pair, because an image has many. */
-function flattenProcessSettings(
-  { files: _files, env = {}, image, ...others }: Pick<Program, 'env' | 'image'> & { readonly files?: unknown },
-  prefix: string
-): Array<[string, unknown]> {
-  const named = (fields: object, prefix: string) =>
-    Object.entries(fields).map(([key, value]): [string, unknown] => [prefix + key, value])
-  return [...named(others, prefix), ...named(env, `${prefix}env.`), ...named(image ?? {}, `${prefix}image.`)]
 }

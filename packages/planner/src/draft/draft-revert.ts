@@ -2,6 +2,7 @@ import {
   canRevertAndKeepCurrentData,
   channelOf,
   classesAtVersion,
+  describeRollbackLoss,
   findInstarUpdate,
   findStateLayoutVersion,
   formatCount,
@@ -13,6 +14,7 @@ import {
   listReleasedChannels,
   newestVersionInChannel,
   shortenPeerId,
+  splitDeclaredLosses,
   stableChannel,
   versionEntryOf,
   type VersionLog
@@ -275,11 +277,16 @@ async function draftPreviousCode(
         each => canRevertAndKeepCurrentData(each) && versionEntryOf(log, version).descriptor.classes.includes(each)
       )
       .filter(each => on !== 'snapshot' || !isRevertibleToSnapshot(each))
-      .map(({ adds, loses = 'the data that only this version can store.' }) =>
-        adds === undefined
-          ? `Going back from version ${version} LOSES: ${loses}`
-          : `Going back from version ${version} keeps all stored data, but LOSES ${adds}. The old code must be able to read the new values.`
-      )
+      .flatMap(each => {
+        const loss = describeRollbackLoss(each, { old: `version ${place.mainBase}`, new: `version ${version}` })
+        const { inUpgrade } = splitDeclaredLosses(each.loses)
+        return [
+          ...(loss === undefined ? [] : [`Peers that have committed version ${version} roll back. ${loss}`]),
+          ...(inUpgrade === undefined
+            ? []
+            : [`Version ${version} has deleted ${inUpgrade}, and the revert does not restore it.`])
+        ]
+      })
   )
   if (on !== undefined)
     hints.push(

@@ -14,6 +14,7 @@ import {
   ignoreErrorCode,
   isMigrationStepFileName,
   isSameJson,
+  joinReleaseNotes,
   listBaselineMigrationSteps,
   listRequiredMigrationSteps,
   listUnappliedMigrationSteps,
@@ -23,6 +24,7 @@ import {
   previousVersionOnUpgradePath,
   requiredSoakMs,
   serviceTraitsOf,
+  shortenCommit,
   stableChannel,
   toIsoExpiry,
   validateChannels,
@@ -57,10 +59,12 @@ import {
   createBadInputError,
   generatedProgramClassName,
   stripUpgradeCode,
+  type BuiltClass,
   type PlannerContext,
   type ReleaseSettings
 } from './inputs.js'
 import { chooseRollbackMode } from './rollback-mode.js'
+import { findMergeState } from './source-commits.js'
 import { draftMigrationSteps, type DraftMigrationStepsInit } from './steps.js'
 import { describePredictedMigrationSteps } from '../roll-out/predictions.js'
 
@@ -80,6 +84,8 @@ export interface ReleaseDraft {
   readonly descriptor: Descriptor
   /** All versions, with the new one as the last. */
   readonly log: VersionLog
+  /** The built code of each class upgrade, in the order of `descriptor.classes`. */
+  readonly modules: readonly BuiltClass[]
   readonly bundles: readonly BuiltBundle[]
   readonly programFiles: readonly ProgramFiles[]
   readonly hints: readonly string[]
@@ -108,7 +114,7 @@ export async function draftUpgrade(init: DraftUpgradeInit): Promise<ReleaseDraft
     version: newest.version + 1,
     previous: newest.chainId,
     title: init.title,
-    notes: init.notes,
+    notes: joinReleaseNotes(init.notes, init.git),
     createdAt: new Date(init.nowMs).toISOString(),
     runtime: defaultRuntimeRequirement,
     supersedes: [...supersedes],
@@ -135,7 +141,23 @@ export async function draftUpgrade(init: DraftUpgradeInit): Promise<ReleaseDraft
   const bundles = [...new Map(code.map(each => [each.bundle, each])).values()]
   const files = init.modules.flatMap(each => each.builtProgram?.bundles ?? [])
   const programFiles = [...new Map(files.map(each => [each.bundle, each])).values()]
-  return { descriptor, log: extended, bundles, programFiles, hints: collectDraftHints(extended, built, init) }
+  const hints = [...collectDraftHints(extended, built, init), ...(await warnOfUnmergedCommits(built, init))]
+  return { descriptor, log: extended, modules: built.map(each => each.module), bundles, programFiles, hints }
+}
+
+/** Warns if the author's branch lacks the commit of the version that it replaces, because the release would undo that version's changes. */
+async function warnOfUnmergedCommits(built: readonly BuiltClassUpgrade[], init: DraftUpgradeInit): Promise<string[]> {
+  const { mainBase } = init.place
+  const warnings = new Set<string>()
+  for (const { sourceVersion, change } of built) {
+    if (sourceVersion !== mainBase || change.fields.oldClass === undefined) continue
+    const { commit, isMerged } = await findMergeState(init, change.fields.oldClass, mainBase)
+    if (commit !== undefined && isMerged === false)
+      warnings.add(
+        `Your branch lacks the commit of version ${mainBase}, so this release may undo its changes. To keep them, run git merge ${shortenCommit(commit)}.`
+      )
+  }
+  return [...warnings]
 }
 
 function collectDraftHints(
@@ -272,7 +294,11 @@ async function deriveClassChange(
   const known = classesAtVersion(log, sourceVersion)
   const isNamed = hasExplicitSourceVersion(module) || init.reads?.includes(sourceVersion) === true
   const patch = async (code: ModuleWithSourceVersion): Promise<ClassChange> => {
-    const before = { ...(await published.at(facts.newClass, sourceVersion)).facts, version: sourceVersion }
+    const before = {
+      ...(await published.at(facts.newClass, sourceVersion)).facts,
+      ...(await findMergeState(init, facts.newClass, sourceVersion)),
+      version: sourceVersion
+    }
     const hasOtherSourceVersions = init.place.supersedes.length + listReleaseParents(init.place).length > 1
     const change = deriveChangeFromPlainClass(code, before, hasOtherSourceVersions && !isNamed)
     if (!isNamed) assertNoOldCodeOnNewerState(code, log, sourceVersion)
@@ -323,7 +349,7 @@ async function hasTargetContract(
     return difference === undefined ? undefined : true
   if (difference === undefined || hasExplicitSourceVersion(module)) return false
   throw createBadInputError(
-    `${source} does not start from the contract of version ${sourceVersion}: ${difference}. Correct its \`from\`, or add --from ${sourceVersion}=<module> with an upgrade from version ${sourceVersion}.`
+    `${source} does not start from the contract of version ${sourceVersion}: ${difference}. Correct its \`from\`, write a new upgrade with instar upgrade draft, or add --from ${sourceVersion}=<module> with an upgrade from version ${sourceVersion}.`
   )
 }
 

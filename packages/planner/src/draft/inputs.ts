@@ -8,6 +8,7 @@ import {
   type DeclaredHealthPolicy,
   type MigrationSteps,
   type Program,
+  type SourceCommit,
   type Strategy,
   type SystemRequirements,
   type VersionLog
@@ -21,6 +22,8 @@ export interface BuiltClass {
   readonly builtProgram?: BuiltProgram | undefined
   /** The contracts that the class calls, if it is the class of a published version. */
   readonly publishedCalls?: ClassUpgrade['calls']
+  /** The folders with sources of old versions that the bundle contains; see `instar upgrade draft`. */
+  readonly oldSources?: readonly string[]
   readonly source: string
   readonly hints: readonly string[]
 }
@@ -115,6 +118,14 @@ export interface ReleaseSettings extends AuthorRollOutSettings {
   readonly title: string
   readonly schedule: BuiltSchedule
   readonly nowMs: number
+  /** Absent if the sources are in no git repository, or if the code comes from a published version. */
+  readonly git?: GitCheckout | undefined
+}
+
+/** The git checkout that holds the author's sources. */
+export interface GitCheckout extends SourceCommit {
+  /** Whether this commit is in the history of the checkout. Undefined if that is unknown, as in a shallow clone. */
+  contains(commit: string): Promise<boolean | undefined>
 }
 
 /** Returns the error for code or options that the author must correct. */
@@ -127,13 +138,13 @@ export const generatedProgramClassName = 'Program'
 
 /** Strips the upgrade code from a module and keeps only its new class, so that the module can be released as a patch. */
 export function stripUpgradeCode(module: BuiltClass): BuiltClass {
-  const { newClass, contract, state, config, uses } = module.facts
+  const { newClass, contract, state, config, uses, options } = module.facts
   const facts = {
     kind: 'class',
     newClass,
     contract,
     state,
-    ...omitUndefined({ config, uses }),
+    ...omitUndefined({ config, uses, options }),
     transform: 'none',
     compatible: false
   } as const

@@ -52,19 +52,28 @@ describe('a patch', () => {
   it('must keep the contract', () => {
     const before = { ...upgradeModule('a', 'b').facts, version: 2 }
     expect(() => deriveChangeFromPlainClass(classModule(), before)).toThrow(
-      'new.ts is neither a patch nor an extension of Shop, because its contract differs from version 2: it has the new method a. A changed contract needs an upgrade (defineUpgrade).'
+      'new.ts is neither a patch nor an extension of Shop, because its contract differs from version 2: it has the new method a. If b was released from another branch, first merge that branch. To write the upgrade that a changed contract needs, run instar upgrade draft new.ts.'
     )
-    expect(() => deriveChangeFromPlainClass(classModule(), before, true)).toThrow('or add it with --from 2=<module>.')
+    expect(() => deriveChangeFromPlainClass(classModule(), before, true)).toThrow('with --from 2=<module>.')
+  })
+
+  it('suggests a merge only if the branch lacks the commit that has released a missing method', () => {
+    const before = { ...upgradeModule('a', 'b').facts, version: 2, commit: 'ab'.repeat(20) }
+    const refuse = (isMerged: boolean) => () => deriveChangeFromPlainClass(classModule(), { ...before, isMerged })
+    expect(refuse(false)).toThrow('which has b: first run git merge abababababab.')
+    expect(refuse(true)).toThrow('it has the new method a. To write the upgrade')
   })
 
   it.each([
     [
-      'with methods',
-      classModule(),
-      ['as in version 2. Check yourself that conditions in code, such as refine, have not changed.']
+      'with a condition in code',
+      { kind: 'any', rules: ['a condition in code'] },
+      ['cannot compare conditions in code']
     ],
-    ['without methods', withMethods(), []]
-  ])('says what the author must compare in a contract %s', (_, module, hints) => {
+    ['without one', { kind: 'any' }, []]
+  ])('says what the author must compare in a contract %s', (_, shape, hints) => {
+    const contract = { ...classModule().facts.contract, types: { methods: {}, shapes: [shape] } }
+    const module = classModule('new', { contract })
     expect(deriveChangeFromPlainClass(module, { ...module.facts, version: 2 }).hints).toEqual(hints.map(containing))
   })
 })

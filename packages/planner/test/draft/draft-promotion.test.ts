@@ -9,7 +9,6 @@ import {
   failedAt,
   firstVersion,
   inBeta,
-  listHints,
   listUpgrades,
   onTrial,
   patch,
@@ -60,7 +59,7 @@ describe('a promotion', () => {
 
   it('brings the steps of the beta', async () => {
     const draft = await promote(2, [programRelease, beta(1, withSteps('1-a'))], { peers: [peerAt(1), betaPeerAt(2)] })
-    expect(listHints(draft)).toEqual(['At …ada, this release runs the step 1-a.'])
+    expect(draft.hints).toEqual(['At …ada, this release runs the step 1-a.'])
   })
 
   it.each<[string, VersionSpec[], Options, string[]]>([
@@ -166,6 +165,6 @@ describe('a promotion', () => {
     ['warns if the trial had no calls', [betaPeerAt(2, { untested: 2 })], [untested]],
     ['has no warning if one peer has passed the trial', [inBeta(onTrial(2)), betaPeerAt(2)], []]
   ])('%s', async (_, peers, hints) => {
-    expect(listHints(await promote(2, oneBeta, { peers }))).toEqual(hints)
+    expect((await promote(2, oneBeta, { peers })).hints).toEqual(hints)
   })
 })

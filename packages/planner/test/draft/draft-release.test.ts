@@ -2,6 +2,7 @@ import type { Program } from '@instar/core'
 import { describe, expect, it, vi } from 'vitest'
 import { draftRelease, type ReleaseChoices, type ReleaseSource } from '../../src/draft/draft-release.js'
 import type { BuiltProgram } from '../../src/draft/inputs.js'
+import { listProgramSettingChanges } from '../../src/draft/program-settings.js'
 import {
   beta,
   betaPeerAt,
@@ -15,7 +16,6 @@ import {
   failedAt,
   firstVersion,
   inBeta,
-  listHints,
   listUpgrades,
   patch,
   peerAt,
@@ -38,6 +38,12 @@ type Options = Partial<ReleaseChoices> & StatusOptions
 
 const release = (versions: VersionSpec[], sources: ReleaseSource[], options: Options = {}) =>
   draftRelease(sources, { ...releaseSettings, ...options }, createPlannerContext(versions, options))
+
+const listSettings = async (versions: VersionSpec[], source: ReleaseSource, peers: NonNullable<Options['peers']>) =>
+  listProgramSettingChanges(
+    await release(versions, [source], { peers }),
+    createPlannerContext(versions, { peers }).status
+  )
 
 const moduleSource = (module = classModule(), from?: number): ReleaseSource => ({
   entry: module.source,
@@ -64,7 +70,7 @@ describe('a repair', () => {
   it('supersedes a failed patch, for the peers of both versions', async () => {
     const draft = await release([firstVersion, patch], [moduleSource()], { peers: [failedAt(2), peerAt(2)] })
     expect(listUpgrades(draft)).toEqual(['2 new.mjs', '1 new.mjs'])
-    expect(listHints(draft)).toEqual(['Version 2 failed at peer …ada: it crashed. This release supersedes it.'])
+    expect(draft.hints).toEqual(['Version 2 failed at peer …ada: it crashed. This release supersedes it.'])
   })
 
   it('is required if the release would wait behind a failed version', async () => {
@@ -275,7 +281,7 @@ describe('a volume', () => {
     ['dropped', [], {}, ['no longer sees']],
     ['replaced with --had b=none', ['b'], { had: { b: 'none' } }, ['no longer sees', 'start EMPTY']]
   ])('that is %s only causes a warning', async (_, names, options, warnings) => {
-    expect(listHints(await release([{ program: volumes('a') }], [folderSource(volumes(...names))], options))).toEqual(
+    expect((await release([{ program: volumes('a') }], [folderSource(volumes(...names))], options)).hints).toEqual(
       warnings.map(containing)
     )
   })
@@ -299,45 +305,45 @@ describe('the plan', () => {
     ],
     ['names no peer that can skip a resumed version', patch, [resumed, peerAt(2)], []]
   ])('%s', async (_, second, peers, hints) => {
-    expect(listHints(await release([firstVersion, second], [moduleSource()], { peers }))).toEqual(hints.map(containing))
+    expect((await release([firstVersion, second], [moduleSource()], { peers })).hints).toEqual(hints.map(containing))
   })
 
   it.each<[Partial<Program>, Partial<Program>, string]>([
-    [{}, { run: ['shop', '-v'] }, '`run` changes from ["shop"] to ["shop","-v"].'],
-    [{ env: { A: '1', B: '2' } }, { env: { B: '2' } }, '`env.A` changes from "1" to the default.'],
-    [{ image }, { image: { ...image, uid: 7 } }, '`image.uid` changes from the default to 7.'],
-    [{}, { processes: { cron: { run: ['cron'] } } }, '`processes.cron.run` changes from the default to ["cron"].'],
-    [
-      {},
-      { settled: '/b' },
-      '`settled` changes from the default to "/b". This upgrade does not wait, because a peer uses the check of the version that it currently runs.'
-    ],
-    [
-      { settled: '/a' },
-      { settled: '/b' },
-      '`settled` changes from "/a" to "/b". This upgrade uses the old check, because a peer uses the check of the version that it currently runs.'
-    ]
-  ])('lists a setting that differs from the live peers of the channel: $2', async (program, settings, words) => {
+    [{}, { run: ['shop', '-v'] }, '~ setting run: ["shop"] becomes ["shop","-v"]'],
+    [{ env: { A: '1', B: '2' } }, { env: { B: '2' } }, '- setting env.A: "1"'],
+    [{ image }, { image: { ...image, uid: 7 } }, '+ setting image.uid: 7'],
+    [{}, { processes: { cron: { run: ['cron'] } } }, '+ setting processes.cron.run: ["cron"]'],
+    [{}, { settled: '/b' }, '+ setting settled: "/b", from the next upgrade on'],
+    [{ settled: '/a' }, { settled: '/b' }, '~ setting settled: "/a" becomes "/b", from the next upgrade on']
+  ])('lists a setting that differs from the live peers of the channel: $2', async (program, settings, line) => {
     const peers = [peerAt(1), peerAt(1), silent(peerAt(1)), betaPeerAt(1)]
-    expect(listHints(await release([{ program }], [folderSource(settings)], { peers }))).toEqual([
-      `At 2 live peers with version 1, ${words}`
+    expect(await listSettings([{ program }], folderSource(settings), peers)).toEqual([
+      { className: 'Shop', from: 1, lines: [line] }
     ])
   })
 
   it('lists no setting of a program that the release leaves alone', async () => {
-    const peers = [peerAt(1, { class: 'Mail' })]
     const versions = [{ classes: [programRelease, { ...programRelease, newClass: 'Mail' }] }]
-    expect(listHints(await release(versions, [moduleSource(programModule('new', { ready: '/' }))], { peers }))).toEqual(
-      []
-    )
+    const source = moduleSource(programModule('new', { ready: '/' }))
+    expect(await listSettings(versions, source, [peerAt(1, { class: 'Mail' })])).toEqual([])
   })
 
   it('lists an inherited setting for the peers that lack it', async () => {
     expect(
-      listHints(
-        await release([programRelease, { durability: 'disk' }], [folderSource()], { peers: [peerAt(2), peerAt(1)] })
-      )
-    ).toEqual(['At 1 live peer with version 1, `durability` changes from "os" to "disk".'])
+      await listSettings([programRelease, { durability: 'disk' }], folderSource(), [peerAt(2), peerAt(1)])
+    ).toEqual([{ className: 'Shop', from: 1, lines: ['~ setting durability: "os" becomes "disk"'] }])
+  })
+
+  it("records the commit, and warns if the author's branch lacks that of the running version", async () => {
+    const [running, own] = ['ab'.repeat(20), 'cd'.repeat(20)]
+    const versions = [{ notes: `Source-Commit: ${running}` }]
+    const releaseFrom = (isMerged: boolean | undefined) =>
+      release(versions, [moduleSource()], { git: { commit: own, isClean: false, contains: async () => isMerged } })
+    expect(await releaseFrom(false)).toMatchObject({
+      descriptor: { notes: `Source-Commit: ${own} dirty` },
+      hints: [containing('run git merge abababababab')]
+    })
+    for (const isMerged of [true, undefined]) expect((await releaseFrom(isMerged)).hints).toEqual([])
   })
 })
 

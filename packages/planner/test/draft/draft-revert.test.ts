@@ -138,11 +138,11 @@ describe('a revert', () => {
 
   it.each([
     ['a reverse transform', reversible, 'the tags'],
-    ['a twin', twin('b'), 'the data that only this version can store.']
+    ['a twin', twin('b'), 'any data that only version 2 can store']
   ])('lets peers roll back by %s, and says what that loses', async (_, bad, loses) => {
     expect(await draft([firstVersion, bad, update()], { peers: [peerAt(2), peerAt(3)] })).toMatchObject({
       descriptor: { withoutUpgradeFrom: [3, 2] },
-      hints: [`Going back from version 2 LOSES: ${loses}`]
+      hints: [expect.stringContaining(`Peers that have committed version 2 roll back. A rollback loses ${loses}.`)]
     })
   })
 

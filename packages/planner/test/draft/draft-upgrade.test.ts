@@ -16,7 +16,6 @@ import {
   firstVersion,
   inBeta,
   legacyMigration,
-  listHints,
   listUpgrades,
   patch,
   peerAt,
@@ -143,7 +142,7 @@ describe('the descriptor', () => {
     ).toMatchObject({
       bundles: [module.built, ...schedule.bundles],
       programFiles: [files],
-      hints: ['Large.', containing('as in version 2'), containing('as in version 1'), 'Slow.']
+      hints: ['Large.', 'Slow.']
     })
   })
 })
@@ -153,9 +152,9 @@ describe('a module', () => {
   const again = upgradeModule('a', 'a', { compatible: false, past: 'direct' })
 
   it.each<[string, VersionSpec[], ModuleWithSourceVersion[], Options]>([
-    ['A changed contract needs an upgrade (defineUpgrade).', [firstVersion, direct('b')], [classModule()], {}],
+    ['run instar upgrade draft new.ts.', [firstVersion, direct('b')], [classModule()], {}],
     [
-      'or add it with --from 1=<module>',
+      'add that upgrade with --from 1=<module>',
       [firstVersion, direct('b')],
       [classModule('new', { contract: contractWith('b') })],
       repair
@@ -223,7 +222,7 @@ describe('a module', () => {
     expect(drafted.descriptor.classes).toMatchObject([
       { compatible: true, transform: 'none', simulations: [{ version: 2 }] }
     ])
-    expect(listHints(drafted)).toEqual([containing('Version 2 already has the contract to which a-to-b.ts leads')])
+    expect(drafted.hints).toEqual([containing('Version 2 already has the contract to which a-to-b.ts leads')])
   })
 
   it('needs the published code only if it is a patch', async () => {
@@ -321,7 +320,7 @@ describe('the plan', () => {
     [twin('b'), ['No live peer runs version 2', 'Version 2 is a twin. Peers that serve it']],
     [update(), ['This also supersedes the update of Instar in version 2']]
   ])('of a repair says what the superseded version takes with it (%#)', async (bad, hints) => {
-    expect(listHints(await draft([firstVersion, bad], undefined, repair))).toEqual(hints.map(containing))
+    expect((await draft([firstVersion, bad], undefined, repair)).hints).toEqual(hints.map(containing))
   })
 
   const serving = peerAt(2, { served: [1, 2] })
