@@ -77,6 +77,7 @@ const commandsByHeading: Readonly<Record<string, Readonly<Record<string, Command
       summary: 'write, check and build an upgrade',
       subcommands: [
         async () => (await import('./commands/upgrade-new.js')).addUpgradeNewCommand,
+        async () => (await import('./commands/upgrade-draft.js')).addUpgradeDraftCommand,
         async () => (await import('./commands/upgrade-check.js')).addUpgradeCheckCommand,
         async () => (await import('./commands/release.js')).addUpgradeBuildCommand
       ]

@@ -5,16 +5,17 @@ import { classesAtVersion, InstarError, noServiceClassName, type CodeRef, type V
 import { bundleFolderOf, createTemporaryFolder } from '@instar/node/control'
 import { stripUpgradeCode, type BuiltClass } from '@instar/planner'
 import { describeForbiddenActions } from '@instar/simulator-runtime/confinement'
+import { buildWithOldSources } from '../project/old-sources.js'
 import { buildProgram } from './build-program.js'
 
 /**
  * Builds a bundle from an author's module. The returned metadata is read from the bundle, not the source, because peers run the bundle.
  *
- * @throws InstarError `BundleBuildFailed`, `BundleLoadFailed`
+ * @throws InstarError `BundleBuildFailed`, `BundleLoadFailed`, `BadInput`
  */
 export async function buildClass(entry: string): Promise<BuiltClass> {
-  const { buildBundle } = await import('@instar/bundler')
-  return inspectClassBundle(await buildBundle({ entry }), entry)
+  const { built, oldSources } = await buildWithOldSources(entry)
+  return { ...(await inspectClassBundle(built, entry)), oldSources }
 }
 
 /** Loads a bundle in a sandbox, and reads what it defines. @param entry the path of the bundle's source */

@@ -1,5 +1,6 @@
+import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
-import { join, resolve } from 'node:path'
+import { extname, join, resolve } from 'node:path'
 import { maybeParseJson, type Descriptor } from '@instar/core'
 import { writeAtomically } from '../files.js'
 import { defaultProposalFolder } from '../options/upgrade.js'
@@ -106,4 +107,10 @@ export async function describeFailedChecks({ classes }: Descriptor, folder: stri
     if (record !== undefined && !record.passed) sentences.add(describeCheckRecord(newClass, record).text)
   }
   return [...sentences]
+}
+
+/** Returns the path of `<module>.specification.ts`, which says how to check a module, if that file exists. */
+export function findAdjacentSpecification(entry: string): string | undefined {
+  const stem = entry.slice(0, -extname(entry).length)
+  return ['.ts', '.mts', '.js', '.mjs'].map(end => `${stem}.specification${end}`).find(existsSync)
 }

@@ -19,6 +19,7 @@ import { withControlClient } from '../control/connect.js'
 import { CheckFailedError } from '../exit-code.js'
 import type { Io } from '../io.js'
 import { type PeerCommandOptions, resolveDataDirectory } from '../options/global.js'
+import { buildWithOldSources, describeOldSourcesOrigin } from '../project/old-sources.js'
 import { fetchVerifiedTrust, readProposal } from '../trust/fetch-trust.js'
 import { diffManifests } from './file-changes.js'
 import { buildGeneratedModuleBundle } from './program-folder.js'
@@ -46,6 +47,8 @@ interface VerifiedClass extends Pick<ClassUpgrade, 'newClass' | 'bundle'> {
   readonly renamed?: string
   /** The folder that was compared with the bundle's assets, if the bundle has any. */
   readonly assets?: string
+  /** The origins of the old sources that the module imports, such as `commit 3f9a2c1b04de`. */
+  readonly oldSources?: readonly string[]
 }
 
 /**
@@ -112,9 +115,8 @@ async function verifyBundles(
   { descriptor, folderOf }: VersionToVerify,
   modules: readonly string[]
 ): Promise<readonly VerifiedClass[]> {
-  const { buildBundle } = await import('@instar/bundler')
   const sources: RebuiltModule[] = []
-  for (const module of modules) sources.push({ module, built: await buildBundle({ entry: module }) })
+  for (const module of modules) sources.push({ module, ...(await buildWithOldSources(module)) })
   const compared = new Set<RebuiltModule>()
   const verified: VerifiedClass[] = []
   // Instar itself generates the module of a program that is released as a folder.
@@ -142,6 +144,7 @@ async function verifyBundles(
 interface RebuiltModule {
   readonly module: string
   readonly built: BuiltBundle
+  readonly oldSources: readonly string[]
 }
 
 /**
@@ -183,12 +186,16 @@ async function findAssets({ newClass, entry }: ClassUpgrade, bundleFolder: strin
  */
 async function compareClassBundle(
   { bundle, entry }: ClassUpgrade,
-  { module, built: code }: RebuiltModule,
+  { module, built: code, oldSources }: RebuiltModule,
   folder: string | undefined
 ): Promise<Omit<VerifiedClass, 'newClass' | 'bundle'>> {
   const { addAssetsToBundle } = await import('@instar/bundler')
   const built = folder === undefined ? code : await addAssetsToBundle(code, { entry: module, folder })
-  const compared = { module, ...omitUndefined({ assets: folder && resolve(dirname(module), folder) }) }
+  const compared = {
+    module,
+    ...omitUndefined({ assets: folder && resolve(dirname(module), folder) }),
+    ...(oldSources.length > 0 && { oldSources: oldSources.map(describeOldSourcesOrigin) })
+  }
   if (built.bundle === bundle) return { same: true, ...compared }
   return { same: false, ...compared, ...(built.entry !== entry && { renamed: entry }) }
 }
@@ -264,7 +271,12 @@ function formatVerifiedModules(
   const noClass = 'NOT compared, because none of the given modules belongs to this class.'
   const noFunction = 'NOT compared. Add its source file to the modules.'
   const lines = [
-    ...classes.map(each => lineOf(each.newClass, each, noClass)),
+    ...classes.flatMap(each => [
+      lineOf(each.newClass, each, noClass),
+      ...(each.oldSources ?? []).map(
+        origin => `  It contains old sources from ${origin}. Peers run them, so review them too.`
+      )
+    ]),
     ...functions.map(each => lineOf(`Scheduling function ${each.entry}`, each, noFunction))
   ]
   return [...classes, ...functions].some(each => !each.same && each.module !== undefined)

@@ -1,8 +1,10 @@
+import { resolve } from 'node:path'
 import { Option } from 'commander'
 import type { CliCommand } from '../command.js'
 import type { DevOptions } from '../dev/dev-network.js'
 import { DevSession } from '../dev/dev-session.js'
 import { collectOptionValues, createIntegerRangeParser } from '../options/values.js'
+import { withOldClassModule } from '../project/old-sources.js'
 
 export function addDevCommand(program: CliCommand): void {
   program
@@ -33,10 +35,13 @@ export function addDevCommand(program: CliCommand): void {
     .examples(
       'instar dev counter.ts',
       'instar dev counter.ts --inspect',
+      'instar dev src/upgrade-from-v1.ts --peers 2',
       'instar dev store.ts gateway.ts --peers 3',
       'instar dev store.ts gateway.ts causal-store.ts --peers 3'
     )
-    .run((io, modules: readonly string[], options: DevOptions) => new DevSession(modules, options, io).run())
+    .run(async (io, modules: readonly string[], options: DevOptions) =>
+      new DevSession(await withOldClassModule(modules.map(each => resolve(io.cwd, each))), options, io).run()
+    )
 }
 
 const parsePort = createIntegerRangeParser(1024, 65_000)

@@ -1,18 +1,18 @@
-import { existsSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
-import { relative, resolve, extname, join } from 'node:path'
+import { relative, resolve, join } from 'node:path'
 import type { CheckGap, CheckReport, CheckUpgradeInit } from '@instar/check'
 import { InstarError, omitUndefined } from '@instar/core'
 import { createTemporaryFolder, instarVersion } from '@instar/node/control'
 import { InvalidArgumentError } from 'commander'
 import { inspectClassBundle } from '../authoring/build-class.js'
-import { writeCheckRecord } from '../authoring/check-record.js'
+import { findAdjacentSpecification, writeCheckRecord } from '../authoring/check-record.js'
 import type { CliCommand } from '../command.js'
 import { CommandRefusedError } from '../exit-code.js'
 import type { Io } from '../io.js'
 import type { JsonOptions } from '../options/global.js'
 import { defaultProposalFolder } from '../options/upgrade.js'
 import { collectOptionValues, parseCount } from '../options/values.js'
+import { buildWithOldSources, withOldClassModule } from '../project/old-sources.js'
 
 /** The random seed of a check. If `path` is set, the check repeats only that one history (sequence of calls and events). */
 type Seed = Pick<CheckUpgradeInit, 'seed' | 'path'>
@@ -28,8 +28,11 @@ interface Options extends JsonOptions {
 export function addUpgradeCheckCommand(upgrade: CliCommand): void {
   upgrade
     .command('check')
-    .argument('<genesis>', 'the module of version 1')
-    .argument('<upgrades...>', 'all later upgrade modules, in order')
+    .argument(
+      '<genesis>',
+      'the module of version 1, or an upgrade from instar upgrade draft, which names that module itself'
+    )
+    .argument('[upgrades...]', 'all later upgrade modules, in order')
     .summary('test an upgrade with random calls and failures')
     .description(
       'Tests your upgrade before you publish it. The command runs random histories. A history is a sequence of calls to all versions, with upgrades, crashes and restarts in between. Each result is compared with the result that the class of the called version returns. Patches, extensions and derived upgrades need no specification for this. If a result is wrong, the command shows the shortest history that produces it. The command saves the result next to the proposal. Signers see that result when they run instar proposal sign. The tested code has no access to the network, the environment, or other files. The report lists any attempted access.'
@@ -49,6 +52,7 @@ export function addUpgradeCheckCommand(upgrade: CliCommand): void {
     .option('-o, --out <dir>', 'the folder of the proposal, in which the result is saved', defaultProposalFolder)
     .withoutGlobals('--data', '--timeout')
     .examples(
+      'instar upgrade check src/upgrade-from-v1.ts',
       'instar upgrade check ./counter.ts ./counter-with-history.ts',
       'instar upgrade check ./v1.ts ./v2.ts ./v3.ts --budget 10m --histories 20000',
       'instar upgrade check ./v1.ts ./v2.ts --seed 7:12'
@@ -60,7 +64,12 @@ export function addUpgradeCheckCommand(upgrade: CliCommand): void {
       )
       const page = io.isJson ? undefined : await io.openPage?.()
       try {
-        const entries = [genesis, ...upgrades].map(each => resolve(io.cwd, each))
+        const entries = await withOldClassModule([genesis, ...upgrades].map(each => resolve(io.cwd, each)))
+        if (entries.length === 1)
+          throw new InstarError(
+            'BadInput',
+            `${genesis} imports no old sources: name the old class first, and then the upgrade.`
+          )
         const specifications =
           options.specification?.map(each => resolve(io.cwd, each)) ??
           entries.flatMap(each => findAdjacentSpecification(each) ?? [])
@@ -150,18 +159,18 @@ async function checkModules(
   specifications: readonly string[],
   init: Omit<CheckUpgradeInit, 'versions' | 'specifications'>
 ): Promise<CheckedModules> {
-  const { buildBundle, buildSpecification, mayHaveAssets } = await import('@instar/bundler')
+  const { buildSpecification, mayHaveAssets, writeBundle } = await import('@instar/bundler')
   const { checkUpgrade } = await import('@instar/check')
   const folder = createTemporaryFolder('instar-check-')
   try {
     const built = []
     for (const [i, entry] of entries.entries()) {
-      const bundle = await buildBundle({ entry, outDir: join(folder, String(i)) })
+      const { built: bundle } = await buildWithOldSources(entry)
+      await writeBundle(join(folder, String(i)), bundle)
       // The record of the check must name the id that the bundle will have when it is released. That id depends on the bundle's assets, so
       // build them too. If they fail to build, continue, because the check itself needs no assets.
-      const released = mayHaveAssets(bundle)
-        ? await inspectClassBundle(bundle, entry).catch(() => undefined)
-        : undefined
+      const released =
+        i > 0 && mayHaveAssets(bundle) ? await inspectClassBundle(bundle, entry).catch(() => undefined) : undefined
       built.push({ id: (released?.built ?? bundle).bundle, path: join(folder, String(i), 'files', bundle.entry) })
     }
     const modules = specifications.map((_, i) => join(folder, `specification-${i}.mjs`))
@@ -178,9 +187,4 @@ async function checkModules(
   } finally {
     await rm(folder, { recursive: true, force: true })
   }
-}
-
-function findAdjacentSpecification(entry: string): string | undefined {
-  const stem = entry.slice(0, -extname(entry).length)
-  return ['.ts', '.mts', '.js', '.mjs'].map(end => `${stem}.specification${end}`).find(existsSync)
 }
