@@ -1,12 +1,13 @@
 // Every command runs against one real peer, in the order of the table. A command must exit with 0 only if its effect is visible afterwards.
 
 import { existsSync } from 'node:fs'
-import { mkdtemp, readFile, writeFile } from 'node:fs/promises'
+import { cp, mkdtemp, readFile, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
 import { createCliProgram, runCliCaptured } from '@instar/cli'
 import { LocalNetwork } from '@instar/local-network'
 import { afterAll, expect, test } from 'vitest'
+import { exampleModule } from '../fixtures/modules.js'
 
 const folder = await mkdtemp(join(tmpdir(), 'instar-'))
 const network = new LocalNetwork(folder)
@@ -87,9 +88,10 @@ async function addLostPeer(): Promise<void> {
 }
 
 const rows: readonly Row[] = [
-  { line: 'upgrade new app', effect: writes('app/counter.ts'), refuses: [timeout, data] },
+  { line: 'upgrade new app', effect: writes('app/src/app.ts'), refuses: [timeout, data] },
   {
     line: 'dev app/counter.ts --port 17000',
+    before: () => cp(dirname(exampleModule('counter/counter')), join(folder, 'app'), { recursive: true }),
     effect: prints(/counter-1 +v1 +http:[^]*Stopped/),
     refuses: [timeout, data]
   },
@@ -157,6 +159,7 @@ const rows: readonly Row[] = [
     refuses: ['--number 9']
   },
   { line: 'proposal publish renewal.json', effect: inStatus(/"root":2/), refuses: [`${data} --ticket TICKET`] },
+  { line: 'upgrade draft app/counter.ts --from app -o drafted.ts', effect: writes('drafted.ts') },
   { line: `upgrade build ${upgrade} --title Draft -o draft`, effect: writes('draft/proposal.json') },
   {
     line: 'proposal discard draft/proposal.json',
@@ -169,7 +172,7 @@ const rows: readonly Row[] = [
     line: `release ${upgrade} --no-wait`,
     kind: 'order',
     effect: inStatus(/"newest":2/),
-    says: /^Saved a copy of the proposal .* in \S+\/\. You may delete these files/m,
+    says: /^A copy of the release is in \S+\/, which you may delete/m,
     refuses: [`${data} --ticket TICKET`]
   },
   { line: 'peer rehearse 2', before: reach('waiting'), effect: prints(/works on a copy/), refuses: [timeout] },

@@ -63,8 +63,10 @@ test("a compose file runs with the operator's values, its defaults and its publi
   write('.env.local', '')
   write('compose.yaml', compose("    volumes: ['./.env.local:/values']"))
   await expect(author.succeed('release compose.yaml --dry-run')).rejects.toThrow('add --public .env.local')
-  const plan = await author.succeed('release compose.yaml --public .env.local --yes --probation 1s --stable 1s')
-  expect(plan).toMatch(new RegExp(`${digest}.*changed +data/motd.*SAME digests`, 's'))
+  const plan = await author.succeed(
+    'release compose.yaml --public .env.local --yes --probation 1s --stable 1s --verbose'
+  )
+  expect(plan).toMatch(new RegExp(`changed +data/motd.*SAME digests.*${digest}`, 's'))
   expect(await look()).toBe('hi operator! yes two note\n')
   expect(await sh('cat /app.ini')).toBe('two\n')
   expect(await author.succeed('proposal show 2 compose.yaml')).toContain('match compose.yaml')

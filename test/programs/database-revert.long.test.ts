@@ -39,7 +39,7 @@ test(
     await fetchJson(peer, '/a')
 
     expect(await author.succeed(`release two.tar.gz ${quickReleaseOptions}`)).toContain(
-      '  added   steps/migrate\n  changed main.mjs\n  removed old\n'
+      '    added   steps/migrate\n    changed main.mjs\n    removed old\n'
     )
     await fetchJson(peer, '/b')
     database.sql('notes', "create table notes as select 'old'")

@@ -61,7 +61,7 @@ test('endpoints keep their addresses, hold callers at a switch, and count in the
   expect((await admin({ 'x-forwarded-for': '192.0.2.1' })).status).toBe(401)
   const { endpoints } = await peer.status()
 
-  expect(await author.succeed('release two --yes --stable 1h --no-wait')).toContain(
+  expect(await author.succeed('release two --yes --stable 1h --no-wait --verbose')).toContain(
     'endpoint admin: http, check "/health"'
   )
   const seen = new Set(['admin one'])

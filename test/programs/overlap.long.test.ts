@@ -175,7 +175,7 @@ test('the plan and the status say why releases do not overlap', { timeout }, asy
   )
 
   const plan = await author.succeed(`release three ${quickReleaseOptions} -- {node} main.mjs {data}`)
-  expect(plan.replace(/\s+/g, ' ')).toContain('do NOT overlap, because version 3 uses the data folder')
+  expect(plan.replace(/\s+/g, ' ')).toContain('do not overlap, because version 3 uses the data folder')
   await author.succeed(`release four --overlap none ${quickReleaseOptions}`)
   expect([await fetchJson(peer, '/'), await warnings(peer)]).toEqual(['four', expect.not.stringContaining('overlap')])
 })

@@ -31,7 +31,7 @@ test('releases overlap in both directions, and running work ends where it began'
   const [endUpload, socket] = [beginUpload(peer), await openWebSocket(peer)]
 
   const plan = await author.succeed('release two --overlap --on-upgrade ./up --yes --stable 1h --no-wait')
-  for (const words of ['RUN AT ONCE', 'other services STAY', 'Instar >=0.4.0'])
+  for (const words of ['Both releases run at once', 'keeps those to shared databases'])
     expect(plan.replace(/\s+/g, ' ')).toContain(words)
   const ran = () => readFileSync(author.path('peer-1/home/ran'), 'utf8')
   await expect.poll(ran, pollOptions).toBe('once')

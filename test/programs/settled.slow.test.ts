@@ -49,7 +49,7 @@ test('an upload, the job that it begins, and a background migration all finish',
   await waitsFor(2, 'does not pass its `settled` check')
   expect(await author.succeed('why')).toContain('gave the status 503')
   expect(await author.succeed(`release three ${quickReleaseOptions} --no-wait --settled none`)).toContain(
-    'uses the old check'
+    '- setting settled: "/idle", from the next upgrade on'
   )
   expect([await fetchJson(peer, '/'), await readFile(job, 'utf8')]).toEqual(['one', 'print'])
   await rm(job)

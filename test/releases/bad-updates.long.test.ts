@@ -36,7 +36,7 @@ test('one peer tries a bad update of Instar and returns by itself, and all peers
 
   await setFault('candidate crashes')
   await expect(releaseUpdate(first, next, '--schedule', 'canary:goes=first and waves')).rejects.toThrow(
-    /OUTSIDE the sandbox[^]*Version 2 failed at peer .* crashed twice/
+    /outside the sandbox[^]*Version 2 failed at peer .* crashed twice/
   )
   await expectReturn('it did not start, or crashed twice')
   expect(await listReleaseStarts(first)).toEqual([`rehearsal ${next}`, `candidate ${next}`, `candidate ${next}`])

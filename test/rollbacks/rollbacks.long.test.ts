@@ -66,7 +66,7 @@ describe('a failed trial', () => {
 
   test('rolls back by its reverse transform, and loses only what its author has declared', async () => {
     const { peer, at1, at2 } = await published('transform', '1h')
-    expect(await signedWords()).toContain('the service LOSES: the name')
+    expect(await signedWords()).toContain('it LOSES the name')
     await peer.until('is on trial', isVersionInPhase(2, 'trial'))
     expect(await at2.increment()).toBe(4)
     await at2.rename('lost')

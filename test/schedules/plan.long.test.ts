@@ -30,7 +30,7 @@ test('the plan warns of a function that blocks a peer, and five peers upgrade in
   await instar('upgrade', 'build', ...build, '--schedule', schedule)
   expect(await instar('proposal', 'show', join(folder, 'upgrade/proposal.json'))).toContain(warning)
 
-  const out = await instar('release', ...build, ...signing)
+  const out = await instar('release', ...build, ...signing, '--verbose')
   const planned = [...out.matchAll(/^\d +(?:at once|after \d+ s) +(\S+)/gm)].map(([, name]) => name)
   const commits = await Promise.all(
     peers.map(async ({ name, control }) => {

@@ -6,7 +6,8 @@ test('a class with one more query needs no upgrade code, and its revert keeps al
   const author = await AuthorWorkspace.with({})
   const [peer] = await author.start(`--class ${fixtureModule('counter')}`, 1)
   const plan = await author.succeed(`release ${fixtureModule('counter-extended')} ${quickReleaseOptions}`)
-  expect(plan).toMatch(/LOSES\s+the\s+method\s+isEven/)
+  expect(plan).toContain('+ method isEven')
+  expect(plan).not.toMatch(/lose/i)
   for (const version of [1, 2]) expect(await fetchJson(peer, 'increment', [], version)).toBe(version)
   expect(await fetchJson(peer, 'isEven', [], 2)).toBe(true)
 

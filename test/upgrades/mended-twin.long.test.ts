@@ -57,7 +57,7 @@ test(
 
     await author.succeed(`release twin.ts --retire-after 0s ${quickReleaseOptions}`)
     expect(await read()).toEqual(['faulty hello', 'faulty hello'])
-    expect(await author.succeed(`release mended.ts ${quickReleaseOptions}`)).toContain(
+    expect(await author.succeed(`release mended.ts ${quickReleaseOptions} --verbose`)).toContain(
       'replaces the past simulation object'
     )
     expect(await read()).toEqual(['mended hello', 'mended hello'])

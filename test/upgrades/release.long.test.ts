@@ -31,7 +31,7 @@ test('a repair installs over a committed version that its callers keep crashing'
   for (const peer of peers) await peer.until('keeps crashing', ({ host }) => host.crashLoop !== undefined)
   await author.fail(1, 'status --check')
 
-  expect(await author.succeed(`release fixed.ts ${quickReleaseOptions}`)).toContain('REPAIRS version 2')
+  expect(await author.succeed(`release fixed.ts ${quickReleaseOptions}`)).toContain('replaces version 2')
   stop.abort()
   await Promise.all(callers)
   expect(await read()).toEqual(['fixed 150', 'fixed 150'])
@@ -80,7 +80,7 @@ test('a rollback by hand asks before it loses writes, and blocks the versions be
   await author.succeed(`release moved-patch.ts ${quickReleaseOptions} --no-wait`)
   await author.succeed('upgrade build moved-patch.ts')
 
-  expect(await author.fail(2, 'halt --local 2')).toMatch(/does not keep all writes.*--yes/)
+  expect(await author.fail(2, 'halt --local 2')).toMatch(/A rollback .*loses.*--yes/)
   await author.fail(4, 'halt --local 2', 'n')
   expect(await read()).toEqual(['moved 150'])
   await author.succeed('halt --local 2', 'y')
@@ -92,7 +92,7 @@ test('a rollback by hand asks before it loses writes, and blocks the versions be
   )
   const repair = `release fixed.ts ${quickReleaseOptions} --stable 1h --no-wait`
   expect(await author.fail(2, repair)).toContain('Version 2 converts the data, but this release would leave that out')
-  expect(await author.succeed(`${repair} --reads 1`)).toContain('REPAIRS versions 2, 3')
+  expect(await author.succeed(`${repair} --reads 1`)).toContain('replaces versions 2 and 3')
   await untilVersionPhase(peers[0], 4, 'trial')
   expect(await author.succeed('revert --yes')).toContain('the halt is enough')
   expect(await read()).toEqual(['first 150'])

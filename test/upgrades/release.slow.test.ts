@@ -14,12 +14,12 @@ test('a failed release names the peer and its error, and the next release supers
     'would wait behind it'
   )
 
-  expect(await author.succeed(`release move.ts --back copy ${quickReleaseOptions}`)).toContain('REPAIRS version 2')
+  expect(await author.succeed(`release move.ts --back copy ${quickReleaseOptions}`)).toContain('replaces version 2')
   expect(await read()).toEqual(['moved 150', 'moved 150'])
   const lines = (await author.succeed(`release moved-patch.ts ${quickReleaseOptions}`)).split('\n')
   // A slow machine can add lines on waiting peers, which are indented.
   expect(lines.filter(line => /^\S/.test(line)).join('\n')).toMatch(
-    /is published\.\nSaved a copy .* in \S*upgrade\/\. .*\nFollowing .*\nWave 1 of 2 .*peer-\d\.\nWave 2 of 2 .*peer-\d\.\nVersion 4 is committed .*(\n(Tested|Not tested): .*)+$/
+    /is published\.\nA copy .* in \S*upgrade\/, .*\nFollowing .*\nWave 1 of 2 .*peer-\d\.\nWave 2 of 2 .*peer-\d\.\nVersion 4 is committed .*(\n(Tested|Not tested): .*)+$/
   )
   expect(await read()).toEqual(['patched 150', 'patched 150'])
 

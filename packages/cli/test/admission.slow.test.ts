@@ -25,7 +25,7 @@ import { startFakePeer, type FakePeer } from './fake-peer.js'
 import { runInstarInProcess } from './in-process.js'
 import { parseJsonLines } from './instar.js'
 
-const skeleton = fileURLToPath(new URL('../src/skeleton/', import.meta.url))
+const counterExample = fileURLToPath(new URL('../../examples/src/counter/', import.meta.url))
 const installed = fileURLToPath(new URL('../../../node_modules/', import.meta.url))
 const intSet = fileURLToPath(new URL('../../examples/src/int-set/v1.ts', import.meta.url))
 const someone = '12D3KooWEyoppNCUx8Yx66oV9fJnriXwCcXwDDUA2kj6vnc6iDEp'
@@ -40,7 +40,7 @@ let example: NeighbourStatus | undefined
 /** Creates a network and a fake peer that verifies trust documents. Each test continues where the test before it ended. */
 beforeAll(async () => {
   folder = await mkdtemp(join(tmpdir(), 'instar-admission-'))
-  await cp(skeleton, folder, { recursive: true })
+  await cp(counterExample, folder, { recursive: true })
   await symlink(installed, join(folder, 'node_modules'))
   const create = ['network', 'create', '--class', './counter.ts', '--data', 'one', '--keys', 'keys', '--no-passphrase']
   expect((await runInstarInProcess(folder, create)).code).toBe(0)
@@ -107,7 +107,7 @@ describe('a new network', () => {
     const { out } = await runInstarInProcess(folder, [...create, '--class', './counter.ts', '--class', intSet])
     for (const name of ['counter', 'IntSet'])
       expect(out).toContain(`instar invite --data several --keys several-keys --class ${name} | instar join - --data`)
-    expect(out).toContain('stores its identity and its data in several. Do not delete that folder.')
+    expect(out).toContain("several holds the first peer's identity and data. Do not delete it.")
     const seed = await readGenesisSeed(join(folder, 'several'))
     expect([...seed!.certificates.keys()]).toEqual(['counter', 'IntSet'])
   })

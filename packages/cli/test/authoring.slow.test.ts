@@ -9,7 +9,7 @@ import { runCliCaptured } from '../src/run.js'
 import { startFakePeer, type FakePeer } from './fake-peer.js'
 import { parseJsonLines, runInstarWithNodeArgs } from './instar.js'
 
-const skeleton = fileURLToPath(new URL('../src/skeleton/', import.meta.url))
+const counterExample = fileURLToPath(new URL('../../examples/src/counter/', import.meta.url))
 const installed = fileURLToPath(new URL('../../../node_modules/', import.meta.url))
 
 let folder: string
@@ -18,7 +18,7 @@ let peer: FakePeer
 /** These tests follow one author from a new network to a published upgrade. Each test continues where the test before it ended. */
 beforeAll(async () => {
   folder = await mkdtemp(join(tmpdir(), 'instar-author-'))
-  await cp(skeleton, folder, { recursive: true })
+  await cp(counterExample, folder, { recursive: true })
   await symlink(installed, join(folder, 'node_modules'))
 })
 afterAll(async () => {
@@ -117,7 +117,7 @@ describe('publishing an upgrade', () => {
     })
 
     it('refuses a changed module, and names common causes', async () => {
-      await cp(skeleton, join(folder, 'changed'), { recursive: true })
+      await cp(counterExample, join(folder, 'changed'), { recursive: true })
       const changed = join(folder, 'changed/counter-with-history.ts')
       const source = await readFile(changed, 'utf8')
       await writeFile(changed, source.replace("await this.add(amount, '')", "await this.add(amount + 1, '')"))
@@ -426,7 +426,7 @@ describe('patching a class', () => {
     }
   )
 
-  it('builds a compatible upgrade, and reports what it compared', async () => {
+  it('builds a compatible upgrade, without a warning', async () => {
     const { code, out, err } = await patch('./faster.ts', '-o', 'patch', '--json')
     expect({ code, err }).toEqual({ code: 0, err: '' })
     expect(lastObject(out)).toMatchObject({
@@ -435,7 +435,7 @@ describe('patching a class', () => {
         title: 'faster',
         classes: [{ oldClass: 'counter', newClass: 'counter', compatible: true, transform: 'none', back: 'exact' }]
       },
-      hints: [expect.stringMatching(/the same 3 methods.* as in version 2.*such as refine/)]
+      hints: []
     })
     expect((await readdir(join(folder, 'patch'))).sort()).toEqual(['bundles', 'descriptor.json', 'proposal.json'])
     const signed = await instar(
@@ -461,7 +461,9 @@ describe('patching a class', () => {
   })
 
   it('refuses any other difference, and lists each on its own line', async () => {
-    const err: unknown = expect.stringMatching(/differs from version 2.*defineUpgrade\(\{ changes \}\).*\n +add\(/s)
+    const err: unknown = expect.stringMatching(
+      /differs from version 2.*\n +add\(.*run instar upgrade draft \.\/counter\.ts/s
+    )
     expect(await patch('./counter.ts')).toMatchObject({ code: 2, err })
   })
 

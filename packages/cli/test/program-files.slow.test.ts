@@ -63,7 +63,7 @@ describe('an upgrade to a program', () => {
       const processes = `{ db: { files: 'db', run: ['./db'], env: { DIR: '{data}' } }, worker: { run: ['${worker}'] } }`
       const stack = head.replace("ready: '/'", `$&, after: ['db'], processes: ${processes}`)
       await writeFile(join(folder, 'stack.ts'), `${stack}\nexport default defineUpgrade({ from: api, to: program })`)
-      return instar('upgrade build stack.ts --title Stack -o stack')
+      return instar('upgrade build stack.ts --title Stack -o stack --verbose')
     }
     expect((await build('./db')).err).toContain('runs ./db, but')
     const { out } = await build('./serve')
@@ -267,11 +267,10 @@ describe('the list of files for signers', () => {
       'mkdir next; cp -r v2.ts x64 arm64 next; echo > next/x64/planted; echo > next/x64/serve; chmod 600 next/x64/planted'
     )
     expect((await instar('release next/v2.ts --keys keys --dry-run')).err).toContain('add --public planted')
-    const list =
-      'Files of Notes for linux-x64 since version 1: 1 added, 1 changed\n  added   planted\n  changed serve\n'
+    const list = 'Files of Notes for linux-x64 since version 1: 1 added, 1 changed\nadded   planted\nchanged serve\n'
     const sign = 'proposal sign out/proposal.json --keys keys --dry-run'
     for (const line of ['upgrade build next/v2.ts -o out --public planted', 'proposal show out/proposal.json', sign])
-      expect((await instar(line)).out).toContain(list)
+      expect((await instar(line)).out.replaceAll(/^ +/gm, '')).toContain(list)
 
     shell('sed -i s/planted/harmless/ out/bundles/*/manifest.json')
     expect((await instar('proposal show out/proposal.json')).out).toContain('linux-x64: NOT shown')

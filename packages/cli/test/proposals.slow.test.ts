@@ -133,7 +133,7 @@ describe('instar halt', () => {
     const { code, out, questions } = await instar(halt, 'y')
     expect(code).toBe(0)
     expect(questions).toEqual(['Sign this? [y/N] '])
-    expect(out).toContain('halts version 1 "Genesis"')
+    expect(out).toContain('Halt version 1, "Genesis"')
     expect(out).toContain('Halt 2 is published.')
     expect(effectiveHaltOrders(await state()).get(1)).toMatchObject({
       order: 'halt',

@@ -7,9 +7,11 @@ import {
   type Descriptor,
   encodeBundleManifest,
   InstarError,
+  joinReleaseNotes,
   listProcessBundles,
   noServiceClassName,
   omitUndefined,
+  type SourceCommit,
   type Token,
   withMinimumInstarVersion
 } from '@instar/core'
@@ -33,6 +35,7 @@ export interface GenesisInit {
   readonly title: string
   readonly durability: 'os' | 'disk'
   readonly nowMs: number
+  readonly source?: SourceCommit | undefined
   readonly token?: Token | undefined
   /** Whether the first peer is a member without a service. */
   readonly isWithoutService?: boolean
@@ -86,7 +89,7 @@ export function buildGenesis(init: GenesisInit): BuiltGenesis {
       version: 1,
       previous: network,
       title: init.title,
-      notes: '',
+      notes: joinReleaseNotes('', init.source),
       createdAt: new Date(init.nowMs).toISOString(),
       runtime: defaultRuntimeRequirement,
       supersedes: [],

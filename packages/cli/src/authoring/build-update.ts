@@ -74,7 +74,15 @@ export async function buildInstarUpdate(
       `All members run a later release than Instar ${release}, and peers never downgrade Instar: pack a release with a higher number.`
     )
   const hints = archives.flatMap(each => warnOfNodeVersionChange(log, status.node, each.node))
-  return { descriptor, log: appendVersion(log, descriptor), proposal, bundles: [], programFiles: archives, hints }
+  return {
+    descriptor,
+    log: appendVersion(log, descriptor),
+    proposal,
+    modules: [],
+    bundles: [],
+    programFiles: archives,
+    hints
+  }
 }
 
 /** Names a change of Node that programs would get. */

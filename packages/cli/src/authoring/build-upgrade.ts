@@ -30,6 +30,7 @@ import { type Io, resolveKeystoreFolder } from '../io.js'
 import { type PeerCommandOptions, resolveDataDirectory } from '../options/global.js'
 import type { ProgramCliSettings } from '../options/program.js'
 import type { UpgradeOptions } from '../options/upgrade.js'
+import { readGitCheckout } from '../project/git.js'
 import { buildClass, PublishedClassLoader } from './build-class.js'
 import {
   assertCanBuildNextVersion,
@@ -40,9 +41,10 @@ import {
 import { assertNoSecrets, buildProgramFromFolder } from './build-program.js'
 import { buildSchedule, validateScheduleFeasibility } from './build-schedule.js'
 import { copyCheckRecords, describeFailedChecks } from './check-record.js'
-import { computeProgramFileChanges, formatProgramFileChanges } from './file-changes.js'
 import { assertNoPrivateFolderInside, resolveProgramSettings } from './program-folder.js'
 import { buildProgramFromImages, classifySourceArgument } from './program-images.js'
+import { computeReleaseChanges } from './release-changes.js'
+import { formatReleasePlan } from './release-plan.js'
 import { listSchedulingFunctionRefs } from './schedule-code.js'
 import { assertMigrationsOptionNotOmitted, listStepFilesInEarlierRelease } from './step-files.js'
 
@@ -91,7 +93,8 @@ export async function buildAndWriteUpgrade(
   options: BuildUpgradeOptions,
   io: Io
 ): Promise<void> {
-  const built = await buildNextVersion(modules, await readAuthoringContext(options, io), options, io)
+  const view = await readAuthoringContext(options, io)
+  const built = await buildNextVersion(modules, view, options, io)
   const out = resolve(io.cwd, options.out)
   const isDry = options.dryRun === true
   const { descriptor } = built
@@ -102,17 +105,25 @@ export async function buildAndWriteUpgrade(
   const hints = [...built.hints, ...(await describeFailedChecks(descriptor, out, io.cwd))]
   const functions = listSchedulingFunctionRefs(descriptor)
   const bundles = [...descriptor.classes, ...functions, ...built.programFiles].map(each => each.bundle)
-  const files = await computeProgramFileChanges(built, options, io)
-  io.result({ dryRun: isDry, version: descriptor.version, out, bundles, files, descriptor, hints }, () => [
-    `Version ${descriptor.version}, ${descriptor.title}:`,
-    ...descriptor.classes.flatMap(each => [`  ${describeClassUpgrade(each)}`, ...formatProgramBundles(each, built)]),
-    ...functions.map(({ entry, bundle }) => `  scheduling function ${entry}, bundle ${bundle.slice(0, 16)}`),
-    ...formatProgramFileChanges(files, io),
-    ...hints.map(hint => io.style('yellow', `Note: ${hint}`)),
-    '',
-    isDry ? `Would write the upgrade to ${options.out}.` : `Wrote the upgrade to ${options.out}. To sign it:`,
-    ...(isDry ? [] : [`  instar proposal sign ${join(options.out, 'proposal.json')} --keys <dir>`])
-  ])
+  const changes = await computeReleaseChanges(built, view, options, io)
+  const text = await formatReleasePlan({ descriptor, changes, hints }, io)
+  const { files, diffs, oldSources } = changes
+  io.result(
+    { dryRun: isDry, version: descriptor.version, out, bundles, files, descriptor, hints, changes: diffs, oldSources },
+    () => [
+      text,
+      options.verbose === true
+        ? [
+            '',
+            descriptor.classes.map(each => [describeClassUpgrade(each), formatProgramBundles(each, built)]),
+            functions.map(({ entry, bundle }) => `scheduling function ${entry}, bundle ${bundle.slice(0, 16)}`)
+          ]
+        : [],
+      '',
+      isDry ? `Would write the upgrade to ${options.out}.` : `Wrote the upgrade to ${options.out}. To sign it:`,
+      ...(isDry ? [] : [`  instar proposal sign ${join(options.out, 'proposal.json')} --keys <dir>`])
+    ]
+  )
 }
 
 /** Reads the versions and the progress of all peers from the local peer. */
@@ -150,7 +161,7 @@ export async function buildNextVersion(
     const source = await classifySourceArgument(entry, io.cwd)
     const { kind, path } = source
     async function readModule(): Promise<BuiltClass> {
-      const module = await buildClass(path)
+      const module = { ...(await buildClass(path)), source: entry }
       assertNoSecrets(module.builtProgram, options.public)
       if (module.builtProgram !== undefined) assertMigrationsOptionNotOmitted(module.builtProgram, view.log, entry)
       return module
@@ -176,8 +187,12 @@ export async function buildNextVersion(
   })
   const sources = await Promise.all(reading)
   const schedule = await buildSchedule(options.schedule, io)
+  const git = await readGitCheckout(
+    named.map(each => resolve(io.cwd, each.entry)),
+    [...privateFolders, resolve(io.cwd, options.out)]
+  )
   return createProposalFromDraft(
-    await draftRelease(sources, { ...options, schedule, nowMs: io.now() }, view),
+    await draftRelease(sources, { ...options, schedule, git, nowMs: io.now() }, view),
     view.trust
   )
 }
@@ -206,7 +221,7 @@ function formatProgramBundles(
     const manifest = programFiles.find(each => each.bundle === bundle)?.manifest
     if (manifest === undefined) return []
     const size = `${formatCount(manifest.files.length, 'file')}, ${formatSize(totalBundleBytes(manifest))}`
-    return `    ${process} for ${platform === 'any' ? 'any platform' : platform}: ${size}, bundle ${bundle.slice(0, 16)}`
+    return `  ${process} for ${platform === 'any' ? 'any platform' : platform}: ${size}, bundle ${bundle.slice(0, 16)}`
   })
 }
 

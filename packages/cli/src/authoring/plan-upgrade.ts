@@ -372,7 +372,7 @@ export function formatUpgradePlan(plan: UpgradePlan, output: CommandOutput): Out
 
 /** Returns the part of a plan that says what each peer will do, and what delays it. */
 export function formatPeerPlans(plan: UpgradePlan, output: CommandOutput): OutputLines {
-  const { peers, rollOut, furtherRollOuts = [], paths, stateBytes, blockers, requirements, warnings = [] } = plan
+  const { peers, rollOut, furtherRollOuts = [], paths, stateBytes = 0, blockers, requirements, warnings = [] } = plan
   if (plan.update !== undefined) return plan.update
   const shown = [...peers].sort((a, b) => b.blockers.length - a.blockers.length).slice(0, peerRowsMax)
   return [
@@ -385,7 +385,7 @@ export function formatPeerPlans(plan: UpgradePlan, output: CommandOutput): Outpu
       `The channel ${each.channel} has waves of its own:`,
       formatRollOutPlan(each, output)
     ]),
-    ...(stateBytes === undefined
+    ...(stateBytes === 0
       ? []
       : ['', `The state of this peer had ${formatSize(stateBytes)} when it was last measured.`]),
     ...requirements.map(each => `New requirement: ${each}. A peer that lacks it does not upgrade.`),
@@ -409,7 +409,7 @@ function formatPeerRow({ peer, class: name, running, will, servesBefore, servesA
 }
 
 /** Formats the upgrade paths as a table, such as `v1 → v3 → v4`. */
-function formatUpgradePaths(paths: readonly ChannelUpgradePath[], output: CommandOutput): OutputLines {
+export function formatUpgradePaths(paths: readonly ChannelUpgradePath[], output: CommandOutput): OutputLines {
   const formatPath = ({ running, versions, hasNoPath }: ChannelUpgradePath): string =>
     versions.length === 0
       ? `stays at v${running}${hasNoPath ? ': there is NO UPGRADE PATH from that version' : ''}`

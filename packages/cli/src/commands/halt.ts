@@ -5,14 +5,15 @@ import { withControlClient } from '../control/connect.js'
 import { CheckFailedError } from '../exit-code.js'
 import type { Io } from '../io.js'
 import { confirm } from '../options/confirm.js'
+import { addVerboseOption } from '../options/global.js'
 import { keystoreFlags } from '../options/keystore.js'
 import { addProposalOptions, addSigningOptions, addWaitOption } from '../options/proposal.js'
 import { parseVersion } from '../options/values.js'
-import { createHaltProposalFactory, signAndPublish, type SignAndPublishOptions } from '../signing/sign-and-publish.js'
+import { noHaltReason, publishHaltOrder, type HaltOrderOptions } from '../signing/halt-order.js'
 
 type VersionStatus = PeerStatus['versions'][number]
 
-interface Options extends SignAndPublishOptions {
+interface Options extends HaltOrderOptions {
   readonly local?: true
   readonly reason: string
   readonly unload?: true
@@ -51,17 +52,27 @@ function addHaltOrResumeCommand(
     .command(order)
     .argument('[version]', `the version to ${order}; optional with --local`, parseVersion)
     .option('--local', 'affect only this peer; needs no key')
-    .option('--reason <text>', 'your reason, shown to all operators; at most 300 characters', 'no reason was given')
+    .option('--reason <text>', 'your reason, shown to all operators; at most 300 characters', noHaltReason)
     .keysOption('the keystore with a halt key')
-    .notWith('--local', ['--keys', ...keystoreFlags, '--reason', '--unload', '--out', '--wait', '--after', '--number'])
+    .notWith('--local', [
+      '--keys',
+      ...keystoreFlags,
+      '--reason',
+      '--unload',
+      '--out',
+      '--wait',
+      '--after',
+      '--number',
+      '--verbose'
+    ])
     .run(async (io, version: number | undefined, options: Options) => {
       const { local, reason, unload = false } = options
       if (local === true) return runLocally(version ?? 'all', options, io)
       if (version === undefined)
         throw new InstarError('BadInput', `Give a version to ${order} it at every peer, or --local for this peer only.`)
-      const make = createHaltProposalFactory({ version, order, reason, unload }, options, io)
-      return signAndPublish(make, options, io)
+      return publishHaltOrder({ version, order, reason, unload }, options, io)
     })
+  addVerboseOption(command, 'the whole document that you sign')
   return addProposalOptions(
     addWaitOption(addSigningOptions(command), 'until other peers have received the change'),
     `${order}.json`
@@ -192,7 +203,7 @@ async function confirmRollbackLoss(version: number, options: Options, io: Io): P
   const { versions } = await withControlClient(options, io, client => client.why())
   const trial = versions.find(each => each.version === version && each.phase === 'trial')
   if (trial?.backLosesWrites !== true) return
-  const message = `The rollback from version ${version} does not keep all writes (${trial.back})`
-  if (options.yes === true || options.dryRun === true) io.line(`${message}.`)
-  await confirm(`${message}. Roll back?`, options, io, 'Nothing was rolled back.')
+  const loss = trial.backLoss ?? `The rollback from version ${version} does not keep all writes (${trial.back}).`
+  if (options.yes === true || options.dryRun === true) io.line(loss)
+  await confirm(`${loss} Roll back?`, options, io, 'Nothing was rolled back.')
 }

@@ -15,9 +15,12 @@ import { createControlClient, type ControlClient } from '../control/control-clie
 import { interruptedExitCode } from '../exit-code.js'
 import { copyLogLineToJournald, maybeNotifySystemdReady } from '../install/report-to-systemd.js'
 import { passphraseEnvVariable, type CommandOutput, type Io } from '../io.js'
+import type { VerboseOptions } from '../options/global.js'
 import { createEventFormatter, formatPeerCounts } from '../output/status-text.js'
 import { keepNextTickFast } from './fast-ticks.js'
 import { limitV8YoungGeneration } from './young-generation.js'
+
+type PeerIo = Io & { readonly isVerbose: boolean }
 
 /** A peer exits with this code to make the launcher script (`launcher.sh`) start it again. */
 const restartExitCode = 75
@@ -28,7 +31,13 @@ const statusTimeoutMs = 5000
  * @param keyWords the command-line arguments for the online keys (the snapshot key and the timestamp key). The peer does not store these
  *   arguments
  */
-export async function launchPeer(io: Io, options: PeerOptions, keyWords: readonly string[]): Promise<void> {
+export async function launchPeer(
+  given: Io,
+  options: PeerOptions,
+  keyWords: readonly string[],
+  { verbose }: VerboseOptions
+): Promise<void> {
+  const io = { ...given, isVerbose: verbose === true }
   const { isSelfUpdateEnabled, clearStartMarkerOnEnvironmentError, shouldLaunchNewerInstar, summarisePeerData } =
     await import('@instar/node')
   const { dataDirectory, onlineKeys, ...remembered } = options
@@ -86,7 +95,7 @@ async function assertNotRunning(data: string, io: Io): Promise<void> {
 const codeCachedAfterMs = 3100
 
 /** Runs a peer until it stops. Calls `restart` if the peer has stopped in order to restart with another release of Instar. */
-async function runPeer(io: Io, peerOptions: PeerOptions, restart?: () => void): Promise<void> {
+async function runPeer(io: PeerIo, peerOptions: PeerOptions, restart?: () => void): Promise<void> {
   keepNextTickFast()
   // Install the signal handlers first, so that a signal during the start also stops the peer gracefully.
   const firstInterrupt = Promise.withResolvers<undefined>()
@@ -128,7 +137,7 @@ function logsToSystemdJournal(io: Io): boolean {
   return io.isJournal === true && !io.isJson
 }
 
-async function startAndFollowPeer(peer: Peer, dataDirectory: string, output: Io): Promise<void> {
+async function startAndFollowPeer(peer: Peer, dataDirectory: string, output: PeerIo): Promise<void> {
   const { setHeapGrowth } = await import('@instar/node')
   // Set this timer before starting the peer, because the start can take a long time to load the roster (the list of known peers).
   setTimeout(limitV8YoungGeneration, codeCachedAfterMs, peer, setHeapGrowth).unref()
@@ -143,21 +152,25 @@ async function startAndFollowPeer(peer: Peer, dataDirectory: string, output: Io)
   await Promise.race([peer.stopped, printPeerEvents(client, output)])
 }
 
-async function printStartBanner(local: Peer, client: ControlClient, dataDirectory: string, output: Io): Promise<void> {
+async function printStartBanner(
+  local: Peer,
+  client: ControlClient,
+  dataDirectory: string,
+  output: PeerIo
+): Promise<void> {
   const urls = omitUndefined({ http: local.httpUrl(), tcp: local.tcpUrl(), metrics: local.metricsUrl() })
   const [status, ticket] = [await client.status(), await client.ticket()]
   const { peer, name, network, addresses, running } = status
   const shown = { peer, name, network, class: status.class, addresses, running: running.version, ticket }
   output.result({ ...shown, ...urls }, () => [
-    `peer     ${peer}`,
-    `name     ${name}`,
+    // The holder of an admission key needs the id to admit a peer that has joined with a ticket.
+    `peer     ${name}${output.isVerbose || !status.admission.admitted ? `  ${peer}` : ''}`,
     status.joined
       ? `class    ${status.class}, ${hasService(status) ? `version ${status.runs ?? running.version}` : 'so it runs no service'}`
       : 'joining  requesting the current version from other peers',
-    ...addresses.map(address => `address  ${address}`),
+    ...addresses.map(address => `address  ${output.isVerbose ? address : address.replace(`/p2p/${peer}`, '')}`),
     ...Object.entries(urls).map(([kind, url]) => `${kind.padEnd(9)}${url}`),
-    `ticket   ${ticket}`,
-    `         (not secret; to admit new peers: instar invite --data ${dataDirectory} --keys <dir>)`,
+    output.isVerbose ? `ticket   ${ticket}` : [],
     logsToSystemdJournal(output)
       ? []
       : [

@@ -1,6 +1,14 @@
 import { readdir, rm, writeFile } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
-import { InstarError, listFolderVolumes, noServiceClassName, omitUndefined } from '@instar/core'
+import {
+  describeSourceCommit,
+  formatNameList,
+  InstarError,
+  listFolderVolumes,
+  type SourceCommit,
+  noServiceClassName,
+  omitUndefined
+} from '@instar/core'
 import type { ImageBuildContext } from '@instar/images'
 import { dataPaths, pathExists } from '@instar/node/control'
 import { buildClass } from '../authoring/build-class.js'
@@ -16,7 +24,14 @@ import { buildProgramFromImages, classifySourceArgument, withImageWorkspace } fr
 import type { CliCommand } from '../command.js'
 import { assertPeerInstallable, installPeer } from '../install/install-peer.js'
 import type { Io } from '../io.js'
-import { addDryRunOption, addPeerNameOption, type JsonOptions, resolveNewDataDirectory } from '../options/global.js'
+import {
+  addDryRunOption,
+  addPeerNameOption,
+  addVerboseOption,
+  type JsonOptions,
+  type VerboseOptions,
+  resolveNewDataDirectory
+} from '../options/global.js'
 import { addInstallOptions, installOnlyFlags, type InstallOptions } from '../options/install.js'
 import {
   addNewPassphraseOptions,
@@ -34,10 +49,12 @@ import {
   toProgramSettings
 } from '../options/program.js'
 import { collectOptionValues } from '../options/values.js'
+import { readGitCheckout } from '../project/git.js'
 import { addGitignoreToDefaultKeystore } from '../trust/keystore.js'
 import { createToken } from '../trust/new-token.js'
 
-interface Options extends FolderAdoptionOptions, JsonOptions, InstallOptions, NewPassphraseOptions, ProgramCliOptions {
+interface Options
+  extends FolderAdoptionOptions, JsonOptions, InstallOptions, NewPassphraseOptions, ProgramCliOptions, VerboseOptions {
   readonly class?: readonly string[]
   readonly token?: string
   readonly private?: true
@@ -111,7 +128,7 @@ In a script, where you cannot type a passphrase:
     .run((io, run: readonly string[], options: Options) =>
       withImageWorkspace(io, workplace => runNetworkCreate(run, { ...extractNoClassOption(options), workplace }, io))
     )
-  addDryRunOption(addNewPassphraseOptions(command))
+  addDryRunOption(addVerboseOption(addNewPassphraseOptions(command), 'the full id of the network'))
 }
 
 /**
@@ -188,12 +205,14 @@ async function runNetworkCreate(run: readonly string[], options: BuildOptions, i
   const protection = options.dryRun === true ? 'unencrypted' : await resolveNewKeyProtection(options, io)
   const modules = await buildModules(run, options, io)
   assertVolumesDeclared(options, modules)
-  const genesis = buildGenesis({ ...options, token: first?.token, modules, nowMs: io.now() })
+  const source = await readSourceCommit(options, directory, io)
+  const genesis = buildGenesis({ ...options, token: first?.token, modules, source, nowMs: io.now() })
   for (const line of formatProgramFileChanges(genesis.files, io)) io.line(line)
   for (const hint of genesis.hints) io.line(io.style('yellow', `Note: ${hint}`))
   const record = {
     classes: genesis.classes,
     files: genesis.files,
+    source,
     data: directory,
     keys: resolve(io.cwd, options.keys)
   }
@@ -224,16 +243,32 @@ async function runNetworkCreate(run: readonly string[], options: BuildOptions, i
   if (Object.keys(config).length > 0)
     await writeFile(join(directory, 'config.json'), `${JSON.stringify(config)}\n`, { mode: 0o600 })
   io.result({ network, ...record, ...omitUndefined({ secret: first?.secret }) }, () => [
-    `Created the network ${network}.`,
-    `Its private keys are in ${options.keys}. Keep them safe: their holder decides which code all peers run.`,
-    ...(protection === 'unencrypted' ? [io.style('yellow', unencryptedKeysWarning)] : []),
-    `The first peer stores its identity and its data in ${options.data ?? directory}. Do not delete that folder.`,
-    ...(first === undefined ? [] : [`The secret of the token ${first.token.name}, shown only now: ${first.secret}`]),
-    'One stolen key is enough to control this network. Require several signers with instar keys rotate: with a threshold of 3 of 4 keys, one dishonest key holder can do no harm.',
+    `Created a network with ${formatNameList(genesis.classes)}${source === undefined ? '' : `, from ${describeSourceCommit(source)}`}.`,
+    options.verbose === true ? `  id    ${network}` : [],
+    `  data  ${options.data ?? directory} holds the first peer's identity and data. Do not delete it.`,
+    `  keys  ${options.keys} holds the private keys. Keep them safe.`,
+    first === undefined ? [] : `The secret of the token ${first.token.name}, shown only now: ${first.secret}`,
+    '',
+    [
+      'One stolen key decides which code all peers run. To require several signers, see instar keys rotate.',
+      ...(protection === 'unencrypted' ? [unencryptedKeysWarning] : [])
+    ].map(each => io.style('yellow', `! ${each}`)),
     '',
     install === undefined ? formatNextCommands(options.data ?? directory, options, genesis) : []
   ])
   await install?.()
+}
+
+async function readSourceCommit(
+  options: BuildOptions,
+  dataDirectory: string,
+  io: Io
+): Promise<SourceCommit | undefined> {
+  const { class: classes = [], program, keys } = options
+  const sources =
+    program === undefined ? classes.map(text => parseClassOption(text, io.cwd).entry) : [resolve(io.cwd, program)]
+  const checkout = await readGitCheckout(sources, [dataDirectory, resolve(io.cwd, keys)])
+  return checkout && { commit: checkout.commit, isClean: checkout.isClean }
 }
 
 /** Checks that the machine allows an installation, before any key is created. The returned function installs the first peer. */

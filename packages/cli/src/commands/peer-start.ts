@@ -17,7 +17,9 @@ import type { Io } from '../io.js'
 import {
   addDryRunOption,
   addPeerNameOption,
+  addVerboseOption,
   type JsonOptions,
+  type VerboseOptions,
   resolveDataDirectory,
   resolveNewDataDirectory
 } from '../options/global.js'
@@ -34,7 +36,7 @@ import { addFolderAdoptionOptions, maybeAdoptFolders, type FolderAdoptionOptions
 import { collectOptionValues, parseChannel, parseCount } from '../options/values.js'
 import { launchPeer } from './launch-peer.js'
 
-interface Options extends JsonOptions, InstallOptions, ListenerOptions, PassphraseOptions {
+interface Options extends JsonOptions, InstallOptions, ListenerOptions, PassphraseOptions, VerboseOptions {
   readonly data?: string
   readonly name?: string
   readonly listen?: readonly string[]
@@ -163,12 +165,12 @@ async function startInForeground(peer: NodeOptions, options: Options & FolderAdo
     return
   }
   await maybeAdoptFolders(options, data, io)
-  if (peer.onlineKeys === undefined) return launchPeer(io, peer, [])
+  if (peer.onlineKeys === undefined) return launchPeer(io, peer, [], options)
   const { isSelfUpdateEnabled } = await import('@instar/node')
   // If the peer updates Instar by itself (`selfUpdate`), never prompt for the passphrase. An update restarts the peer when no operator is
   // present to type the passphrase.
   const keys = resolveOnlineKeys(options, { ...io, canAsk: io.canAsk && !(await isSelfUpdateEnabled(peer)) })
-  return launchPeer(io, { ...peer, ...keys }, formatOnlineKeyArguments(options, io))
+  return launchPeer(io, { ...peer, ...keys }, formatOnlineKeyArguments(options, io), options)
 }
 
 /**
@@ -240,6 +242,7 @@ function addPeerSettingOptions(command: CliCommand): CliCommand {
       'if several peers use --online-keys: the number of this peer, such as 1/2 for the first of two',
       parseSigner
     )
+  addVerboseOption(command, "the peer's id and its public ticket")
   return addListenerOptions(addPassphraseOption(command))
     .option(
       '--set <name=value>',

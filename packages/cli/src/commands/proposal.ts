@@ -4,6 +4,7 @@ import type { UpgradeChange } from '@instar/signer'
 import { describeFailedChecks } from '../authoring/check-record.js'
 import { computeProgramFileChangesFromProposal, formatProgramFileChanges } from '../authoring/file-changes.js'
 import { formatUpgradePlan, planUpgrade, type UpgradePlan } from '../authoring/plan-upgrade.js'
+import { formatProposalRisks } from '../authoring/release-plan.js'
 import { formatSchedulingFunctionCode, readSchedulingFunctions } from '../authoring/schedule-code.js'
 import { verifyVersionAgainstSources } from '../authoring/verify-bundles.js'
 import type { CliCommand } from '../command.js'
@@ -171,6 +172,7 @@ async function showProposal(file: string, options: ShowOptions, io: Io): Promise
   io.result({ kind: read.kind, words, files, complete: hasEnoughSignatures(read, trusted), plan, hints }, () => [
     words,
     formatProgramFileChanges(files, io),
+    formatProposalRisks(read, io, plan),
     plan === undefined ? [] : ['', formatUpgradePlan(plan, io)],
     hints.map(hint => io.style('yellow', `Warning: ${hint}`))
   ])

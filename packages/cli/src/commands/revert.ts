@@ -29,7 +29,7 @@ import { CheckFailedError, SignaturesNeededError } from '../exit-code.js'
 import type { Io } from '../io.js'
 import { addReleaseOptions, type ReleaseOptions } from '../options/upgrade.js'
 import { releaseUpgrade, type ReleaseWithKeystoreOptions } from '../signing/release-upgrade.js'
-import { createHaltProposalFactory, signAndPublish } from '../signing/sign-and-publish.js'
+import { publishHaltOrder } from '../signing/halt-order.js'
 import { withOpenedKeystore } from '../trust/keystore.js'
 import { waitBeforeNextStatusPoll } from '../trust/follow-roll-out.js'
 import { parseChannels } from '../options/values.js'
@@ -121,14 +121,12 @@ async function haltForRevert(log: VersionLog, version: number, options: Options,
   // that a peer runs before it upgrades.
   const unload = classes.some(each => each.future !== undefined)
   const reason = options.reason === undefined ? revertHaltReasonPrefix : `${revertHaltReasonPrefix}: ${options.reason}`
-  const make = createHaltProposalFactory({ version, order: 'halt', reason, unload }, options, io)
   if (options.dryRun !== true) await mkdir(resolve(io.cwd, options.out), { recursive: true })
-  await signAndPublish(make, { ...options, out: join(options.out, 'halt.json'), wait: 0, reachMs: 10_000 }, io).catch(
-    (thrown: unknown) => {
-      if (thrown instanceof SignaturesNeededError) io.line('When the halt is published, run instar revert again.')
-      throw thrown
-    }
-  )
+  const signing = { ...options, out: join(options.out, 'halt.json'), wait: 0, reachMs: 10_000 }
+  await publishHaltOrder({ version, order: 'halt', reason, unload }, signing, io).catch((thrown: unknown) => {
+    if (thrown instanceof SignaturesNeededError) io.line('When the halt is published, run instar revert again.')
+    throw thrown
+  })
 }
 
 /** Waits up to `--timeout` until no live peer is still installing the halted version, running its trial or rolling it back. */

@@ -1,4 +1,5 @@
 import {
+  describeSourceCommit,
   formatCount,
   hasService,
   InstarError,
@@ -143,7 +144,7 @@ async function showRollOut(requested: number | 'newest', options: Options, io: I
   const [rollOut, status] = await withControlClient(options, io, client =>
     Promise.all([client.rollOut(requested === 'newest' ? undefined : requested, limit), client.status()])
   )
-  const { version, title, summary, states, expectedEnd } = rollOut
+  const { version, title, source, summary, states, expectedEnd } = rollOut
   const peers = rollOut.peers.slice(0, limit)
   const unlisted = Object.values(states).reduce((sum, count) => sum + count) - peers.length
   const counts = Object.entries(states).flatMap(([state, count]) => (count === 0 ? [] : `${count} ${state}`))
@@ -153,6 +154,7 @@ async function showRollOut(requested: number | 'newest', options: Options, io: I
   const more = needed.length - explained.length
   io.result({ ...rollOut, peers, needed }, () => [
     `v${version} ${title}: ${counts.join(', ')}`,
+    source === undefined ? [] : `The authors claim to have built it from ${describeSourceCommit(source)}.`,
     expectedEnd === undefined ? summary : `${summary} It should end at about ${expectedEnd.slice(0, 16)}Z.`,
     '',
     formatRollOutTable(peers, io),

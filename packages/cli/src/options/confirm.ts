@@ -1,4 +1,4 @@
-import { describeClassUpgrade, InstarError, type Descriptor } from '@instar/core'
+import { InstarError, type Descriptor } from '@instar/core'
 import { CommandRefusedError } from '../exit-code.js'
 import type { Io } from '../io.js'
 import type { DryRunOptions } from './global.js'
@@ -41,16 +41,13 @@ export async function confirmIfIrreversible(
   if (final.length === 0 || irreversible === true) return false
   const declinedMessage = `Nothing was ${act}ed.`
   const names = final.map(each => each.newClass).join(', ')
-  const [first] = final
-  const reason =
-    first === undefined ? '' : describeClassUpgrade(first, { old: 'the old version', new: `version ${version}` }).back
   if (!io.canAsk)
     throw new InstarError(
       'BadInput',
-      `Version ${version} cannot be rolled back for ${names} (${reason}), and there is no terminal to ask for confirmation: add --irreversible if you want to ${act} it.`
+      `Version ${version} cannot be rolled back for ${names}, and there is no terminal to ask for confirmation: add --irreversible if you want to ${act} it.`
     )
   await confirm(
-    `Version ${version} cannot be rolled back for ${names}: ${reason}. ${act === 'sign' ? 'Sign' : 'Publish'} it?`,
+    `Version ${version} cannot be rolled back for ${names}. ${act === 'sign' ? 'Sign' : 'Publish'} it?`,
     {},
     io,
     declinedMessage

@@ -23,6 +23,15 @@ export function addDryRunOption(command: CliCommand): CliCommand {
   return command.option('--dry-run', 'show what the command would do, and change nothing')
 }
 
+export interface VerboseOptions {
+  readonly verbose?: true
+}
+
+/** Adds `--verbose`. @param details what the option adds to the output */
+export function addVerboseOption(command: CliCommand, details: string): CliCommand {
+  return command.option('-v, --verbose', `also show ${details}`)
+}
+
 /** Returns the directory of an existing peer, from `--data` or INSTAR_DATA. The default is `.instar` if that exists, or else the installed peer. */
 export function resolveDataDirectory(options: { readonly data?: string }, io: Io): string {
   const given = options.data ?? io.env['INSTAR_DATA']

@@ -1,5 +1,6 @@
 import { basename } from 'node:path'
 import {
+  authorNotesLengthMax,
   type ClassUpgrade,
   type DeclaredHealthPolicy,
   omitUndefined,
@@ -16,7 +17,13 @@ import {
 import { Option, InvalidArgumentError } from 'commander'
 import type { CliCommand } from '../command.js'
 import type { IrreversibleUpgradeOptions } from './confirm.js'
-import { addDryRunOption, type DryRunOptions, type PeerCommandOptions } from './global.js'
+import {
+  addDryRunOption,
+  addVerboseOption,
+  type DryRunOptions,
+  type PeerCommandOptions,
+  type VerboseOptions
+} from './global.js'
 import { addSigningOptions, type SigningOptions } from './proposal.js'
 import { parseStrategy, type StrategyArgument } from './schedule.js'
 import { createChoiceParser, parseCount, parseDuration, parseVersion, toRepeatableParser } from './values.js'
@@ -24,7 +31,7 @@ import { createChoiceParser, parseCount, parseDuration, parseVersion, toRepeatab
 /** The default folder for a release's proposal and the records of its checks. `--out` overrides it. */
 export const defaultProposalFolder = 'upgrade'
 
-export interface UpgradeOptions extends PeerCommandOptions, DryRunOptions, AuthorRollOutSettings {
+export interface UpgradeOptions extends PeerCommandOptions, DryRunOptions, VerboseOptions, AuthorRollOutSettings {
   readonly schedule: StrategyArgument
   readonly out: string
 }
@@ -32,7 +39,7 @@ export interface UpgradeOptions extends PeerCommandOptions, DryRunOptions, Autho
 export function addUpgradeOptions(command: CliCommand): CliCommand {
   const { io } = command
   command
-    .option('--notes <text>', 'notes for signers and operators', '')
+    .option('--notes <text>', 'notes for signers and operators', parseNotes, '')
     .addOption(
       new Option(
         '--schedule <strategy>',
@@ -100,6 +107,7 @@ export function addUpgradeOptions(command: CliCommand): CliCommand {
       ).choices(['exact', 'transform', 'copy', 'none'] satisfies Array<ClassUpgrade['back']>)
     )
     .option('-o, --out <dir>', 'the folder for proposal.json, descriptor.json and bundles/', defaultProposalFolder)
+  addVerboseOption(command, 'hashes, simulation models, revisions, and what each peer does')
   return addDryRunOption(command).rareOptions(rareOptionsByHeading)
 }
 
@@ -119,7 +127,7 @@ const rareOptionsByHeading: Readonly<Record<string, readonly string[]>> = {
     'start-timeout',
     'stop-timeout'
   ],
-  'Signing and publishing:': ['notes', 'instar', 'public', 'ticket', 'passphrase-file', 'trust-clock', 'out']
+  'Signing and publishing:': ['notes', 'verbose', 'instar', 'public', 'ticket', 'passphrase-file', 'trust-clock', 'out']
 }
 
 /** The options that `release` and `revert` share. */
@@ -163,6 +171,11 @@ export function addRepairOptions(command: CliCommand): CliCommand {
       'upgrade from this version; may be repeated. A version alone declares that your code is based on that version. The release then supersedes later versions of its own channel, and requires the steps of a version from another channel. With a module or folder, the peers on that version get that code, which must read or convert their state. With "none", those peers get no upgrade',
       toRepeatableParser(parseSourceVersion)
     )
+}
+
+function parseNotes(text: string): string {
+  if (text.length <= authorNotesLengthMax) return text
+  throw new InvalidArgumentError(`The notes may have at most ${authorNotesLengthMax} characters.`)
 }
 
 function collectHadOption(text: string, before: SourceVersionOptions['had'] = {}): SourceVersionOptions['had'] {

@@ -50,6 +50,8 @@ export async function summariseRehearsalCoverage(
       coverageByPeer.set(example, fetchCoverage(example))
     const coverage = await coverageByPeer.get(example)
     const detail = coverage?.version === version ? coverage.details[kind] : undefined
+    // A peer with Instar 0.5.0 reports that it had nothing to count.
+    if (detail === 'found no data to count') return ids.length === 1 ? [] : line(words)
     if (!detail) return line(result === 'tested' ? words : `${words}; instar status there has the details`)
     return line(
       ids.length === 1

@@ -33,7 +33,7 @@ const lossAcceptanceLabels = { authors: 'declared by the authors', operator: 'ap
 
 /**
  * Formats the result of counting the data before and after a migration. The first line begins with `label`. One line follows for each loss,
- * and for each part that was not counted.
+ * and for each part that was not counted. There are no lines if there was nothing to count.
  */
 export function formatDataCountResult(label: string, count: DataCount): string[] {
   const { losses, gaps } = count
@@ -47,6 +47,5 @@ export function formatDataCountResult(label: string, count: DataCount): string[]
   const found = losses.length === 0 ? 'no loss' : `${losses.length} ${losses.length === 1 ? 'loss' : 'losses'}:`
   const hasResult = losses.length > 0 || Object.values(count.counted).some(Boolean)
   const result = hasResult ? [`counted ${describeCountedData(count)}, and found ${found}`] : []
-  const [first = 'there was no data to count', ...rest] = [...result, ...lines, ...gaps]
-  return [label + first, ...rest.map(line => ' '.repeat(label.length) + line)]
+  return [...result, ...lines, ...gaps].map((line, i) => (i === 0 ? label : ' '.repeat(label.length)) + line)
 }

@@ -1,5 +1,6 @@
 import {
   channelOf,
+  describeSourceCommit,
   formatCount,
   formatDuration,
   formatSize,
@@ -94,6 +95,7 @@ function truncateHistory(entries: readonly string[], countMax: number, indent = 
 
 function formatPeerSummary(status: PeerStatus, output: CommandOutput, historyMax: number): OutputLines {
   const { trust, host } = status
+  const source = status.versions.find(each => each.version === (status.runs ?? status.running.version))?.source
   const freshness = trust.fresh
     ? `fresh until ${trust.freshUntil ?? 'further notice'}`
     : output.style('yellow', 'stale until the next release or renewal')
@@ -108,6 +110,7 @@ function formatPeerSummary(status: PeerStatus, output: CommandOutput, historyMax
     `peer     ${status.name === undefined ? '' : `${status.name}  `}${status.peer}  ${status.class}${groups}${labels.join('')}`,
     `network  ${status.network.slice(0, 16)}…  newest v${status.newest}  trust ${freshness}`,
     `runs     ${formatRunningVersion(status)}  instar ${status.instar}${status.selfUpdate ? ' (updates itself)' : ''}${status.asks ? '  asks before each version' : ''}`,
+    ...(source === undefined ? [] : [`source   ${describeSourceCommit(source)}, as the authors claim`]),
     ...(status.channel === undefined && status.channelWait === undefined
       ? []
       : [`channel  ${channelOf(status)}${status.channelWait === undefined ? '' : `: ${status.channelWait}`}`]),
@@ -116,7 +119,7 @@ function formatPeerSummary(status: PeerStatus, output: CommandOutput, historyMax
     ...(status.count === undefined ? [] : formatDataCountResult(`count    v${status.count.version}: `, status.count)),
     ...(hasService(status)
       ? [
-          `host     ${host.pid === undefined ? (host.isIdle ? 'none (the program runs)' : output.style('red', 'not running')) : `pid ${host.pid}, up ${formatDuration(host.uptimeMs)}`}, plan ${host.plan}, ${host.restarts} restarts, ${host.heldCalls} calls queued${host.stateBytes === undefined ? '' : `, state ${formatSize(host.stateBytes)}`}`,
+          `host     ${host.pid === undefined ? (host.isIdle ? 'none (the program runs)' : output.style('red', 'not running')) : `pid ${host.pid}, up ${formatDuration(host.uptimeMs)}`}, plan ${host.plan}, ${host.restarts} restarts, ${host.heldCalls} calls queued${host.stateBytes ? `, state ${formatSize(host.stateBytes)}` : ''}`,
           ...(status.endpoints ?? []).map(formatEndpointLine),
           `calls    ${truncateHistory(calls.toReversed(), historyMax, '').join('; ') || 'none yet'}`
         ]

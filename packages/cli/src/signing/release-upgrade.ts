@@ -29,8 +29,10 @@ import {
   type ProposedUpgrade
 } from '../authoring/build-upgrade.js'
 import { copyCheckRecords, describeFailedChecks, describeUpgradeCheckResults } from '../authoring/check-record.js'
-import { computeProgramFileChanges, formatProgramFileChanges } from '../authoring/file-changes.js'
 import { formatPeerPlans, planUpgrade } from '../authoring/plan-upgrade.js'
+import { computeReleaseChanges } from '../authoring/release-changes.js'
+import { formatReleasePlan } from '../authoring/release-plan.js'
+import { listReleaseRisks } from '../authoring/release-risks.js'
 import { uploadProgramFiles } from '../authoring/upload-bundles.js'
 import type { ControlClient } from '../control/control-client.js'
 import { retryAcrossPeerRestarts, withControlClient } from '../control/connect.js'
@@ -104,7 +106,7 @@ export async function releaseUpgrade(
     await rm(join(out, 'bundles', id), { recursive: true, force: true })
   const waitForTimestamp = () => waitForFreshTimestamp(finished, options, options.timeout, io)
   await (instar === undefined ? waitForTimestamp() : retryAcrossPeerRestarts(waitForTimestamp, io))
-  io.line(`Saved a copy of the proposal and of any built modules in ${folder}. You may delete these files.`)
+  io.line(`A copy of the release is in ${folder}, which you may delete.`)
   if (options.wait) await followRollOut(log, options, io)
   else io.line(`To see its progress: instar status ${version}`)
 }
@@ -156,12 +158,13 @@ async function signAndPublishUpgrade(
 
 async function printReleasePlan(
   built: ProposedUpgrade,
-  { trust, status }: AuthoringContext,
+  view: AuthoringContext,
   options: ReleaseWithKeystoreOptions,
   io: Io
 ): Promise<void> {
-  const { describeProposal } = await import('@instar/signer')
+  const { describeProposal, listProposalWarnings } = await import('@instar/signer')
   const { descriptor, bundles, proposal } = built
+  const { trust, status } = view
   const known = trust.upgrades.map(each => each.descriptor)
   const codeOf = ({ bundle, entry }: CodeRef) => bundles.find(each => each.bundle === bundle)?.files.get(entry)
   const basis = { known, trusted: trust.trusted.state, status, nowMs: io.now(), codeOf }
@@ -174,22 +177,22 @@ async function printReleasePlan(
     each => each.program === undefined && !(each.compatible && upgradeSharesState(each))
   )
   const checks = await describeUpgradeCheckResults({ ...descriptor, classes }, out, io.cwd)
-  const files = await computeProgramFileChanges(
-    {
-      ...built,
-      liveVersions: listLiveRollOutParticipants(built.log, status, descriptor.version).map(each => each.running)
-    },
-    options,
-    io
-  )
+  const changes = await computeReleaseChanges(built, view, options, io)
   const hints = [...new Set([...built.hints, ...checks.map(each => each.text), ...failures])]
-  io.result({ version: descriptor.version, descriptor, plan, files, hints }, () => [
-    describeProposal(proposal, trust.trusted.state),
-    formatProgramFileChanges(files, io),
+  const passed = checks.flatMap(each => (each.isWarning ? [] : each.text))
+  const warnings = [
+    ...listProposalWarnings(proposal, trust.trusted.state),
+    ...hints.filter(each => !passed.includes(each))
+  ]
+  const text = await formatReleasePlan({ descriptor, changes, plan, hints: warnings }, io)
+  const { files, diffs, oldSources } = changes
+  const risks = [...listReleaseRisks(descriptor, plan), ...changes.risks]
+  io.result({ version: descriptor.version, descriptor, plan, files, hints, changes: diffs, risks, oldSources }, () => [
+    text,
     '',
-    formatPeerPlans(plan, io),
-    '',
-    hints.map(hint => io.style('yellow', `Note: ${hint}`))
+    options.verbose === true
+      ? [describeProposal(proposal, trust.trusted.state), passed, '', formatPeerPlans(plan, io), '']
+      : []
   ])
 }
 

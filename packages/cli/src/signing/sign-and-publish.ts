@@ -1,18 +1,10 @@
 import { resolve } from 'node:path'
-import {
-  errorCodeOf,
-  findReleasePromotedByVersion,
-  formatCount,
-  formatMigrationStepNames,
-  omitUndefined
-} from '@instar/core'
-import { findVersionsToHaltTogether } from '@instar/planner'
-import type { AdmissionChange, HaltOrderInit, Keystore, Proposal, ProposalInit, TrustState } from '@instar/signer'
+import { errorCodeOf, formatCount, omitUndefined } from '@instar/core'
+import type { AdmissionChange, Keystore, Proposal, ProposalInit, TrustState } from '@instar/signer'
 import type { CliCommand } from '../command.js'
 import { withControlClient } from '../control/connect.js'
 import type { Io } from '../io.js'
 import { confirmSigning } from '../options/confirm.js'
-import type { PeerCommandOptions } from '../options/global.js'
 import {
   addProposalOptions,
   addSigningOptions,
@@ -21,13 +13,16 @@ import {
   type ProposalOptions,
   type SigningOptions
 } from '../options/proposal.js'
+import type { OutputLines } from '../output/lines.js'
 import { maybeOpenKeystore } from '../trust/keystore.js'
-import { fetchTrustAllowingNoVersions, predictTrustAfterProposals, writeProposal } from '../trust/fetch-trust.js'
+import { predictTrustAfterProposals, writeProposal } from '../trust/fetch-trust.js'
 import { checkForOutdatedMembers, warnOfOutdatedMembers } from './outdated-members.js'
 import { fetchNewestTrustState, publishProposals, reportDocumentPropagation } from './publish-proposals.js'
 import { assertFullySigned, findAvailableSigners, signProposalWithKeystore } from './sign-proposal.js'
 
 export interface SignAndPublishOptions extends ProposalOptions, SigningOptions, PropagationWaitOptions {
+  /** A short description of the change, which replaces the full description of the proposal. */
+  readonly summary?: OutputLines | undefined
   /** Called after the proposal is saved to its file, and before it is published. */
   readonly onSaved?: () => void
   /** How long to wait for the neighbours to receive the change. This wait also happens with `wait: 0`, which skips the wait for a new timestamp. */
@@ -52,8 +47,10 @@ export type ProposalFactory = (init: ProposalInit) => Promise<Proposal>
 export async function signAndPublish(make: ProposalFactory, options: SignAndPublishOptions, io: Io): Promise<void> {
   const trusted = await fetchNewestTrustState(options, io)
   const proposal = await make({ trusted, nowMs: io.now(), ...omitUndefined({ number: options.number }) })
-  const { describeProposal, hasEnoughSignatures } = await import('@instar/signer')
-  io.line([...describeProposal(proposal, trusted), ''])
+  const { describeProposal, hasEnoughSignatures, listProposalWarnings } = await import('@instar/signer')
+  const { summary } = options
+  const warnings = listProposalWarnings(proposal, trusted).map(each => io.style('yellow', `  ! ${each}`))
+  io.line([summary === undefined ? describeProposal(proposal, trusted) : [summary, warnings], ''])
   const older = await checkForOutdatedMembers(proposal, trusted, options, io)
   if (options.dryRun === true) {
     warnOfOutdatedMembers(older, io)
@@ -73,7 +70,7 @@ export async function signAndPublish(make: ProposalFactory, options: SignAndPubl
   const record = { kind: signed.kind, out: options.out, signatures: signed.signatures.length, complete }
   io.result(record, () =>
     complete
-      ? `Signed the proposal and saved it to ${options.out}. You may delete that file once the proposal is published.`
+      ? `Signed. A copy of the proposal is in ${options.out}.`
       : [
           `Wrote the proposal to ${options.out} with ${formatCount(signed.signatures.length, 'signature')}. The next signer runs:`,
           `  instar proposal sign ${options.out} --keys <dir>`
@@ -155,66 +152,4 @@ export function addAdmissionOptions(command: CliCommand, out: string): CliComman
     addWaitOption(addSigningOptions(command), 'until other peers have received the change'),
     out
   )
-}
-
-type HaltOrderRequest = Omit<HaltOrderInit, 'nowMs'>
-
-/**
- * Returns a factory for a proposal that halts or resumes a version, and prints which other versions are affected. A halt also stops pending
- * promotions: later versions that bring the same code to other channels.
- */
-export function createHaltProposalFactory(
-  given: HaltOrderRequest,
-  options: PeerCommandOptions,
-  io: Io
-): ProposalFactory {
-  let all: readonly HaltOrderRequest[] | undefined
-  return async init => {
-    const { createHaltOrder, createProposal } = await import('@instar/signer')
-    all ??= await addOrdersForPromotions(given, options, io)
-    return createProposal(
-      'halt',
-      { orders: all.map(each => createHaltOrder(init.trusted, { ...each, nowMs: init.nowMs })) },
-      init
-    )
-  }
-}
-
-async function addOrdersForPromotions(
-  given: HaltOrderRequest,
-  options: PeerCommandOptions,
-  io: Io
-): Promise<HaltOrderRequest[]> {
-  const { version, order, reason } = given
-  const { log, status } = await withControlClient(options, io, async client => ({
-    log: (await fetchTrustAllowingNoVersions(client, io.now())).log,
-    status: await client.wholeStatus()
-  }))
-  const { promotions = [], others = [] } =
-    order === 'halt' && version <= log.length ? findVersionsToHaltTogether(version, { log, status }) : {}
-  const halted =
-    order === 'resume'
-      ? status.trust.halts
-          .map(each => each.version)
-          .filter(each => each <= log.length && findReleasePromotedByVersion(log, each) === version)
-      : []
-  for (const note of [
-    ...promotions.map(each => `Version ${each} promotes version ${version}, so this halts it too.`),
-    ...others.map(
-      each =>
-        `Version ${each.version} also has ${formatMigrationStepNames(each.steps)}, and is NOT halted. To stop it too, run instar halt ${each.version}.`
-    ),
-    ...halted.map(
-      each => `Version ${each} promotes version ${version}, and stays halted until you run instar resume ${each}.`
-    )
-  ])
-    io.result({ note }, () => io.style('yellow', `Note: ${note}`))
-  return [
-    given,
-    ...promotions.map(each => ({
-      ...given,
-      version: each,
-      reason: `it promotes version ${version}: ${reason}`.slice(0, 300)
-    }))
-  ]
 }

@@ -13,6 +13,7 @@ import type {
 } from '@instar/signer'
 import { describeUpgradeCheckResults } from '../authoring/check-record.js'
 import { computeProgramFileChangesFromProposal, formatProgramFileChanges } from '../authoring/file-changes.js'
+import { formatProposalRisks } from '../authoring/release-plan.js'
 import { formatSchedulingFunctionCode } from '../authoring/schedule-code.js'
 import { listBundlesToUpload, verifyBundleWithExpectedId } from '../authoring/upload-bundles.js'
 import { withControlClient } from '../control/connect.js'
@@ -58,7 +59,7 @@ export async function signProposalFile(file: string, options: SignProposalOption
   if (proposal.kind === 'upgrade') await assertUpgradeInstallable(proposal.change.descriptor, path, options, io)
   const words = [...describeProposal(proposal, trusted), ...(await formatSchedulingFunctionCode(proposal, path))]
   const files = await computeProgramFileChangesFromProposal(proposal, path, options, io)
-  io.line([words, formatProgramFileChanges(files, io)])
+  io.line([words, formatProgramFileChanges(files, io), formatProposalRisks(proposal, io)])
   io.line()
   const checks =
     proposal.kind === 'upgrade'
