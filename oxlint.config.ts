@@ -87,7 +87,11 @@ export default defineConfig({
       }
     },
     { files: printing, rules: { 'no-console': 'off' } },
-    { files: ['packages/*/src/**'], excludeFiles: tests, rules: { 'no-restricted-imports': ['error', noRawTmpdir] } },
+    {
+      files: ['packages/*/src/**'],
+      excludeFiles: ['packages/cli/src/skeleton/**', ...tests],
+      rules: { 'no-restricted-imports': ['error', noRawTmpdir] }
+    },
     {
       files: ['packages/cli/src/**/*.ts'],
       excludeFiles: ['packages/cli/src/process-io.ts', 'packages/cli/src/skeleton/**', ...tests],

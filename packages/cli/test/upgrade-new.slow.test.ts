@@ -15,7 +15,7 @@ afterEach(() => rm(folder, { recursive: true }))
 
 it('accepts the current folder with a new Git repository, and writes nothing in a dry run', async () => {
   await mkdir(join(folder, '.git'))
-  expect((await instar(folder, 'upgrade', 'new', '--dry-run')).out).toContain('Would write tasks.ts')
+  expect((await instar(folder, 'upgrade', 'new', '--dry-run')).out).toContain('Would write src/app.ts')
   expect(await readdir(folder)).toEqual(['.git'])
 })
 

@@ -9,16 +9,8 @@ import { findInstarPackage, packInstarPackage, type InstalledPackage } from '../
 
 /** The project template that this command copies. It is compiled with this package, which catches type errors in the template. */
 const templateFolder = fileURLToPath(new URL('../../src/skeleton/', import.meta.url))
-const templateFiles = [
-  'tasks.ts',
-  'tasks-v2.ts',
-  'tasks-upgrade.ts',
-  'tasks-test.ts',
-  'counter.ts',
-  'counter-with-history.ts',
-  'counter-with-history.specification.ts',
-  'counter-test.ts'
-]
+/** The template's file for each file of a new project. The test has another name here, so that Instar's own test runner skips it. */
+const templateFiles = { 'src/app.ts': 'app.ts', 'src/app.test.ts': 'app-test.ts' }
 
 export function addUpgradeNewCommand(upgrade: CliCommand): void {
   const command = upgrade
@@ -26,7 +18,7 @@ export function addUpgradeNewCommand(upgrade: CliCommand): void {
     .argument('[folder]', 'a new or empty folder', '.')
     .summary('create an example project')
     .description(
-      "Creates a small, commented project as a starting point for your own service. The project contains a list of tasks whose upgrade is derived from a changed type, a counter whose upgrade is a twin, their tests, and a packed copy of Instar's library for authors. The command then prints the steps to the first upgrade."
+      "Creates a small, commented project as a starting point for your own service. The project contains a list of tasks in src/, its test, and a packed copy of Instar's library for authors. The command then prints the steps to the first upgrade."
     )
     .withoutGlobals('--data', '--timeout')
     .examples('instar upgrade new my-service && cd my-service && npm install && npm run check && npm test')
@@ -36,7 +28,7 @@ export function addUpgradeNewCommand(upgrade: CliCommand): void {
       const library = await findInstarPackage('@instar/simulator-runtime')
       const checker = await findInstarPackage('@instar/check')
       const settings = buildProjectConfigFiles(basename(folder), library, checker)
-      const files = [...templateFiles, ...Object.keys(settings), library.packedFile, checker.packedFile]
+      const files = [...Object.keys(templateFiles), ...Object.keys(settings), library.packedFile, checker.packedFile]
       const dryRun = options.dryRun === true
       if (!dryRun) {
         await mkdir(folder, { recursive: true })
@@ -44,7 +36,8 @@ export function addUpgradeNewCommand(upgrade: CliCommand): void {
         // Pack the libraries before writing other files. If npm is missing, the folder is still empty and the user can retry.
         for (const { manifest } of [library, checker]) await packInstarPackage(manifest.name, folder)
         for (const [file, text] of Object.entries(settings)) await writeFile(join(folder, file), text)
-        for (const file of templateFiles) await cp(join(templateFolder, file), join(folder, file))
+        for (const [file, template] of Object.entries(templateFiles))
+          await cp(join(templateFolder, template), join(folder, file))
       }
       io.result({ folder, files, dryRun }, () =>
         dryRun
@@ -68,26 +61,27 @@ async function assertEmpty(folder: string): Promise<void> {
 
 function formatNextSteps(folder: string): readonly string[] {
   return [
-    'Read tasks.ts, and then tasks-upgrade.ts, which changes the type of a task.',
-    'If the meaning of methods changes, you need a twin: see counter-with-history.ts.',
     '',
-    'Install the packages, check the types, and run the tests:',
+    'Install the packages, run the tests, and commit. Instar finds old versions in git.',
     `  cd ${quote(folder)}`,
-    '  npm install',
-    '  npm run check',
-    '  npm test',
+    '  npm install && npm run check && npm test',
+    '  git init && git add . && git commit -m "Start the service"',
     '',
-    'Try the class while you edit it, until Ctrl-C:',
-    '  instar dev tasks.ts',
+    'Try src/app.ts while you edit it, until Ctrl-C:',
+    '  instar dev src/app.ts',
     '',
-    'Run version 1 in a network that keeps its data:',
-    '  instar network create --class tasks.ts --keys keys --no-passphrase',
+    'Run it in a network that keeps its data:',
+    '  instar network create --class src/app.ts --no-passphrase',
     '  instar peer start --listen /ip4/127.0.0.1/tcp/0',
     '',
-    'Upgrade it from a second terminal, in the same folder:',
+    'In a second terminal, in the same folder, save a task:',
     `  instar call save 1 '{"title":"Try Instar","done":true}'`,
-    '  instar upgrade check tasks.ts tasks-upgrade.ts --histories 20',
-    '  instar release tasks-upgrade.ts --keys keys --probation 1s --stable 1s',
+    '',
+    'Rename the field title to summary in src/, and release that:',
+    '  instar upgrade draft src/app.ts',
+    '  instar upgrade check src/upgrade-from-v1.ts --histories 20',
+    '  git add . && git commit -m "Rename title to summary"',
+    '  instar release src/upgrade-from-v1.ts --title Summary --probation 1s --stable 1s',
     '  instar call list --at-version 1',
     '  instar call list --at-version 2'
   ]
@@ -154,15 +148,19 @@ const tsconfig = {
     noUncheckedSideEffectImports: false,
     skipLibCheck: true
   },
-  // List the scripts of web pages explicitly, because no class imports them.
-  include: ['*.ts', '**/public/**/*.ts']
+  include: ['src']
 }
 
 const gitignore = `node_modules/
 /upgrade/
+/halt.json
+/resume.json
 # These folders contain private keys.
 /keys/
+/.instar-keys/
 /.instar/
+# The sources of old versions, which instar upgrade draft recreates from git.
+/.instar-sources/
 `
 
 const npmrc = `# Instar is not on a registry. These settings keep npm and npx from installing a stranger's package with its name.

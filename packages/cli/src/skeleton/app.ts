@@ -1,6 +1,7 @@
-// Version 1 of the service. A class consists of a contract and the code that implements it.
+// The service. A class consists of a contract and the code that implements it.
 //
-// To add a method, an optional argument or an optional field, just edit the class and release it. That needs no upgrade code.
+// Edit this file in place, and run `instar release src/app.ts`. A fix, a new method or a new optional field needs no upgrade code. For any
+// other change of a type, `instar upgrade draft src/app.ts` writes the upgrade.
 import { command, defineClass, defineContract, query, type ObjectContext } from '@instar/simulator-runtime'
 import * as z from 'zod'
 

@@ -1,4 +1,4 @@
-// Version 1 of a second example. Its upgrade, counter-with-history.ts, is a twin: both versions keep their own complete state.
+// Version 1 of a counter. Its upgrade, counter-with-history.ts, is a twin: both versions keep their own complete state.
 import { command, defineClass, defineContract, query, type ObjectContext } from '@instar/simulator-runtime'
 import * as z from 'zod'
 
