@@ -17,7 +17,7 @@ const frameStyle = `
 const executablePath = execFileSync('sh', ['-c', 'command -v chromium'], { encoding: 'utf8' }).trim()
 const browser = await chromium.launch({ executablePath, args: ['--disable-gpu'] })
 const context = await browser.newContext({ deviceScaleFactor: 1.5 })
-const dev = new DevProcess(['v1.ts', 'add-columns.ts', '--peers', '2'], join(root, 'packages/examples/src/board'))
+const dev = new DevProcess(['v1/app.ts', 'add-columns.ts', '--peers', '2'], join(root, 'packages/examples/src/board'))
 try {
   const { peers } = await dev.next('ready')
   await dev.next('upgraded', '2u')

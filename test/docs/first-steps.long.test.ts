@@ -8,6 +8,7 @@ import { extractShownCommands, type Terminal } from '../fixtures/terminal.js'
 import { findNode20Command, openTerminal, repositoryRoot } from './first-steps.js'
 
 const timeout = 900_000
+const renameTitle = 'sed -i s/title/summary/ src/app.ts src/app.test.ts'
 
 test('the packed command installs alone, and the steps that `upgrade new` prints work', { timeout }, async () => {
   const { terminal, requests } = await openTerminal()
@@ -22,19 +23,23 @@ test('the packed command installs alone, and the steps that `upgrade new` prints
   const printed = await terminal.run(`instar upgrade new "Ada's service"`)
   const steps: string[] = printed.match(/(?<=^ {2})\S.*/gm) ?? []
   const expected: Record<string, readonly string[]> = {
-    'npm test': ['… pass 2'],
-    'instar dev tasks.ts': ['tasks-1  v1 …', '… Press Ctrl-C to stop.'],
+    'npm install && npm run check && npm test': ['… pass 1'],
+    'instar dev src/app.ts': ['tasks-1  v1 …', '… Press Ctrl-C to stop.'],
     'instar peer start --listen /ip4/127.0.0.1/tcp/0': ['Press Ctrl-C to stop…'],
     'instar call list --at-version 1': ["[ { title: 'Try Instar', done: true } ]…"],
-    'instar call list --at-version 2': ["[ { summary: 'Try Instar', state: 'done' } ]…"]
+    'instar call list --at-version 2': ["[ { summary: 'Try Instar', done: true } ]…"]
   }
   expect(steps).toEqual(expect.arrayContaining(Object.keys(expected)))
-  for (const step of steps) await terminal.run(step, expected[step])
+  for (const step of steps) {
+    if (step.includes('upgrade draft')) await terminal.run(renameTitle)
+    await terminal.run(step, expected[step])
+  }
   await terminal.run('instar peer stop')
 
   // A colleague with a clone installs the project from its lockfile, and gets the same bundle.
-  await terminal.run('npm ci --ignore-scripts')
-  await terminal.run('"$CLONE/bin/instar" proposal show upgrade/proposal.json tasks-upgrade.ts')
+  await terminal.run('git clone . ../colleague && cd ../colleague && npm ci --ignore-scripts')
+  await terminal.run('"$CLONE/bin/instar" upgrade draft && npm run check')
+  await terminal.run('"$CLONE/bin/instar" proposal show ../Ada*/upgrade/proposal.json src/upgrade-from-v1.ts')
   expect(requests).toEqual([])
 })
 
@@ -43,7 +48,8 @@ test('the example of the packed peer joins a network, upgrades, serves and stops
   await terminal.run(`export PATH="$CLONE/bin:${dirname(process.execPath)}:$PATH"`)
   await terminal.run('instar upgrade new tasks && cd tasks')
   await terminal.run('npm --prefix "$CLONE" run pack node && npm install ./instar-node-*.tgz')
-  await terminal.run('instar network create --class tasks.ts --no-passphrase')
+  await terminal.run('git init && git add . && git commit -m Start')
+  await terminal.run('instar network create --class src/app.ts --no-passphrase')
   await terminal.run('instar peer start --listen /ip4/127.0.0.1/tcp/0', ['Press Ctrl-C to stop…'])
   const example = /^```ts\n(.*?)^```/ms.exec(
     await readFile(join(repositoryRoot, 'packages/node/README.md'), 'utf8')
@@ -52,10 +58,11 @@ test('the example of the packed peer joins a network, upgrades, serves and stops
 
   const ended = terminal.run('TICKET=$(instar invite) node embed.ts', ["[ { title: 'Embed a peer', done: true } ]"])
   await Promise.race([ended, terminal.run('until instar call list --data two | grep -q Embed; do sleep 1; done')])
-  await terminal.run('instar release tasks-upgrade.ts --probation 1s --stable 1s', [
+  await terminal.run(`${renameTitle} && instar upgrade draft src/app.ts`)
+  await terminal.run('instar release src/upgrade-from-v1.ts --probation 1s --stable 1s', [
     'Version 2 is committed at 2 of 2 live peers…'
   ])
-  await terminal.run('instar call list --at-version 2 --data two', ["[ { summary: 'Embed a peer', state: 'done' } ]…"])
+  await terminal.run('instar call list --at-version 2 --data two', ["[ { summary: 'Embed a peer', done: true } ]…"])
   await Promise.all([terminal.run('instar peer stop --data two'), ended])
   expect(requests).toEqual([])
 })
@@ -96,7 +103,9 @@ test(
     await follow(terminal, await readFile(join(repositoryRoot, 'docs/start/install.md'), 'utf8'))
     await terminal.run(`cd "${folder}"`)
     const tutorial = await readFile(join(repositoryRoot, 'docs/start/board.md'), 'utf8')
-    await follow(terminal, tutorial.replaceAll(/:770\d/g, ':…').replaceAll(':8080', `:${await reserveFreePort()}`))
+    const steps = tutorial.replaceAll(/:770\d/g, ':…').replaceAll(':8080', `:${await reserveFreePort()}`)
+    for (const [i, part] of steps.split(/^```diff\n(.*?)^```/ms).entries())
+      await (i % 2 === 0 ? follow(terminal, part) : applyShownEdit(join(folder, 'board'), part))
     await follow(terminal, withClient)
 
     const node = await findNode20Command(terminal)
@@ -116,6 +125,16 @@ test(
     expect(requests).toEqual([])
   }
 )
+
+/** Edits a file as a `diff` block of a page shows. The block names the file, and then has one piece of its text. */
+async function applyShownEdit(project: string, block: string): Promise<void> {
+  const [header = '', ...lines] = block.trimEnd().split('\n')
+  const path = join(project, header.slice('--- '.length))
+  const without = (sign: string) => lines.flatMap(line => (line.startsWith(sign) ? [] : line.slice(1))).join('\n')
+  const text = await readFile(path, 'utf8')
+  expect(text).toContain(without('+'))
+  await writeFile(path, text.replace(without('+'), without('-')))
+}
 
 async function follow(terminal: Terminal, page: string): Promise<void> {
   const commands = extractShownCommands(page)

@@ -32,6 +32,10 @@ export async function openTerminal(): Promise<{ terminal: Terminal; folder: stri
       .filter(each => !each.includes('node_modules'))
       .join(delimiter),
     CLONE: repositoryRoot,
+    GIT_AUTHOR_NAME: 'Ada',
+    GIT_AUTHOR_EMAIL: 'ada@example.org',
+    GIT_COMMITTER_NAME: 'Ada',
+    GIT_COMMITTER_EMAIL: 'ada@example.org',
     // `instar dev` is killed when the terminal closes, and cannot delete its temporary folder. So keep that folder inside the test's folder.
     TMPDIR: folder,
     'npm_config_@instar:registry': address,

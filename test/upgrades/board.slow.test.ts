@@ -13,8 +13,8 @@ test(
   "tabs of two versions see each other's edits through an upgrade, a kill and a rollback, without a reload",
   { ...needs('chromium'), timeout: 300_000 },
   async () => {
-    const words = 'v1.ts add-columns.ts --peers 2 --port 19000'.split(' ')
-    const dev = new DevProcess(words, dirname(exampleModule('board/v1')))
+    const words = 'v1/app.ts add-columns.ts --peers 2 --port 19000'.split(' ')
+    const dev = new DevProcess(words, dirname(exampleModule('board/add-columns')))
     onTestFinished(async () => {
       await dev.stop()
     })

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { createTestNetwork, TestBrowser } from '@instar/simulator-runtime/testing'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import addColumns from '../src/board/add-columns.js'
-import v1 from '../src/board/v1.js'
+import v1 from '../src/board/v1/app.js'
 import { contract } from '../src/board/v1/contract.js'
 
 const node = { versions: [v1, addColumns] } as const

@@ -1,8 +1,7 @@
 import { change, defineUpgrade } from '@instar/simulator-runtime'
-import { createEditType } from './contract.ts'
-import v1 from './v1.ts'
+import v1 from './v1/app.ts'
 import * as V1 from './v1/contract.ts'
-import v2 from './v2.ts'
+import v2 from './v2/app.ts'
 import * as V2 from './v2/contract.ts'
 
 export default defineUpgrade({
@@ -15,5 +14,5 @@ export default defineUpgrade({
       down: ({ column }) => ({ active: column === 'doing', done: column === 'done' })
     })
   ],
-  stored: { edits: createEditType(V1.Task) }
+  stored: { edits: V1.Edit }
 })

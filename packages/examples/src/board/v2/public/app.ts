@@ -1,6 +1,6 @@
 import { createClient } from '@instar/client/fetch'
-import type { TaskRow } from '../../contract.ts'
-import { awaitCallAndShowError, createElement, runPage, showConnectionStatus } from '../../page/page.ts'
+import type { TaskRow } from '../../lib/contract.ts'
+import { awaitCallAndShowError, createElement, runPage, showConnectionStatus } from '../../lib/page/page.ts'
 import { contract, Task } from '../contract.ts'
 
 const board = createClient(contract, { onConnectionChange: showConnectionStatus })

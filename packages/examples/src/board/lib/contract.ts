@@ -10,15 +10,16 @@ const password = z.string().min(8).max(200)
  * Returns the type of a task's latest edit, which peers store and exchange. A removed task stays as `null`, so that an older edit cannot
  * bring it back.
  */
-export function createEditType<Task>(task: z.ZodType<Task, Task>) {
+function createEditType<Task>(task: z.ZodType<Task, Task>) {
   return z.object({ id, task: task.nullable(), editor: name, timeMs: z.number(), peer: z.string() })
 }
 
-/** Returns the contract of one version. The versions differ only in the type of a task. */
+/** Returns the contract of one version, and the type of its stored edits. The versions differ only in the type of a task. */
 export function createContract<Task>(task: z.ZodType<Task, Task>) {
-  const edits = z.array(createEditType(task))
+  const Edit = createEditType(task)
+  const edits = z.array(Edit)
   const rows = z.array(z.object({ id, task, editor: name }))
-  return defineContract('Board', {
+  const contract = defineContract('Board', {
     // The methods that browsers call:
     signUp: command(z.tuple([name, password]), z.void()),
     logIn: command(z.tuple([name, password]), z.void()),
@@ -32,9 +33,10 @@ export function createContract<Task>(task: z.ZodType<Task, Task>) {
     dump: command(z.tuple([]), edits),
     catchUp: flow(z.tuple([]), z.void())
   })
+  return { contract, Edit }
 }
 
-export type BoardContract<Task> = ReturnType<typeof createContract<Task>>
+export type BoardContract<Task> = ReturnType<typeof createContract<Task>>['contract']
 export type Edit<Task> = z.infer<ReturnType<typeof createEditType<Task>>>
 
 /** A task as a page shows it, with the name of its last editor. */

@@ -1,11 +1,10 @@
 // `instar upgrade check` begins each random sequence of calls with the `opening` calls, and reuses their login cookie.
 import { defineCalls } from '@instar/check'
-import { contract } from './v1/contract.ts'
+import { contract } from './contract.ts'
 
 export default defineCalls(contract, {
   async opening(board) {
     await board.signUp('Ada', 'correct horse')
-    await board.add({ text: 'Book a room', active: true, done: false })
   },
   // Use fixed credentials. The random calls can log out, so they must also be able to log in again.
   arguments: {
