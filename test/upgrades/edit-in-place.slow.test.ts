@@ -177,7 +177,7 @@ test('the plan warns of old sources that do not build the running bundle', async
   await rm(join(project, 'src/other.ts'))
 })
 
-test('a branch that lacks a released method is told to merge', async () => {
+test('release suggests a merge to a branch that lacks a released method', async () => {
   git('switch', '--create', 'feature', third)
   await edit('src/app.ts', /list: query.*/, '$&,\n  count: query(z.tuple([]), z.int())')
   await edit('src/app.ts', '  list()', '  count() { return 0 }\n$&')
