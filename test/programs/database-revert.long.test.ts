@@ -59,7 +59,7 @@ test(
     )
     expect(await fetchJson(peer, '/d')).toBe('two abMcd abcd')
     await author.succeed('peer approve 6')
-    expect(await reverting).toContain('returns to its SNAPSHOT')
+    expect(await reverting).toContain('sets all newer writes aside')
     expect(await fetchJson(peer, '/')).toBe('one ab ab')
     expect(database.sql('notes', 'table notes')).toBe('old')
     const textOf = (path: string) =>
