@@ -182,7 +182,9 @@ test('release suggests a merge to a branch that lacks a released method', async 
   await edit('src/app.ts', /list: query.*/, '$&,\n  count: query(z.tuple([]), z.int())')
   await edit('src/app.ts', '  list()', '  count() { return 0 }\n$&')
   const fourth = commit()
-  expect(await instar(`release src/app.ts ${fast}`)).toMatch(new RegExp(`from commit ${fourth}\n[^]*\\+ method count`))
+  const plan = await instar(`release src/app.ts ${fast}`)
+  expect(plan).toMatch(new RegExp(`from commit ${fourth}\n[^]*\\+ method count`))
+  expect(plan).not.toContain('may lose')
   git('switch', '--detach', third)
   expect(await instar('release src/app.ts', 2)).toContain(`which has count: first run git merge ${fourth}`)
 })
@@ -196,9 +198,11 @@ test('after the released commit was amended, the draft takes the new one, which 
   expect(drafted + (await instar('release src/app.ts --dry-run'))).not.toContain('git merge')
 })
 
-test('the draft notices stored data that has moved, and refuses a folder as its file', async () => {
+test('the plan and the draft notice stored data that has moved, and refuses a folder as its file', async () => {
   await edit('src/app.ts', /(?<=sublevel.*)'tasks'/g, "'todos'")
-  expect(await instar('release src/app.ts --dry-run')).toContain('stored data is not converted')
+  const plan = await instar('release src/app.ts --dry-run')
+  expect(plan).toContain('stored data is not converted')
+  expect(plan).toMatch(/! Version 4 stores tasks.summary as a string .* may lose the existing data/)
   expect(await instar('upgrade draft src/app.ts --out src', 2)).toContain('name a new file')
   await instar('upgrade draft src/app.ts')
   expect(await readFile(join(project, 'src/upgrade-from-v4.ts'), 'utf8')).toMatch(

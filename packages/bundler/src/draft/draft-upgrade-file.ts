@@ -1,14 +1,13 @@
 import { readFile, rm } from 'node:fs/promises'
 import { basename, dirname, join, parse } from 'node:path'
-import { fileURLToPath } from 'node:url'
 import { InstarError } from '@instar/core'
 import { createTemporaryFolder } from '@instar/disk'
-import { forkConfined } from '@instar/simulator-runtime/confinement'
 import { draftGapName } from '@instar/simulator-runtime/derive'
 import type { BuiltBundle } from '../build-bundle.js'
 import { buildLocalModule } from '../build-specification.js'
 import { writeBundle } from '../bundle-files.js'
 import { listBundledAuthorFiles } from '../source-map.js'
+import { askChild } from './ask-child.js'
 import type { DraftChildReply, DraftChildRequest } from './draft-child.js'
 
 /** The sources of one version of a class. */
@@ -44,8 +43,6 @@ export type DraftedUpgradeFile =
       readonly isSampled: boolean
     }
 
-const ownPackage = fileURLToPath(new URL('../..', import.meta.url))
-const childModule = join(ownPackage, 'dist/draft/draft-child.js')
 /** Random arguments can make a correct command run for ever. The draft then continues without samples. */
 const samplingTimeoutMs = 30_000
 const loadingTimeoutMs = 120_000
@@ -77,9 +74,9 @@ export async function draftUpgradeFile(init: DraftUpgradeFileInit): Promise<Draf
       oldText: (await Promise.all([...sides.old.values()].map(path => readFile(path, 'utf8')))).join('\n'),
       samples: true
     }
-    let reply = await askChild(request, folder, samplingTimeoutMs)
+    let reply = await askChild<DraftChildReply>(request, folder, samplingTimeoutMs)
     const isSampled = !('flaw' in reply)
-    if (!isSampled) reply = await askChild({ ...request, samples: false }, folder, loadingTimeoutMs)
+    if (!isSampled) reply = await askChild<DraftChildReply>({ ...request, samples: false }, folder, loadingTimeoutMs)
     if ('flaw' in reply)
       throw new InstarError(
         'BundleLoadFailed',
@@ -130,21 +127,4 @@ function writeImports(
       ? []
       : `import ${bindings.join(', ')} from '${toImportPath(path).replaceAll("'", "\\'")}'`
   })
-}
-
-async function askChild(request: DraftChildRequest, folder: string, timeoutMs: number): Promise<DraftChildReply> {
-  let reply: DraftChildReply | undefined
-  const child = forkConfined({
-    module: childModule,
-    package: ownPackage,
-    read: [],
-    write: folder,
-    onMessage: message => (reply = message as DraftChildReply)
-  })
-  // Ignore a failed send. If the process has already exited, `ended` gives the reason.
-  child.process.send(request, () => undefined)
-  const timer = setTimeout(() => child.process.kill('SIGKILL'), timeoutMs)
-  const how = await child.ended
-  clearTimeout(timer)
-  return reply ?? { flaw: how }
 }
