@@ -4,6 +4,7 @@
 // names for other things. So in their code, only a member of a field named `ctx` or `context` is treated as a use.
 
 import type { HostCapability } from '@instar/core'
+import { hasTypeRevisions } from '@instar/simulator-runtime/derive'
 import type { ModuleMetadata } from './module-metadata.js'
 import { extractAuthorCode } from './source-map.js'
 
@@ -18,6 +19,7 @@ export function addDetectedCapabilities(facts: ModuleMetadata, code: string): Mo
   const hasTwin = [facts, ...(facts.simulations ?? [])].some(each => each.past === 'twin')
   const uses = new Set<HostCapability>(facts.uses)
   if (facts.assets !== undefined) uses.add('assets')
+  if (facts.contract.types !== undefined && hasTypeRevisions(facts.contract.types)) uses.add('revisions')
   if (/\bisShadow\b/.test(searched)) uses.add('isShadow')
   if (/(?:\.\s*|")random(?:Bytes|UUID)\b/.test(searched)) uses.add('randomBytes')
   if (hasTwin && /\.\s*after\s*\(|\b(?:set|clear)Timer\b/.test(searched)) uses.add('repeatedEffects')

@@ -49,6 +49,7 @@ export {
   type StoredTypes,
   type ValueChange
 } from './definition/change.js'
+export { revision } from './definition/revision.js'
 export type { ConfigOptions, ConfigValues } from './definition/config.js'
 export type { Member, ObjectContext, SimulationContext } from './definition/context.js'
 export {

@@ -33,7 +33,9 @@ export const hostCapabilities = [
   'randomBytes',
   // In a twin upgrade, each version repeats the commands of the other version. With this capability, the host skips the side effects of the
   // repetition: it does not queue outgoing calls or change timers a second time.
-  'repeatedEffects'
+  'repeatedEffects',
+  // The host includes the revisions of types in a contract's fingerprint.
+  'revisions'
 ] as const
 
 /** A host feature that a bundle requires. */

@@ -30,6 +30,7 @@ import { isProvablyReversible } from './reversible.js'
 import { inspectContract, type ContractShape } from './shapes/inspect.js'
 import {
   customConditionDescription,
+  isRevisionRule,
   listShapesRecursively,
   mapNestedShapes,
   mapValues,
@@ -246,6 +247,11 @@ export function hasConditionsInCode({ shapes }: SerialisedContractTypes): boolea
   return (shapes as readonly ValidatorShape[]).some(
     each => each.transforms === true || each.rules?.includes(customConditionDescription) === true
   )
+}
+
+/** Whether a type of a contract has a revision. */
+export function hasTypeRevisions({ shapes }: SerialisedContractTypes): boolean {
+  return (shapes as readonly ValidatorShape[]).some(each => each.rules?.some(isRevisionRule))
 }
 
 function toContractShape({ methods, shapes }: SerialisedContractTypes): ContractShape {

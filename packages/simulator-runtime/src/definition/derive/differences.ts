@@ -71,7 +71,7 @@ export function compareTopLevelTypes(
   changes: readonly TypeChange[]
 ): ContractTypeComparison {
   const sameShapeChanges = changes.filter(each =>
-    listLinksRecursively(new ShapeLinker().link(each.old, each.new)).every(hasNoDifferences)
+    listLinksRecursively(new ShapeLinker().link(each.old, each.new)).every(hasSameShape)
   )
   const additions = new Map<ShapeDifference, string>()
   const unexplained: Finding[] = []
@@ -131,8 +131,8 @@ export function formatContractDifferences(differences: readonly ContractDifferen
   ])
 }
 
-function hasNoDifferences({ notes }: ShapeLink): boolean {
-  return notes.length === 0
+function hasSameShape({ notes }: ShapeLink): boolean {
+  return notes.every(each => each.isRevision)
 }
 
 function describeAddition({ kind, field }: ShapeDifference): string {

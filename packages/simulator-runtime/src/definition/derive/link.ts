@@ -12,6 +12,7 @@ import {
   formatShape,
   isNullishShape,
   isOptionalShape,
+  isRevisionRule,
   listUnionOptions,
   mergeConstraints,
   normalisationDescription,
@@ -67,6 +68,8 @@ export interface ShapeDifference {
    * still keep the same contract.
    */
   readonly isInCode?: boolean
+  /** Set if the two types have different revisions. They may accept the same values, but those values have different meanings. */
+  readonly isRevision?: true
   /** The name of the affected field, if only the old or only the new shape has that field. */
   readonly field?: Partial<OldAndNew<string>>
 }
@@ -95,7 +98,9 @@ export class ShapeLinker {
     const change = old === next ? undefined : this.#findChange(old, next)
     const link: ShapeLink = { old, new: next, change, parts: [], notes: [] }
     this.#links.set(old, links.set(next, link))
-    if (old !== next) this.#compare(link)
+    if (old === next) return link
+    this.#compare(link)
+    link.notes.push(...compareRevisions(link))
     return link
   }
 
@@ -296,6 +301,19 @@ function acceptsAllValues(outer: ValidatorShape, inner: ValidatorShape): boolean
   return outer.name === (isText ? 'string' : 'number') && rules === undefined && size >= min && size <= max
 }
 
+/** Reports a changed revision, unless a `change(…)` converts the type or one of its parts. */
+function compareRevisions(link: ShapeLink): ShapeDifference[] {
+  // The options of a union have links of their own.
+  const isUnion = link.old.kind === 'union' || link.new.kind === 'union'
+  const describe = (shape: ValidatorShape): string => {
+    const own = isUnion ? expandUnion(shape).filter(each => each.kind === 'union') : [shape]
+    return [...new Set(own.flatMap(each => each.rules?.filter(isRevisionRule) ?? []))].sort().join(' and ')
+  }
+  const [before, after] = [describe(link.old), describe(link.new)]
+  if (before === after || listLinksRecursively(link).some(each => each.change !== undefined)) return []
+  return [{ kind: 'mismatch', what: after === '' ? `has lost its ${before}` : `now has ${after}`, isRevision: true }]
+}
+
 function compareLeaves(old: ValidatorShape, next: ValidatorShape): ShapeDifference[] {
   for (const each of [old, next])
     if (each.kind === 'opaque') return [{ kind: 'opaque', what: `cannot be inspected, because ${each.reason}` }]
@@ -317,7 +335,7 @@ function compareConstraints(old: ShapeConstraints, next: ShapeConstraints): Shap
     notes.push({ kind: after < before === (side === 'min') ? 'wider' : 'narrower', what })
   }
   const onlyIn = ({ rules = [] }: ShapeConstraints, other: ShapeConstraints) =>
-    rules.filter(each => !other.rules?.includes(each))
+    rules.filter(each => !isRevisionRule(each) && !other.rules?.includes(each))
   const isInCode = (rule: string): boolean => rule === customConditionDescription || rule === normalisationDescription
   for (const rule of onlyIn(next, old))
     notes.push({ kind: 'narrower', what: `has a new rule (${rule})`, isInCode: isInCode(rule) })

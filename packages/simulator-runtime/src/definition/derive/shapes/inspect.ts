@@ -2,6 +2,7 @@ import type { StandardSchemaV1 } from '@standard-schema/spec'
 import type { Contract, Method, MethodKind } from '../../../contract/contract.js'
 import type { RouteValidators } from '../../../contract/route-input.js'
 import { listPathParameters } from '../../../contract/route-url.js'
+import { revisionOfValidator } from '../../revision.js'
 import { arktypeShapeReader } from './arktype.js'
 import { mapValues, optionalShape, type ShapeReader, type ValidatorShape } from './shape.js'
 import { valibotShapeReader } from './valibot.js'
@@ -60,10 +61,10 @@ function inspectNested(validator: StandardSchemaV1, depth: number, begun: Standa
   const shape = { source: { validator, identities: library.identities(validator) } } as ValidatorShape
   shapeCache.set(validator, shape)
   begun.push(validator)
-  return Object.assign(
-    shape,
-    library.describe(validator, nested => inspectNested(nested, depth + 1, begun))
-  )
+  const described = library.describe(validator, nested => inspectNested(nested, depth + 1, begun))
+  const revision = revisionOfValidator(validator)
+  const rules = [...(described.rules ?? []), `revision ${revision}`]
+  return Object.assign(shape, described, revision !== undefined && { rules })
 }
 
 function selectShapeReader(validator: StandardSchemaV1): object {

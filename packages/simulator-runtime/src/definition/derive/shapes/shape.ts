@@ -69,6 +69,11 @@ export const customConditionDescription = 'a condition in code'
 /** The text that stands in a shape's `rules` for an idempotent transformation, such as `trim`. */
 export const normalisationDescription = 'a normalization such as trim'
 
+/** Whether an entry of a shape's `rules` stands for the revision of its type, as in `revision 2`. Such a rule accepts all values. */
+export function isRevisionRule(rule: string): boolean {
+  return rule.startsWith('revision ')
+}
+
 /** Returns the shape that accepts exactly one value. */
 export function literalShape(value: unknown): ValidatorShape {
   return { kind: 'literal', name: formatLiteral(value) }
