@@ -151,7 +151,7 @@ it('answers a call at the number of another channel only if the contract is the 
   )
   const statesAt = (index: number) => buildRoutingTable(stateOf(world.peers[index]!)).entries.map(each => each.state)
   expect([statesAt(0), statesAt(1)]).toEqual([
-    ['served', 'superseded', 'served'],
+    ['served', 'served', 'served'],
     ['served', 'served', 'superseded']
   ])
 })

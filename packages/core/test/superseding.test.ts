@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { buildRoutingTable, type ClassUpgrade, type Descriptor } from '../src/index.js'
+import { buildRoutingTable, omitUndefined, type ClassUpgrade, type Descriptor } from '../src/index.js'
 import { classUpgrade, createVersionLog, repairDescriptor } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
@@ -90,5 +90,62 @@ describe('a repair without an upgrade from the superseded version', () => {
       expect(peer.state.damage).toBeUndefined()
       expect(buildRoutingTable(peer.state).entries[1]).toMatchObject({ state: 'superseded' })
     }
+  })
+})
+
+describe('the callers of a superseded version', () => {
+  const [a, b, c] = ['a', 'b', 'c'].map(each => each.repeat(64)) as [string, string, string]
+  const withContract = (contract: string) =>
+    ({ contract, compatible: false, future: 'direct', past: 'direct' }) as const
+  const patch = { contract: a, compatible: true, future: undefined, past: undefined, transform: 'none' } as const
+
+  /** Returns the routes of version 2 at a peer that skips it: while it holds the repair back, and after it has committed the repair. */
+  function routeAroundRepair(
+    bad: Partial<ClassUpgrade>,
+    repair: Partial<ClassUpgrade>,
+    fromBad?: Partial<ClassUpgrade>
+  ) {
+    const simulation = new Simulation({ peers: 1, seed: 1 })
+    const [peer] = simulation.peers as [SimulatedPeer]
+    const create = (version: number, fields: Partial<ClassUpgrade>) =>
+      omitUndefined(classUpgrade(version, { oldClass: 'Counter1', newClass: 'Counter1', ...fields })) as ClassUpgrade
+    const log = createVersionLog(2, version => ({
+      classes: [version === 1 ? classUpgrade(1, { contract: a }) : create(2, bad)]
+    }))
+    peer.boot()
+    peer.learn(log[0]!.descriptor, 0)
+    simulation.run(() => peer.served() !== undefined)
+    peer.input({ fact: 'operator', word: 'hold' })
+    simulation.publish(log[1]!.descriptor)
+    const classes = [...(fromBad ? [create(3, fromBad)] : []), create(3, { ...repair, from: 1 })]
+    simulation.publish({ ...repairDescriptor(log, 1), classes, ...(!fromBad && { withoutUpgradeFrom: [2] }) })
+    simulation.run(() => peer.state.log.length === 3)
+    const route = () => buildRoutingTable(peer.state).entries[1]
+    const before = route()?.state
+    peer.input({ fact: 'operator', word: 'resume' })
+    simulation.run(() => peer.isCommittedAt(3))
+    return [before, route()?.state, route()?.servedAs]
+  }
+
+  it.for<[string, Parameters<typeof routeAroundRepair>, unknown[]]>([
+    ['the repair of a patch', [patch, patch], ['served', 'served', 3]],
+    ['the old contract, after an upgrade has replaced a patch', [patch, withContract(b)], ['served', 'served', 1]],
+    [
+      'a repair that is a patch of it',
+      [withContract(b), withContract(b), { ...patch, contract: b }],
+      ['notYet', 'served', 3]
+    ],
+    ['a repair that introduces the contract again', [withContract(b), withContract(b)], ['notYet', 'served', 3]]
+  ])('are served by %s', ([, versions, expected]) => {
+    expect(routeAroundRepair(...versions)).toEqual(expected)
+  })
+
+  it.for<[string, Parameters<typeof routeAroundRepair>]>([
+    ['has another contract', [withContract(b), withContract(c)]],
+    ['returns to an old contract that looks the same', [withContract(a), patch]],
+    ['converts between contracts that look the same', [withContract(a), withContract(a)]],
+    ['converts the calls of that version', [withContract(b), withContract(b), withContract(b)]]
+  ])('get Superseded if the repair %s', ([, versions]) => {
+    expect(routeAroundRepair(...versions)).toEqual(['superseded', 'superseded', undefined])
   })
 })

@@ -16,7 +16,7 @@ export const callErrorCodes = [
   'Upgrading',
   /** The peer no longer serves the version (R3). @fix Use a newer version of the contract. */
   'Retired',
-  /** A later version has replaced this one (§4). @fix Use the version that `by` names. */
+  /** A later version with another contract has replaced this one (§4). @fix Use the version that `by` names. */
   'Superseded',
   /**
    * The version does not exist in this network, or two different upgrades have this number because of a fork (R3, R20). @fix Compare

@@ -1,5 +1,5 @@
 import { isRevisionServedByTemporaryCode } from '../call/call-error.js'
-import { chainIdPrefixOf, classAtVersion } from '../version-log/version-log.js'
+import { chainIdPrefixOf, classAtVersion, type ClassLineage, type VersionLog } from '../version-log/version-log.js'
 import { findDivergedVersion, wasVersionSkipped } from '../state/history.js'
 import { isSimulationUnloaded } from './probation.js'
 import { findReasonNotToLoadCode } from '../state/stop.js'
@@ -12,7 +12,7 @@ import {
   isVersionOfOtherChannel,
   isVersionSkippedByThisPeer
 } from '../state/upgrade-path.js'
-import { findContractIdAtVersion } from '../version-log/contract-ids.js'
+import { findContractIdAtVersion, hasContractOfSupersededVersion } from '../version-log/contract-ids.js'
 
 /** How the peer handles calls at one version (R2, R3). */
 export interface VersionRoute {
@@ -30,6 +30,8 @@ export interface VersionRoute {
    * - The peer has not yet upgraded to this version's contract.
    */
   readonly isProvisional?: true
+  /** Set if this version is superseded, but another version has its contract. That version serves the calls, and they count as its calls. */
+  readonly servedAs?: number
   /** The version that superseded this one. Set only if `state` is `superseded`. */
   readonly by?: number
   /** Why the version is halted or retired. Callers get this text, so it must not quote the service's output. */
@@ -124,5 +126,29 @@ export function buildRoutingTable(state: PeerState): RoutingTable {
         ) || undefined
       return { ...base, state: 'served', revision: at.revision, ...omitUndefined({ isProvisional }) }
     })
-  return { entries, served, newest, ...omitUndefined({ divergedAt: diverged }) }
+  return {
+    entries: entries.map(each => (each.state === 'superseded' ? redirectRoute(each, entries, log, lineage) : each)),
+    served,
+    newest,
+    ...omitUndefined({ divergedAt: diverged })
+  }
+}
+
+/**
+ * Routes the calls of a superseded version like those of the newest version with the same contract, so that a repair keeps its callers.
+ * They wait if the peer has yet to serve that version.
+ */
+function redirectRoute(
+  superseded: VersionRoute,
+  entries: readonly VersionRoute[],
+  log: VersionLog,
+  lineage: ClassLineage
+): VersionRoute {
+  const { version, chainId, className } = superseded
+  const findIn = (...states: Array<VersionRoute['state']>) =>
+    entries.findLast(
+      each => states.includes(each.state) && hasContractOfSupersededVersion(log, lineage, each.version, version)
+    )
+  const other = findIn('served') ?? findIn('notYet', 'halted')
+  return other === undefined ? superseded : { ...other, version, chainId, className, servedAs: other.version }
 }

@@ -1,6 +1,7 @@
 import { sourceVersionOf } from '../descriptor/source-versions.js'
 import {
   classAtVersion,
+  classesAtVersion,
   type ClassLineage,
   classNameAtVersion,
   findClassLineage,
@@ -73,6 +74,34 @@ export function findCalledContractId(log: VersionLog, called: ClassNameAndVersio
 /** Returns the {@link findCalledContractId id} of the contract that a class has at a version. */
 export function findContractIdAtVersion(log: VersionLog, lineage: ClassLineage, version: number): string | undefined {
   return findCalledContractId(log, { className: classAtVersion(log, lineage, version).className, version })
+}
+
+/**
+ * Whether `version` has the contract of a superseded version, with the same meaning, so that it can serve that version's callers.
+ *
+ * Their ids differ if a repair introduces the contract again, and has no patch from the superseded version. The ids must stay as they are,
+ * because timers, queued calls and peers of Instar 0.5.0 use them. So the hashes of the contracts decide in that case.
+ */
+export function hasContractOfSupersededVersion(
+  log: VersionLog,
+  lineage: ClassLineage,
+  version: number,
+  superseded: number
+): boolean {
+  if (findContractIdAtVersion(log, lineage, version) === findContractIdAtVersion(log, lineage, superseded)) return true
+  const [repair, bad] = [classAtVersion(log, lineage, version), classAtVersion(log, lineage, superseded)]
+  const { contract, program } = repair.upgrade
+  // The hash of a program's contract rarely covers its types.
+  if (contract === undefined || contract !== bad.upgrade.contract || program !== undefined) return false
+  const { supersedes, classes } = versionEntryOf(log, repair.revision).descriptor
+  // If the repair starts from a contract with this hash, then a conversion or a twin separates two contracts that look the same.
+  const startsFromLookAlike = classes.some(
+    each =>
+      each.newClass === repair.className &&
+      !each.compatible &&
+      classesAtVersion(log, sourceVersionOf(each, repair.revision)).get(repair.className)?.contract === contract
+  )
+  return supersedes.includes(bad.revision) && !startsFromLookAlike
 }
 
 /**

@@ -100,10 +100,10 @@ function listOneVersionPerContract({ routes, running }: ServedVersionsSnapshot):
   const versions: number[] = []
   const current = routes.entries.find(each => each.version === running)?.revision
   let last: number | undefined
-  for (const { version, revision } of routes.entries) {
+  for (const { version, revision, servedAs } of routes.entries) {
     // Skip versions that have the running version's revision (contract), other than the running version itself. Versions of other release
     // channels have that revision, and can appear anywhere in the list.
-    if (revision === undefined || (revision === current && version !== running)) continue
+    if (revision === undefined || servedAs !== undefined || (revision === current && version !== running)) continue
     if (revision !== last) versions.push(version)
     else if (version <= running) versions[versions.length - 1] = version
     last = revision

@@ -88,7 +88,7 @@ export class PeerRpcService {
     })
     this.received = new CallStatistics({
       newest: () => init.routes().newest,
-      onUse: init.onUse,
+      onUse: version => init.onUse?.(init.routes().entries.find(each => each.version === version)?.servedAs ?? version),
       monoMs: init.now,
       wallMs: () => Date.now()
     })
