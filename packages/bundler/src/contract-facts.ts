@@ -9,6 +9,7 @@ import {
   type ContractDiffLine,
   type SerialisedContractTypes
 } from '@instar/simulator-runtime/derive'
+import { filterByFingerprint, findMethodWithOpaqueSchema, fingerprintContract } from '@instar/simulator-runtime/web'
 import { describeGrpcMethodChange, type GrpcMethodSummary, summarizeGrpcMethod } from './grpc-compatibility.js'
 import { computeNativeSha256 } from './file-hashes.js'
 
@@ -19,6 +20,8 @@ export interface ContractSummary {
   readonly methods: readonly MethodSummary[]
   /** The types of the arguments and results. They are not part of the contract's hash. Absent for a contract with gRPC methods. */
   readonly types?: SerialisedContractTypes
+  /** The hash by which the fetch client names the contract. Absent if a validator cannot be inspected: the client then names a version. */
+  readonly fingerprint?: string
 }
 
 interface MethodSummary {
@@ -54,7 +57,13 @@ export function summarizeContract(contract: Contract): ContractSummary {
     }
   })
   const types = facts.some(each => each.grpc !== undefined) ? undefined : serialiseContractTypes(contract)
-  return { name, methods: facts.sort((a, b) => (a.name < b.name ? -1 : 1)), ...omitUndefined({ types }) }
+  const fingerprint = findMethodWithOpaqueSchema(contract) === undefined ? fingerprintContract(contract) : undefined
+  return { name, methods: facts.sort((a, b) => (a.name < b.name ? -1 : 1)), ...omitUndefined({ types, fingerprint }) }
+}
+
+/** Whether a peer that serves one of two contracts would accept the calls of a fetch client that was built with the other. */
+export function canClientConfuse(a: ContractSummary, { fingerprint }: ContractSummary): boolean {
+  return fingerprint !== undefined && filterByFingerprint([a], fingerprint).length > 0
 }
 
 /** The result of comparing two contracts. */

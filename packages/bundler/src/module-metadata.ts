@@ -20,6 +20,7 @@ import { diffDerivedUpgrade, type ContractDiffLine } from '@instar/simulator-run
 import { compareContracts, type ContractSummary, summarizeContract } from './contract-facts.js'
 import { assertGrpcChangesHandled } from './grpc-upgrade.js'
 import { extractProgramMetadata, type ProgramMetadata } from './program-metadata.js'
+import { hashTransform } from './transform-hash.js'
 
 /** Metadata about the class or upgrade that a module exports. The upgrade descriptor is built from it. */
 export interface ModuleMetadata {
@@ -51,6 +52,8 @@ export interface ModuleMetadata {
   /** The methods of the contract that the code may queue with `ctx.after`. They are found by a text search of the code. */
   readonly queued?: readonly string[]
   readonly transform: TransformKind
+  /** Identifies the code that converts the state; see `hashTransform`. Absent for a plain class, and if that code is unknown. */
+  readonly transformHash?: string
   /**
    * Present if the upgrade has a reverse transform, which lets a peer roll back a failed trial. `loses` describes the data lost in a
    * rollback.
@@ -122,10 +125,13 @@ export function extractModuleMetadata(exported: unknown): ModuleMetadata {
     }
   }
   const upgrade = definition as Partial<UpgradeDefinition>
-  const { from, to, future, past, calls } = upgrade
+  const { from, to, calls } = upgrade
   if (from === undefined || to === undefined) throw new TypeError('the upgrade lacks its `from` or its `to`')
   const contract = inspectClass(to)
   const oldContract = summarizeContract(from)
+  const keepsContract = compareContracts(oldContract, contract).difference === undefined
+  // A derived upgrade that converts only stored data is a migration. With simulation objects, its contract would count as a new one.
+  const { future, past } = keepsContract && convertsNoCalls(upgrade) ? ({} as typeof upgrade) : upgrade
   const refused = Object.keys(past?.disallow ?? {})
   assertGrpcChangesHandled(from, to.contract, upgrade)
   return {
@@ -138,6 +144,7 @@ export function extractModuleMetadata(exported: unknown): ModuleMetadata {
     ...omitUndefined({
       simulationCalls: (future ?? past) && summarizeDeclaredCalls(calls),
       program: extractProgramMetadata(to, upgrade),
+      transformHash: hashTransform(upgrade),
       config: listRequiredConfig(to),
       future: future && inspectSimulation(future, to.contract, from),
       past: past && inspectSimulation(past, from, to.contract)
@@ -151,9 +158,18 @@ export function extractModuleMetadata(exported: unknown): ModuleMetadata {
     ...summarizeDerivation(from, to.contract, upgrade),
     ...(refused.length > 0 && { refused }),
     state: stateKindOf(to),
-    compatible:
-      future === undefined && past === undefined && compareContracts(oldContract, contract).difference === undefined
+    compatible: future === undefined && past === undefined && keepsContract
   }
+}
+
+/** Whether an upgrade is derived, and its simulation objects pass each call on as it is. */
+function convertsNoCalls({ from, derivation }: Partial<UpgradeDefinition>): boolean {
+  // Each bundle has its own copy of the converter that changes nothing. No other converter serves both directions.
+  const unchanged = derivation?.methods.filter(
+    ({ old, new: name, args, result, byHand }) =>
+      old === name && args.up === args.down && result.up === result.down && !byHand.past && !byHand.future
+  )
+  return unchanged?.length === Object.keys(from?.methods ?? {}).length
 }
 
 function summarizeDerivation(

@@ -98,8 +98,8 @@ const classUpgradeSchema = z.strictObject({
   /** The path of the ES module in the bundle. Its default export is the class (version 1) or the definition of the upgrade. */
   entry: z.string().min(1).max(200),
   /**
-   * A hash of the new contract's name, methods and JSON Schemas. Peers do not use it. When a later release is built, the build uses the
-   * hash to identify which contracts that release calls.
+   * Identifies the new contract: a hash of its name, methods and types, from the release that introduced it. A patch repeats the hash of the
+   * version that it patches. Instar 0.5.0 has hashed the types in another form, so different hashes do not prove different contracts.
    */
   contract: hexDigestSchema.optional(),
   /** The capabilities of the runtime that the code needs, sorted by name. */

@@ -227,7 +227,9 @@ export function checkUpgradePaths(
     const mayRead =
       [previousVersionInChannel(descriptor), log.length].some(each => hasSameContracts(log, each, version)) &&
       peers.every(peer => classes.some(each => [each.oldClass, each.newClass].includes(peer.class))) &&
-      !classes.some(each => each.compatible && each.transform !== 'none')
+      // If the release has a migration, `--reads` says that an earlier migration has taken its place at that version.
+      (!classes.some(each => each.compatible && each.transform !== 'none') ||
+        listVersionsWithUnappliedTransforms(log, previousVersionInChannel(descriptor), [version]).length > 0)
     const others = `${supersedes.includes(version) ? '' : ` If it is built on that version, write --from ${version}.`}${channels === undefined ? '' : ` To leave those peers there, write --from ${version}=none.`}`
     if (isLeft)
       found.hints.push(

@@ -52,6 +52,7 @@ import {
   type ReleaseSettings,
   type SourceVersionOptions
 } from './inputs.js'
+import { assertClientsCanTellContractsApart } from './look-alike-contracts.js'
 import { flattenProgramSettings } from './program-settings.js'
 import { assertNoUnansweredQuestions, draftOrThrowAllQuestions, type QuestionForAuthor } from './questions.js'
 import { canPeerSkipVersion } from '../roll-out/predictions.js'
@@ -106,6 +107,7 @@ export function draftRelease(
     const had = Object.fromEntries(Object.entries(choices.had ?? {}).filter(each => !isOfVolume(each)))
     const draft = await draftUpgrade({ ...choices, ...context, ...basis, had, modules, place, base })
     assertNoTransformOutsideStableChannel(draft.log)
+    await assertClientsCanTellContractsApart(draft, context)
     const transformQuestions = findSkippedOrRepeatedTransforms(draft.log, bases, decided).map(
       ({ sourceVersion, cause }) => ({
         text: `${cause} Which module upgrades from version ${sourceVersion}? If your code reads that data as it is, write --reads ${sourceVersion} instead.`,
@@ -230,12 +232,6 @@ function withImpliedSourceVersions(
 ): ModuleWithSourceVersion[] {
   const parents = listReleaseParents(place)
   const main = code.filter(each => each.from === undefined)
-  const converting = main.find(({ facts }) => facts.compatible && facts.transform !== 'none')
-  const other = reads.find(each => !parents.includes(each))
-  if (converting !== undefined && other !== undefined)
-    throw createBadInputError(
-      `${converting.source} has a transform, and --reads does not say whether it runs on the data of version ${other}: write --from ${other}=<module> instead.`
-    )
   const sourceVersions = [
     ...new Set([...parents.slice(1), ...inferExtraVersionsToUpgradeFrom(log, place, status), ...reads])
   ].filter(sourceVersion => !from.some(each => each.version === sourceVersion && each.entry === 'none'))

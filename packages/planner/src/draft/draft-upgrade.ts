@@ -11,7 +11,6 @@ import {
   findClassLineage,
   findClassUpgrade,
   findInstarUpdate,
-  ignoreErrorCode,
   isMigrationStepFileName,
   isSameJson,
   joinReleaseNotes,
@@ -44,7 +43,8 @@ import {
   mergeHealthPolicy,
   type ClassChange
 } from './class-change.js'
-import { assertUpgradeNotRepeated, hashContract, resolveCalledContracts } from './link-contracts.js'
+import { hashContract, lookUpContractHashes, resolveCalledContracts } from './link-contracts.js'
+import { copyRepairsForSupersededVersions, describeUpgradeAsPatch, hasRunUpgrade } from './repeated-upgrades.js'
 import {
   assertNoOldCodeOnNewerState,
   assignSourceVersions,
@@ -99,7 +99,8 @@ export async function draftUpgrade(init: DraftUpgradeInit): Promise<ReleaseDraft
   const { log, place, status } = init
   const { mainBase, supersedes, channels, includes } = place
   const newest = versionEntryOf(log, log.length)
-  const assigned = await assignSourceVersions(init.modules, log, place, async (module, sourceVersion) => {
+  const modules = [...init.modules, ...(await copyRepairsForSupersededVersions(init.modules, init))]
+  const assigned = await assignSourceVersions(modules, log, place, async (module, sourceVersion) => {
     const change = await deriveClassChange(module, sourceVersion, init)
     const health = mergeHealthPolicy(module, change, init.health)
     return { ...change, hints: [...module.hints, ...change.hints], ...omitUndefined({ health }) }
@@ -126,7 +127,8 @@ export async function draftUpgrade(init: DraftUpgradeInit): Promise<ReleaseDraft
     }),
     classes: built.map(each => ({
       ...omitUndefined({ from: each.sourceVersion === log.length ? undefined : each.sourceVersion }),
-      ...buildClassUpgrade(each, steps, init)
+      ...buildClassUpgrade(each, steps, init),
+      contract: chooseContractHash(each.module, built, log)
     }))
   }
   const problem = validateChannels(draft)
@@ -134,7 +136,7 @@ export async function draftUpgrade(init: DraftUpgradeInit): Promise<ReleaseDraft
     throw createBadInputError(
       `This release is not possible: ${problem}. Keep the contract, or add ${stableChannel} to --channel.`
     )
-  const descriptor = withMinimumInstarVersion(withCalledContracts(draft, built, init))
+  const descriptor = withMinimumInstarVersion(await withCalledContracts(draft, built, init))
   const extended = appendVersion(log, descriptor)
   assertCalledContractsAreServed(extended, listServiceMembers(status))
   const code = [...built.map(each => each.module.built), ...init.schedule.bundles]
@@ -255,17 +257,36 @@ function listStepsToRun(built: BuiltClassUpgrade, steps: MigrationSteps | undefi
  * Adds to each class the list of contracts that the class calls. Run this step last, because a class may call a contract that the same
  * release introduces.
  */
-function withCalledContracts(
+async function withCalledContracts(
   draft: Descriptor,
   built: readonly BuiltClassUpgrade[],
-  { log, status }: PlannerContext
-): Descriptor {
-  const drafted = appendVersion(log, draft)
+  context: PlannerContext
+): Promise<Descriptor> {
+  const drafted = appendVersion(context.log, draft)
+  const hashOf = await lookUpContractHashes(
+    draft,
+    built.map(each => each.module),
+    context
+  )
   const classes = draft.classes.map((upgrade, i) => {
-    const lowest = findLowestServedVersion(drafted, upgrade.newClass, listServiceMembers(status))
-    return resolveCalledContracts(drafted, upgrade, (built[i] as BuiltClassUpgrade).module, lowest)
+    const lowest = findLowestServedVersion(drafted, upgrade.newClass, listServiceMembers(context.status))
+    return resolveCalledContracts(drafted, upgrade, (built[i] as BuiltClassUpgrade).module, lowest, hashOf)
   })
   return { ...draft, classes }
+}
+
+/** Returns the hash that identifies a module's contract. A published contract keeps its hash, whichever release of Instar has computed it. */
+function chooseContractHash(
+  { facts, built }: BuiltClass,
+  upgrades: readonly BuiltClassUpgrade[],
+  log: VersionLog
+): string {
+  const patched = upgrades
+    .filter(({ change: { fields } }) => fields.compatible && fields.newClass === facts.newClass)
+    .map(each => classesAtVersion(log, each.sourceVersion).get(facts.newClass))
+    // The first module of a program replaces a generated contract, although peers install it as a patch.
+    .findLast(each => each?.bundle !== defaultModuleBundleId || built.bundle === defaultModuleBundleId)
+  return patched?.contract ?? hashContract(facts.contract)
 }
 
 /**
@@ -318,44 +339,15 @@ async function deriveClassChange(
     )
   }
   if (facts.kind === 'class' && known.has(facts.newClass)) return patch(module)
-  const installed = await hasTargetContract(module, sourceVersion, init)
-  if (installed === true) {
-    const change = await patch(stripUpgradeCode(module))
-    const hint = `Version ${sourceVersion} already has the contract to which ${module.source} leads. So its peers get the module as a patch, and no transform runs.`
-    return { ...change, hints: [hint, ...change.hints] }
-  }
-  if (!isNamed && installed === undefined) assertUpgradeNotRepeated(log, module, sourceVersion)
-  return deriveChangeFromUpgradeModule(module, known, sourceVersion === log.length ? undefined : sourceVersion)
-}
-
-/**
- * Returns true if version `sourceVersion` already has the upgrade's new contract, and false if it has the old contract. Returns undefined
- * if that cannot be determined, because the two contracts look the same or the local peer lacks the code.
- * @throws InstarError BadInput if the version has neither contract
- */
-async function hasTargetContract(
-  module: ModuleWithSourceVersion,
-  sourceVersion: number,
-  { log, published }: DraftUpgradeInit
-): Promise<boolean | undefined> {
-  const { facts, source } = module
-  const { oldContract, contract } = facts
-  const name = [oldContract?.name, contract.name].find(each => classesAtVersion(log, sourceVersion).has(each ?? ''))
-  if (oldContract === undefined || name === undefined) return false
-  const running = await published.at(name, sourceVersion).catch(ignoreErrorCode('BundleUnavailable'))
-  if (running === undefined) return undefined
-  const { difference } = compareContracts(running.facts.contract, oldContract)
-  if (compareContracts(running.facts.contract, contract).difference === undefined)
-    return difference === undefined ? undefined : true
-  if (difference === undefined || hasExplicitSourceVersion(module)) return false
-  throw createBadInputError(
-    `${source} does not start from the contract of version ${sourceVersion}: ${difference}. Correct its \`from\`, write a new upgrade with instar upgrade draft, or add --from ${sourceVersion}=<module> with an upgrade from version ${sourceVersion}.`
-  )
+  if (!(await hasRunUpgrade(module, sourceVersion, init)))
+    return deriveChangeFromUpgradeModule(module, known, sourceVersion === log.length ? undefined : sourceVersion)
+  const change = await patch(stripUpgradeCode(module))
+  return { ...change, hints: [await describeUpgradeAsPatch(module, sourceVersion, init), ...change.hints] }
 }
 
 function buildClassUpgrade(built: BuiltClassUpgrade, stated: DescriptorSteps, init: DraftUpgradeInit): ClassUpgrade {
   const { sourceVersion, module, change } = built
-  const [{ bundle, entry }, { config, contract, uses }] = [module.built, module.facts]
+  const [{ bundle, entry }, { config, uses }] = [module.built, module.facts]
   const { oldClass, newClass, program } = change.fields
   const before = classesAtVersion(init.log, sourceVersion).get(oldClass ?? newClass)
   const inherited = init.base === undefined ? undefined : classesAtVersion(init.log, init.base).get(newClass)
@@ -380,7 +372,6 @@ function buildClassUpgrade(built: BuiltClassUpgrade, stated: DescriptorSteps, in
     ...change.fields,
     bundle,
     entry,
-    contract: hashContract(contract),
     ...omitUndefined({ uses }),
     // Callers rely on the current durability, so keep it unless the author chooses another one.
     durability: init.durability ?? (inherited ?? before)?.durability ?? 'os',

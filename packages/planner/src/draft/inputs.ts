@@ -2,6 +2,7 @@
 
 import type { BuiltBundle, ModuleMetadata, ProgramFiles } from '@instar/bundler'
 import {
+  ignoreErrorCode,
   InstarError,
   omitUndefined,
   type ClassUpgrade,
@@ -113,6 +114,15 @@ export interface PlannerContext {
   }
 }
 
+/** Returns the class that runs at a version, or undefined if no connected peer has its code any more. */
+export function maybeLoadPublishedClass(
+  { published }: Pick<PlannerContext, 'published'>,
+  className: string,
+  version: number
+): Promise<BuiltClass | undefined> {
+  return published.at(className, version).catch(ignoreErrorCode('BundleUnavailable'))
+}
+
 /** The author's settings for a version, such as its title and schedule. */
 export interface ReleaseSettings extends AuthorRollOutSettings {
   readonly title: string
@@ -138,13 +148,13 @@ export const generatedProgramClassName = 'Program'
 
 /** Strips the upgrade code from a module and keeps only its new class, so that the module can be released as a patch. */
 export function stripUpgradeCode(module: BuiltClass): BuiltClass {
-  const { newClass, contract, state, config, uses, options } = module.facts
+  const { newClass, contract, state, config, uses, options, transformHash } = module.facts
   const facts = {
     kind: 'class',
     newClass,
     contract,
     state,
-    ...omitUndefined({ config, uses, options }),
+    ...omitUndefined({ config, uses, options, transformHash }),
     transform: 'none',
     compatible: false
   } as const

@@ -1,7 +1,7 @@
 import type { ContractSummary, DeclaredCallSummary, ModuleMetadata } from '@instar/bundler'
+import { compareContracts } from '@instar/bundler/contracts'
 import {
   buildPastSimulationChain,
-  classesAtVersion,
   findCalledContractId,
   findClassLineage,
   findContractIdAtVersion,
@@ -13,19 +13,62 @@ import {
   toCanonicalJson,
   type ClassNameAndVersion,
   type ClassUpgrade,
+  type Descriptor,
   type InstarError,
   type Json,
   type VersionLog
 } from '@instar/core'
-import { type BuiltClass, createBadInputError } from './inputs.js'
+import { type BuiltClass, createBadInputError, maybeLoadPublishedClass, type PlannerContext } from './inputs.js'
 
 // A module contains copies of the contracts that it calls, but not their version numbers. These functions find the published contract for
-// each copy, by comparing its hash with the hashes in the descriptors. As a result, the build does not need the code of other classes, and
-// peers never have to compare contracts.
+// each copy, by comparing its hash with the hashes in the descriptors. As a result, the build rarely needs the code of other classes, and
+// peers never have to compare types.
 
-/** Returns the SHA-256 hash of a contract's name and methods, as stored in `ClassUpgrade.contract`. */
+/** Returns the SHA-256 hash of a contract's name and methods. The release that introduces the contract stores it in `ClassUpgrade.contract`. */
 export function hashContract({ name, methods }: ContractSummary): string {
   return sha256Hex(toCanonicalJson({ name, methods } as unknown as Json))
+}
+
+/** Returns the hash under which a contract is published. */
+type ContractHashLookup = (contract: ContractSummary) => string
+
+/**
+ * Returns the hash under which a contract is published, or its own hash if it is not published. The two differ if Instar 0.5.0 has published
+ * the contract, because that release hashed a library's JSON Schemas. The function then finds the contract in the published code.
+ */
+export async function findPublishedContractHash(contract: ContractSummary, context: PlannerContext): Promise<string> {
+  const own = hashContract(contract)
+  const newestByHash = new Map<string, number>()
+  for (const { version, descriptor } of context.log)
+    for (const each of descriptor.classes)
+      if (each.newClass === contract.name && each.contract !== undefined) newestByHash.set(each.contract, version)
+  if (newestByHash.has(own)) return own
+  for (const [hash, version] of [...newestByHash].reverse()) {
+    const code = await maybeLoadPublishedClass(context, contract.name, version)
+    if (code !== undefined && compareContracts(code.facts.contract, contract).difference === undefined) return hash
+  }
+  return own
+}
+
+/**
+ * Finds the published hashes of all contracts that {@link resolveCalledContracts} needs for a draft.
+ * @param modules the module of each class upgrade in the draft
+ */
+export async function lookUpContractHashes(
+  { classes }: Descriptor,
+  modules: readonly BuiltClass[],
+  context: PlannerContext
+): Promise<ContractHashLookup> {
+  const hashes = new Map(modules.map(({ facts }, i) => [hashContract(facts.contract), classes[i]?.contract]))
+  const needed = modules.flatMap(({ facts }, i) => {
+    const mended = [...(facts.simulations ?? []), ...(classes[i]?.compatible === true ? [facts] : [])]
+    const calls = [facts.calls, ...[facts, ...mended].map(each => each.simulationCalls)].flatMap(each => each ?? [])
+    return [...[...calls, ...mended].map(each => each.contract), ...mended.flatMap(each => each.oldContract ?? [])]
+  })
+  for (const contract of needed)
+    if (!hashes.has(hashContract(contract)))
+      hashes.set(hashContract(contract), await findPublishedContractHash(contract, context))
+  return contract => hashes.get(hashContract(contract)) ?? hashContract(contract)
 }
 
 /**
@@ -39,13 +82,15 @@ export function resolveCalledContracts(
   log: VersionLog,
   upgrade: ClassUpgrade,
   module: BuiltClass,
-  lowestServed: number
+  lowestServed: number,
+  hashOf: ContractHashLookup
 ): ClassUpgrade {
   const { facts, source } = module
   const find = (calls: readonly DeclaredCallSummary[] | undefined) =>
-    calls?.map(each => findCalledClass(log, each, source))
+    calls?.map(each => findCalledClass(log, each, hashOf(each.contract), source))
   const start = sourceVersionOf(upgrade, log.length)
-  const replaced = (mended: ModuleMetadata): number[] => findMatchingUpgrades(log, upgrade.oldClass, start, mended)
+  const replaced = (mended: ModuleMetadata): number[] =>
+    findMatchingUpgrades(log, upgrade.oldClass, start, mended, hashOf)
   const listed = (facts.simulations ?? []).map((mended, index) => {
     const [version, ...others] = replaced(mended)
     if (version !== undefined && others.length === 0) return { version, index, mended }
@@ -73,25 +118,6 @@ export function resolveCalledContracts(
   }
 }
 
-/**
- * Refuses a module that seems to repeat an already published upgrade, because its transform would convert the state a second time. The
- * contracts normally reveal such a repeat, but not if the upgrade's old and new contracts look the same. In that case, the only evidence is
- * that the module has the same file name.
- * @throws InstarError BadInput
- */
-export function assertUpgradeNotRepeated(log: VersionLog, { facts, built, source }: BuiltClass, start: number): void {
-  if (facts.transform === 'none') return
-  const version = findMatchingUpgrades(log, facts.oldClass, start, facts).find(
-    each =>
-      findSupersedingVersion(log, each) === undefined &&
-      classesAtVersion(log, each).get(facts.newClass)?.entry === built.entry
-  )
-  if (version === undefined) return
-  throw createBadInputError(
-    `${source} looks like the upgrade to version ${version}, and would convert the state a second time. To fix that upgrade, list it in the \`simulations\` of a patch. If it is a further upgrade, add --from ${start}=${source}.`
-  )
-}
-
 /** Returns the error for a module that calls a contract which no version has. */
 export function createUnknownContractError(
   source: string,
@@ -102,9 +128,14 @@ export function createUnknownContractError(
   )
 }
 
-function findCalledClass(log: VersionLog, call: DeclaredCallSummary, source: string): ClassNameAndVersion {
+function findCalledClass(
+  log: VersionLog,
+  call: DeclaredCallSummary,
+  hash: string,
+  source: string
+): ClassNameAndVersion {
   const { name } = call.contract
-  const found = findMatchingContractIds(log, call.contract).flatMap(id => {
+  const found = findMatchingContractIds(log, name, hash).flatMap(id => {
     const versions = listVersionsWithContract(log, name, id)
     if (call.version !== undefined && !versions.some(each => each.version === call.version)) return []
     return versions.findLast(each => findSupersedingVersion(log, each.version) === undefined) ?? []
@@ -117,11 +148,10 @@ function findCalledClass(log: VersionLog, call: DeclaredCallSummary, source: str
   )
 }
 
-/** Returns the ids of all published contracts that have these methods and JSON Schemas. */
-function findMatchingContractIds(log: VersionLog, contract: ContractSummary): Array<string | undefined> {
-  const hash = hashContract(contract)
+/** Returns the ids of all published contracts that have this hash. */
+function findMatchingContractIds(log: VersionLog, className: string, hash: string): Array<string | undefined> {
   const versions = log.filter(({ descriptor }) => descriptor.classes.some(each => each.contract === hash))
-  return [...new Set(versions.map(({ version }) => findCalledContractId(log, { className: contract.name, version })))]
+  return [...new Set(versions.map(({ version }) => findCalledContractId(log, { className, version })))]
 }
 
 /**
@@ -132,11 +162,13 @@ function findMatchingUpgrades(
   log: VersionLog,
   className: string | undefined,
   start: number,
-  mended: ModuleMetadata
+  mended: ModuleMetadata,
+  hashOf: ContractHashLookup
 ): number[] {
   const lineage = className === undefined ? undefined : findClassLineage(log, className, start)
   if (lineage === undefined || mended.oldContract === undefined) return []
-  const [from, to] = [findMatchingContractIds(log, mended.oldContract), findMatchingContractIds(log, mended.contract)]
+  const findIds = (contract: ContractSummary) => findMatchingContractIds(log, contract.name, hashOf(contract))
+  const [from, to] = [findIds(mended.oldContract), findIds(mended.contract)]
   return buildPastSimulationChain(log, lineage, start, lineage.since)
     .found.filter(
       ({ version, upgrade }) =>

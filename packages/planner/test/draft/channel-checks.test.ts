@@ -206,7 +206,10 @@ describe('a member without an upgrade path', () => {
 
   it.each<[string, VersionSpec[]]>([
     ['its contract differs', [firstVersion, direct('b'), repair]],
-    ['the repair has a transform', [shopAndMail, transform, { ...repair, classes: [transform, { newClass: 'Mail' }] }]],
+    [
+      'only the repair has a transform',
+      [shopAndMail, patch, { ...repair, classes: [transform, { newClass: 'Mail' }] }]
+    ],
     ['the repair is for another class', [shopAndMail, transform, { ...repair, newClass: 'Mail' }]]
   ])('needs a module if %s', (_, versions) => {
     expect(check(versions).questions).toEqual([

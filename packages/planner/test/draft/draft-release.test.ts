@@ -104,7 +104,10 @@ describe('a repair', () => {
 
   it('cannot give a transform to a further version with --reads', async () => {
     const repair = (version: number) =>
-      release([firstVersion, transform], [moduleSource(upgradeModule('a', 'a'))], { supersedes: 2, reads: [version] })
+      release([firstVersion, { compatible: false }], [moduleSource(upgradeModule('a', 'a'))], {
+        supersedes: 2,
+        reads: [version]
+      })
     await expect(repair(2)).rejects.toThrow(
       'a-to-a.ts has a transform, and --reads does not say whether it runs on the data of version 2'
     )

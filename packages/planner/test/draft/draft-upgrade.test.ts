@@ -148,9 +148,6 @@ describe('the descriptor', () => {
 })
 
 describe('a module', () => {
-  const lookalike = { ...direct('a'), compatible: false, code: 'a-to-a' }
-  const again = upgradeModule('a', 'a', { compatible: false, past: 'direct' })
-
   it.each<[string, VersionSpec[], ModuleWithSourceVersion[], Options]>([
     ['run instar upgrade draft new.ts.', [firstVersion, direct('b')], [classModule()], {}],
     [
@@ -174,7 +171,6 @@ describe('a module', () => {
     ['the newest version of the network has only Mail', [{ newClass: 'Mail' }], [upgradeModule('a', 'b')], {}],
     ['version 1 has only Mail', [{ newClass: 'Mail' }, patch], [upgradeModule('a', 'b')], repair],
     ['v1.ts is the code of version 1', [firstVersion, transform], [classModule('v1')], {}],
-    ['would convert the state a second time', [firstVersion, lookalike], [again], {}],
     [
       'Keep the contract, or add stable to --channel',
       [firstVersion],
@@ -200,7 +196,6 @@ describe('a module', () => {
 
   it.each<[string, VersionSpec[], ModuleWithSourceVersion, Options]>([
     ['old code with --reads', [firstVersion, transform], classModule('v1'), { reads: [2] }],
-    ['a further upgrade with --from', [firstVersion, lookalike], { ...again, from: 2 }, {}],
     [
       'an upgrade from another contract with --from',
       [firstVersion, patch],
@@ -222,7 +217,7 @@ describe('a module', () => {
     expect(drafted.descriptor.classes).toMatchObject([
       { compatible: true, transform: 'none', simulations: [{ version: 2 }] }
     ])
-    expect(drafted.hints).toEqual([containing('Version 2 already has the contract to which a-to-b.ts leads')])
+    expect(drafted.hints).toEqual([containing('Peers at version 2 have already run this upgrade')])
   })
 
   it('needs the published code only if it is a patch', async () => {

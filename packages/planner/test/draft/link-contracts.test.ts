@@ -1,7 +1,7 @@
 import type { ModuleMetadata } from '@instar/bundler'
 import { omitUndefined } from '@instar/core'
 import { describe, expect, it } from 'vitest'
-import { assertUpgradeNotRepeated, resolveCalledContracts } from '../../src/draft/link-contracts.js'
+import { hashContract, resolveCalledContracts } from '../../src/draft/link-contracts.js'
 import {
   classModule,
   contractWith,
@@ -23,7 +23,13 @@ const mended = (from: string, to: string, more?: Partial<ModuleMetadata>) =>
 /** Links the last class upgrade of the last version. */
 function link(later: VersionSpec[], facts: Partial<ModuleMetadata>, lowestServed = 1) {
   const log = createLog(shopAndMail, ...later)
-  return resolveCalledContracts(log, log.at(-1)!.descriptor.classes.at(-1)!, classModule('new', facts), lowestServed)
+  return resolveCalledContracts(
+    log,
+    log.at(-1)!.descriptor.classes.at(-1)!,
+    classModule('new', facts),
+    lowestServed,
+    hashContract
+  )
 }
 
 describe('a called contract', () => {
@@ -55,7 +61,9 @@ describe('a called contract', () => {
   it('stays as it is when published code is released again', () => {
     const log = createLog(firstVersion, patch)
     const module = { ...classModule('v1', { calls: [call('d')] }), publishedCalls: [shopAt(1)] }
-    expect(resolveCalledContracts(log, log[1]!.descriptor.classes[0]!, module, 1).calls).toEqual([shopAt(1)])
+    expect(resolveCalledContracts(log, log[1]!.descriptor.classes[0]!, module, 1, hashContract).calls).toEqual([
+      shopAt(1)
+    ])
   })
 })
 
@@ -81,20 +89,4 @@ describe('a mended upgrade', () => {
     expect(link(twice, mended('a', 'b')).simulations).toEqual([{ version: 4 }])
     expect(() => link(twice, { simulations: [mended('a', 'b')] })).toThrow('matches several upgrades')
   })
-})
-
-it('refuses to convert the state again with an upgrade whose two contracts look the same', () => {
-  const build =
-    (code: string, start: number, facts?: Partial<ModuleMetadata>, third = patch) =>
-    () =>
-      assertUpgradeNotRepeated(
-        createLog(firstVersion, { ...twin('a'), compatible: false }, third),
-        classModule(code, mended('a', 'a', facts)),
-        start
-      )
-  expect(build('v2', 3)).toThrow(/^v2.ts looks like the upgrade to version 2.* add --from 3=v2.ts/)
-  expect(build('further', 3)).not.toThrow()
-  expect(build('v2', 1)).not.toThrow()
-  expect(build('v2', 3, { transform: 'none' })).not.toThrow()
-  expect(build('v2', 2, {}, { supersedes: [2] })).not.toThrow()
 })

@@ -1,0 +1,202 @@
+// A peer must never run the same upgrade twice, because its transform would convert the data twice. Authors do release an upgrade's module
+// again: to repair its class, or by mistake. Peers that have run the upgrade then get the module as a patch.
+//
+// If an upgrade changes the contract, the contract of a version shows whether the upgrade has run there. A migration keeps its contract.
+// So the only evidence is the name of its file and the code of its transform. Neither is proof: an author can edit a file in place, and a
+// transform can call a function that has changed. So the author decides, unless the evidence is complete.
+
+import type { ContractSummary } from '@instar/bundler'
+import { compareContracts } from '@instar/bundler/contracts'
+import {
+  classesAtVersion,
+  findStateLayoutVersion,
+  listUpgradePathToVersion,
+  sourceVersionOf,
+  versionEntryOf,
+  type ClassUpgrade,
+  type VersionLog
+} from '@instar/core'
+import { listServiceMembers } from '../roll-out/roll-out.js'
+import {
+  createBadInputError,
+  maybeLoadPublishedClass,
+  type BuiltClass,
+  type PlannerContext,
+  type SourceVersionOptions
+} from './inputs.js'
+import { findPublishedContractHash } from './link-contracts.js'
+import { UnansweredQuestionsError } from './questions.js'
+import { listReleaseParents, type ReleaseAncestry } from './release-position.js'
+import { hasExplicitSourceVersion, type ModuleWithSourceVersion } from './superseding.js'
+
+type Context = PlannerContext & Pick<SourceVersionOptions, 'reads'> & { readonly place: ReleaseAncestry }
+
+/** A published upgrade with a transform, between the same contracts as a module. */
+interface EarlierConversion {
+  readonly version: number
+  readonly hasSameName: boolean
+  readonly hasSameCode: boolean
+  /** True if the version on which the release builds has not run this upgrade, for example because the release supersedes it. */
+  readonly isAhead: boolean
+}
+
+/**
+ * Lets the repair of an upgrade also reach the peers that have run that upgrade. Returns a copy of each such module for each superseded
+ * version, where {@link hasRunUpgrade} turns it into a patch. If there is no copy and a peer needs one, a later check asks the author.
+ */
+export async function copyRepairsForSupersededVersions(
+  modules: readonly ModuleWithSourceVersion[],
+  context: Context
+): Promise<ModuleWithSourceVersion[]> {
+  const copies: ModuleWithSourceVersion[] = []
+  for (const module of modules.filter(each => each.from === undefined && each.facts.kind === 'upgrade'))
+    for (const version of context.place.supersedes)
+      if (await canRepairInPlace(module, version, context)) copies.push({ ...module, from: version, isImplied: true })
+  return copies
+}
+
+/** Whether the class of an upgrade can use the state of a superseded version as it is, because that version is the result of this upgrade. */
+async function canRepairInPlace(module: BuiltClass, version: number, context: Context): Promise<boolean> {
+  const { log, place, status } = context
+  const { facts, built, builtProgram } = module
+  const converted = findStateLayoutVersion(log, facts.newClass, version)
+  // A program may convert its files whenever it starts, so only its author knows what it can read.
+  if (builtProgram !== undefined || converted === undefined || !place.supersedes.includes(converted)) return false
+  const upgrade = classesAtVersion(log, converted).get(facts.newClass) as ClassUpgrade
+  const layoutAt = (at: number) => findStateLayoutVersion(log, facts.oldClass ?? '', at)
+  if (layoutAt(sourceVersionOf(upgrade, converted)) !== layoutAt(place.mainBase)) return false
+  const [code, running] = await Promise.all(
+    [converted, version].map(at => maybeLoadPublishedClass(context, facts.newClass, at))
+  )
+  if (running === undefined || !hasSameContract(running.facts.contract, facts.contract)) return false
+  const hasSameCode = code !== undefined && code.facts.transformHash === facts.transformHash
+  if (hasSameContract(facts.oldContract, facts.contract)) return hasSameCode && upgrade.entry === built.entry
+  // If the conversion has changed, a peer on trial had better roll back and convert its data again. So only a commit justifies the patch.
+  // The transform must also be derived, because only then do the types fix the layout of the state.
+  const isCommitted = listServiceMembers(status).some(each => each.running === version && each.floor >= converted)
+  return hasSameCode || (isCommitted && facts.stored !== undefined)
+}
+
+/**
+ * Whether the peers at `sourceVersion` have already run the upgrade of a module.
+ * @throws InstarError BadInput if that version has neither of the module's contracts, or if the author must decide
+ */
+export async function hasRunUpgrade(
+  module: ModuleWithSourceVersion,
+  sourceVersion: number,
+  context: Context
+): Promise<boolean> {
+  const { facts, source } = module
+  const { oldContract, contract } = facts
+  const classes = classesAtVersion(context.log, sourceVersion)
+  const name = [oldContract?.name, contract.name].find(each => classes.has(each ?? ''))
+  if (oldContract === undefined || name === undefined) return false
+  const running = await maybeLoadPublishedClass(context, name, sourceVersion)
+  const difference = running && compareContracts(running.facts.contract, oldContract).difference
+  if (hasSameContract(oldContract, contract)) {
+    if (difference === undefined) return hasRunMigration(module, sourceVersion, context)
+  } else if (running === undefined)
+    return classes.get(name)?.contract === (await findPublishedContractHash(contract, context))
+  else if (hasSameContract(running.facts.contract, contract)) return true
+  if (difference === undefined) return false
+  const mismatch = `${source} does not start from the contract of version ${sourceVersion}: ${difference}.`
+  if (!hasExplicitSourceVersion(module))
+    throw createBadInputError(
+      `${mismatch} Correct its \`from\`, write a new upgrade with instar upgrade draft, or add --from ${sourceVersion}=<module> with an upgrade from version ${sourceVersion}.`
+    )
+  const [earlier] = await listEarlierConversions(module, sourceVersion, context)
+  if (earlier === undefined) return false
+  throw createBadInputError(
+    `${mismatch} Version ${earlier.version} has already run this upgrade: write a new one with instar upgrade draft.`
+  )
+}
+
+/** Like {@link hasRunUpgrade}, for an upgrade whose two contracts are equal. */
+async function hasRunMigration(
+  module: ModuleWithSourceVersion,
+  sourceVersion: number,
+  context: Context
+): Promise<boolean> {
+  const { facts, source } = module
+  if (facts.transform === 'none') return false
+  const earlier = await listEarlierConversions(module, sourceVersion, context)
+  if (earlier.some(each => each.hasSameName && each.hasSameCode && each.isAhead)) return true
+  const isExplicit = hasExplicitSourceVersion(module)
+  const similar = earlier.find(each =>
+    isExplicit ? each.hasSameCode && (each.hasSameName || each.isAhead) : each.hasSameCode || each.hasSameName
+  )
+  if (!isExplicit && context.reads?.includes(sourceVersion) === true) {
+    if (similar !== undefined || earlier.some(each => each.isAhead)) return true
+    if (!facts.compatible || listReleaseParents(context.place).includes(sourceVersion)) return false
+    throw createBadInputError(
+      `${source} has a transform, and --reads does not say whether it runs on the data of version ${sourceVersion}: write --from ${sourceVersion}=<module> instead.`
+    )
+  }
+  if (similar === undefined) return false
+  const repeat = `${source} has the ${similar.hasSameCode ? 'transform' : 'file name'} of the upgrade to version ${similar.version}, and would convert the data a second time.`
+  if (isExplicit)
+    throw createBadInputError(
+      `${repeat} To install only its class, release it without --from, and add --reads ${sourceVersion}.`
+    )
+  const further = similar.hasSameCode
+    ? `A further conversion needs another file name, and --from ${sourceVersion}=<module>.`
+    : `If it is a further conversion, write --from ${sourceVersion}=${source} instead.`
+  const text = `${repeat} Should peers at version ${sourceVersion} install only its class, and keep their data as it is? ${further}`
+  throw new UnansweredQuestionsError([{ text, answer: { reads: [sourceVersion] } }])
+}
+
+/** Lists the upgrades on the way to `sourceVersion` that have a transform and the two contracts of the module, newest first. */
+async function listEarlierConversions(
+  { facts, built }: BuiltClass,
+  sourceVersion: number,
+  context: Context
+): Promise<EarlierConversion[]> {
+  const { log, place } = context
+  const { newClass, oldContract, contract, transformHash } = facts
+  const from = await findPublishedContractHash(oldContract ?? contract, context)
+  const to = await findPublishedContractHash(contract, context)
+  const settled = listPath(log, place.mainBase)
+  const found: EarlierConversion[] = []
+  for (const version of listPath(log, sourceVersion).toReversed()) {
+    const upgrade = versionEntryOf(log, version).descriptor.classes.find(
+      each =>
+        each.transform !== 'none' &&
+        each.contract === to &&
+        classesAtVersion(log, sourceVersionOf(each, version)).get(each.oldClass ?? '')?.contract === from
+    )
+    if (upgrade === undefined) continue
+    const code = transformHash === undefined ? undefined : await maybeLoadPublishedClass(context, newClass, version)
+    found.push({
+      version,
+      hasSameName: upgrade.entry === built.entry,
+      hasSameCode:
+        upgrade.bundle === built.bundle || (code !== undefined && code.facts.transformHash === transformHash),
+      isAhead: !settled.includes(version)
+    })
+  }
+  return found
+}
+
+/** Returns the plan's sentence for the peers that get an upgrade's module as a patch. */
+export async function describeUpgradeAsPatch(
+  { facts, source }: BuiltClass,
+  sourceVersion: number,
+  context: PlannerContext
+): Promise<string> {
+  const patch = `Peers at version ${sourceVersion} have already run this upgrade, so they get ${source} as a patch.`
+  if (facts.transform === 'none') return patch
+  const converted = findStateLayoutVersion(context.log, facts.newClass, sourceVersion) ?? sourceVersion
+  const before = (await maybeLoadPublishedClass(context, facts.newClass, converted))?.facts.transformHash
+  const remedy = `add --from ${sourceVersion}=<module> with a transform that corrects it`
+  return before === undefined || facts.transformHash === undefined || before === facts.transformHash
+    ? `${patch} Their data stays as it is. If the conversion was wrong, ${remedy}.`
+    : `${patch} The conversion has changed, but their committed data stays as it is. To change that data, ${remedy}.`
+}
+
+function listPath(log: VersionLog, version: number): readonly number[] {
+  return listUpgradePathToVersion(log, { since: 1, className: '' }, version)
+}
+
+function hasSameContract(a: ContractSummary | undefined, b: ContractSummary): boolean {
+  return a !== undefined && compareContracts(a, b).difference === undefined
+}
