@@ -6,6 +6,7 @@ import {
   InstarError,
   isVersionInChannel,
   newestVersionInChannel,
+  omitUndefined,
   revertHaltReasonPrefix,
   sha256Hex,
   type ClassUpgrade,
@@ -47,6 +48,7 @@ import {
   toBuiltProgram,
   type AuthorSources,
   type ContractIdentity,
+  type repeatedModules,
   type stepEdits
 } from './sources.js'
 import { minuteMs, type ReleaseCode, type World } from './world.js'
@@ -66,6 +68,8 @@ export interface ReleaseChange extends Pick<ReleaseCode, 'flaw' | 'flawAt'> {
   readonly hasExtra?: boolean
   /** Whether the release adds a method to a class. Ignored if `migrates` is set. */
   readonly extends?: boolean | undefined
+  /** Releases the last upgrade of a class again, with a corrected class. Ignored if the sources have changed since, or if `migrates` is set. */
+  readonly repeats?: (typeof repeatedModules)[number] | undefined
   readonly back?: 'exact' | 'none' | undefined
   readonly schedule?: 'eager' | 'manual' | 'rolling' | undefined
   readonly retireAfter?: number
@@ -81,7 +85,17 @@ export interface ExtraReleaseOptions extends SourceVersionOptions {
 /** The sources of a release, with a function that drafts the release from them. */
 interface PreparedRelease {
   readonly sources: AuthorSources
+  /** Present if the release's main module has a transform. */
+  readonly upgrade?: WrittenUpgrade | undefined
   readonly draft: (options: SourceVersionOptions) => Promise<ReleaseDraft>
+}
+
+/** What the author has written for an upgrade with a transform. */
+interface WrittenUpgrade {
+  readonly old: ContractIdentity
+  readonly code: ReleaseCode
+  readonly isTwin: boolean
+  readonly entry: string
 }
 
 const dayMs = 1440 * minuteMs
@@ -93,6 +107,8 @@ export class SimulatedAuthor {
   /** The versions whose halt came from `instar revert`. */
   readonly reverted = new Set<number>()
   #lastId = 0
+  /** The last published upgrade with a transform, and its sources. */
+  #lastConversion: PreparedRelease | undefined
   /** The errors with which the planner rejected attempts of the last release or promotion. `hints` holds the hints of the accepted draft. */
   refusals: InstarError[] = []
   hints: readonly string[] = []
@@ -258,6 +274,7 @@ export class SimulatedAuthor {
         this.hints = draft.hints
         this.settings = listProgramSettingChanges(draft, this.#world.status(peer))
         this.#world.sources.set(descriptor.version, written.sources)
+        if (written.upgrade !== undefined) this.#lastConversion = written
         const isChosen = options.supersedes !== undefined || (options.from ?? []).some(each => !each.entry)
         this.onRelease?.(descriptor, written.sources.run, isChosen)
         this.#world.sign(peer, descriptor)
@@ -345,12 +362,37 @@ export class SimulatedAuthor {
     // already includes.
     const ofContract = [...this.#world.sources.values()].find(each => each.format === base.format)!.needs
     const own = sources.needs.filter(each => change.migrates && ![...settled, ...ofContract].includes(each))
+    const repeated = this.#findUpgradeToRepeat(change, sources, settled)
+    const { converts = own, transformHash = `${id}` } = repeated?.code ?? {}
+    const upgrade: WrittenUpgrade = {
+      old: repeated?.old ?? base,
+      code: { ...code, converts, transformHash: change.repeats === 'up' ? `${id}` : transformHash },
+      isTwin: repeated?.isTwin ?? hasExtra,
+      entry: (change.repeats === 'copy' ? undefined : repeated?.entry) ?? `release-${id}.js`
+    }
     const modules = [undefined, ...named].map(from => {
       if (this.#isProgram) return { ...this.#program(code, hasExtra ? sources.run : undefined), from }
-      const converts = from === undefined ? own : this.#lackedAt(from, sources)
-      return { ...this.#class({ ...code, converts }, from === undefined ? base : at(from), hasExtra), from }
+      if (from === undefined) return this.#class(upgrade)
+      const own = { ...code, converts: this.#lackedAt(from, sources), transformHash: `${id} from ${from}` }
+      return { ...this.#class({ old: at(from), code: own, isTwin: hasExtra, entry: `${id}-from-${from}.js` }), from }
     })
-    return { sources, draft: given => draftRelease(modules, { ...this.terms(change), ...given }, knowledge) }
+    return {
+      sources,
+      upgrade: this.#isProgram || converts.length === 0 ? undefined : upgrade,
+      draft: given => draftRelease(modules, { ...this.terms(change), ...given }, knowledge)
+    }
+  }
+
+  /**
+   * Returns the last upgrade with a transform, if the author wants to release it again and it still fits the sources.
+   * @param settled the conversions of the releases that this release does not supersede
+   */
+  #findUpgradeToRepeat(change: ReleaseChange, sources: AuthorSources, settled: readonly number[]) {
+    const { upgrade, sources: earlier } = this.#lastConversion ?? {}
+    if (change.repeats === undefined || upgrade === undefined || earlier === undefined) return undefined
+    const isUnchanged = hasAllMethods(earlier, sources) && earlier.needs.join() === sources.needs.join()
+    const isComplete = sources.needs.every(each => [...settled, ...upgrade.code.converts!].includes(each))
+    return isUnchanged && isComplete ? upgrade : undefined
   }
 
   /** Returns the ids of the steps that may have run on the data of these versions. */
@@ -370,7 +412,10 @@ export class SimulatedAuthor {
 
   #published({ bundle, program }: ClassUpgrade): BuiltClass {
     const code = this.#world.codes.get(bundle)
-    if (program === undefined) return toBuiltClass(bundle, code!.format, code!.added)
+    if (program === undefined) {
+      const { facts, ...module } = toBuiltClass(bundle, code!.format, code!.added)
+      return { ...module, facts: { ...facts, ...omitUndefined({ transformHash: code!.transformHash }) } }
+    }
     const { facts, ...module } = toBuiltClass(bundle, 0)
     return stripUpgradeCode({
       ...module,
@@ -387,13 +432,15 @@ export class SimulatedAuthor {
     }
   }
 
-  #class(code: ReleaseCode, old: ContractIdentity, isTwin: boolean): ReleaseSource {
+  #class({ old, code, isTwin, entry }: WrittenUpgrade): ReleaseSource {
     const module = toBuiltClass(this.#bundle(code, old), code.format, code.added)
     const upgrade = {
       kind: 'upgrade',
       oldClass: className,
       oldContract: buildContract(old.format, old.added),
-      transform: 'whole'
+      transform: 'whole',
+      transformHash: code.transformHash!,
+      ...(!isTwin && { stored: [] })
     } as const
     const ways = isTwin
       ? ({ future: 'twin', past: 'twin', transform: 'mapping' } as const)
@@ -401,7 +448,10 @@ export class SimulatedAuthor {
     const compatible = hasAllMethods(code, old) && hasAllMethods(old, code)
     const isPlain = hasAllMethods(code, old) && code.converts!.length === 0
     const facts = isPlain ? module.facts : { ...module.facts, ...upgrade, ...(compatible ? { compatible } : ways) }
-    return { entry: `release-${code.id}`, readModule: () => Promise.resolve({ ...module, facts }) }
+    return {
+      entry: `release-${code.id}`,
+      readModule: async () => ({ ...module, built: { ...module.built, entry }, facts })
+    }
   }
 
   #bundle(code: ReleaseCode, { format, added = [] }: ContractIdentity = code): string {

@@ -120,3 +120,21 @@ it('names the version that an approval skips, and then rolls back to the snapsho
   expect([running(), first.state.host.plan?.rollback]).toMatchObject([[3], { by: 'copy', to: 1 }])
   expect([(await instar('halt --local 3 --yes')).code, running()]).toEqual([0, [1]])
 })
+
+it.for([
+  ['an upgrade', 2, 'same', []],
+  ['an upgrade', 2, 'copy', []],
+  ['an upgrade', 2, 'up', []],
+  ['a migration', ['stable', 'stable'], 'same', []],
+  ['a migration', ['stable', 'stable'], 'copy', ['--reads 2']],
+  ['a migration', ['stable', 'stable'], 'up', ['--reads 2']]
+] as const)('repairs %s that one of the peers %j has committed (%s)', async ([, peers, repeats, questions]) => {
+  const { take, running, had, asked } = await runStormSteps(
+    peers,
+    [{ does: 'ask', at: 1 }, release({ migrates: true, schedule: 'eager' }), { does: 'halt', thenMs }],
+    false
+  )
+  expect(had()).toEqual([[1], []])
+  await take(release({ repeats }), { does: 'peer approve', at: 1, thenMs: 2 * thenMs })
+  expect([asked(), running(), had()]).toEqual([questions, [3, 3], [[1], [1]]])
+})

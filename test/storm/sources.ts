@@ -32,6 +32,9 @@ export interface AuthorSources {
  */
 export const stepEdits = ['mend', 'rename', 'delete', 'drop', 'again'] as const
 
+/** How the author releases the module of the last conversion again: in the same file, as a renamed copy, or with a corrected `up`. */
+export const repeatedModules = ['same', 'copy', 'up'] as const
+
 export const className = 'Counter1'
 
 /** Merges the sources of several branches. In a conflict, the last branch wins. */

@@ -1,7 +1,7 @@
 // The steps of a storm, and the random scenarios that consist of them.
 import fc from 'fast-check'
 import type { ReleaseChange } from './author.js'
-import { stepEdits } from './sources.js'
+import { repeatedModules, stepEdits } from './sources.js'
 import { codeDefects, machineFaults, minuteMs } from './world.js'
 
 /** One step of a storm. `at` selects a peer, and `back` counts versions back from the newest. Some time passes after each step. */
@@ -78,6 +78,7 @@ const changeFields = {
   hasExtra: fc.boolean(),
   back: sometimes(fc.constantFrom('exact', 'none'), 4),
   extends: fc.boolean(),
+  repeats: sometimes(fc.constantFrom(...repeatedModules)),
   edit: sometimes(fc.constantFrom(...stepEdits)),
   schedule: sometimes(fc.constantFrom('eager', 'manual', 'rolling'), 4)
 }

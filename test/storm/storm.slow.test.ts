@@ -323,6 +323,15 @@ describe('a planted mistake', () => {
     await expect(new Storm({ ...ofProgram(...steps), peersCount: 1 }, mistake).run()).rejects.toThrow(breach)
   })
 
+  it('shows as "has run a step twice": the repair of a committed conversion runs its transform again', async () => {
+    const steps = [release({ migrates: true }), { does: 'halt' } as const, release({ repeats: 'same' })]
+    const scenario = { seed: 3, peersCount: 1, isProgram: false, steps }
+    const mistake: PlantedBug = {
+      plan: plan => ({ ...plan, steps: plan.steps.map(each => ({ ...each, transform: 'whole' })) })
+    }
+    await expect(new Storm(scenario, mistake).run()).rejects.toThrow(/has run a step twice: version 3 needs \[1\]/)
+  })
+
   it('shows as "changes nothing": a peer ignores the remedy that it has offered', async () => {
     const scenario = ofProgram(release({ flaw: 'start' }), { does: 'follow advice' })
     const mistake: PlantedBug = { fact: fact => (fact.fact === 'operator' ? undefined : fact) }

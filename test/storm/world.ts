@@ -41,6 +41,8 @@ export interface ReleaseCode {
   readonly folder?: readonly StepFile[]
   /** The ids of the changes that its transform makes. A negative id undoes that change. */
   readonly converts?: readonly number[]
+  /** Identifies the code of its transform, which a later release can reuse. */
+  readonly transformHash?: string
   readonly flaw?: (typeof codeDefects)[number] | undefined
   /** The index of the only peer at which the defect appears. By default, it appears at all peers. */
   readonly flawAt?: number | undefined
