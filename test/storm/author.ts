@@ -85,7 +85,7 @@ export interface ExtraReleaseOptions extends SourceVersionOptions {
 /** The sources of a release, with a function that drafts the release from them. */
 interface PreparedRelease {
   readonly sources: AuthorSources
-  /** Present if the release's main module has a transform. */
+  /** Present if the release's main module has a new transform. */
   readonly upgrade?: WrittenUpgrade | undefined
   readonly draft: (options: SourceVersionOptions) => Promise<ReleaseDraft>
 }
@@ -107,7 +107,7 @@ export class SimulatedAuthor {
   /** The versions whose halt came from `instar revert`. */
   readonly reverted = new Set<number>()
   #lastId = 0
-  /** The last published upgrade with a transform, and its sources. */
+  /** The last published upgrade with a new transform. Each repetition starts from it, so it keeps either the file name or the code. */
   #lastConversion: PreparedRelease | undefined
   /** The errors with which the planner rejected attempts of the last release or promotion. `hints` holds the hints of the accepted draft. */
   refusals: InstarError[] = []
@@ -285,7 +285,9 @@ export class SimulatedAuthor {
         const answers =
           refusal instanceof UnansweredQuestionsError ? refusal.questions.map(each => each.answer) : undefined
         if (answers !== undefined) await assertSuggestedOptionsWork(written!, options, answers)
-        options = (answers ?? [extractSuggestedOptions(refusal.message)]).reduce(mergeReleaseOptions, options)
+        options = answers
+          ? withAnswers(options, answers)
+          : mergeReleaseOptions(options, extractSuggestedOptions(refusal.message))
       }
     }
     return this.refusals.at(-1)!.message
@@ -378,7 +380,7 @@ export class SimulatedAuthor {
     })
     return {
       sources,
-      upgrade: this.#isProgram || converts.length === 0 ? undefined : upgrade,
+      upgrade: this.#isProgram || own.length === 0 ? undefined : upgrade,
       draft: given => draftRelease(modules, { ...this.terms(change), ...given }, knowledge)
     }
   }
@@ -414,7 +416,8 @@ export class SimulatedAuthor {
     const code = this.#world.codes.get(bundle)
     if (program === undefined) {
       const { facts, ...module } = toBuiltClass(bundle, code!.format, code!.added)
-      return { ...module, facts: { ...facts, ...omitUndefined({ transformHash: code!.transformHash }) } }
+      const transformHash = code!.converts?.length ? code!.transformHash : undefined
+      return { ...module, facts: { ...facts, ...omitUndefined({ transformHash }) } }
     }
     const { facts, ...module } = toBuiltClass(bundle, 0)
     return stripUpgradeCode({
@@ -471,7 +474,7 @@ async function assertSuggestedOptionsWork(
   answers: readonly ExtraReleaseOptions[]
 ): Promise<void> {
   if (answers.some(each => Object.keys(each).length === 0 || JSON.stringify(each).includes('<'))) return
-  await draft(answers.reduce(mergeReleaseOptions, options)).catch((thrown: unknown) => {
+  await draft(withAnswers(options, answers)).catch((thrown: unknown) => {
     throw new PromiseBreach(
       'B',
       `the answers ${JSON.stringify(answers)} meet another refusal: ${expectInstarError(thrown).message}`
@@ -491,6 +494,12 @@ function extractSuggestedOptions(message: string): ExtraReleaseOptions {
     ...(reads && { reads: [Number(reads)] }),
     ...(from && { from: [{ version: Number(from), ...(hasModule && { entry: '<module>' }) }] })
   }
+}
+
+/** Adds the answers to the planner's questions to a command line. Like the suggested command line, it keeps each plain `--from`. */
+function withAnswers(options: ExtraReleaseOptions, answers: readonly ExtraReleaseOptions[]): ExtraReleaseOptions {
+  const from = [options, ...answers].flatMap(each => each.from ?? [])
+  return [...answers, { from }].reduce(mergeReleaseOptions, options)
 }
 
 /** Merges further options into a command line. A `--from` with a module, or a `--reads`, replaces an earlier option for the same version. */

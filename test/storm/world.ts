@@ -245,9 +245,11 @@ export class World {
       this.observer?.effect(peer, effect)
       if (effect.effect === 'rehearse') this.#rehearsed.set(peer, effect.plans.flatMap(listPlanBundles))
       if (effect.effect === 'rehearseState') {
-        this.#rehearsed.set(peer, [effect.plan, peer.state.host.plan!].flatMap(listPlanBundles))
+        // After a restore, a rehearsal can begin before the host has started.
+        const { plan: running = effect.plan } = peer.state.host
+        this.#rehearsed.set(peer, [effect.plan, running].flatMap(listPlanBundles))
         const machine = this.machineOf(peer)
-        const isNew = this.flawOf(peer, effect.plan) === 'route' && this.flawOf(peer, peer.state.host.plan!) !== 'route'
+        const isNew = this.flawOf(peer, effect.plan) === 'route' && this.flawOf(peer, running) !== 'route'
         machine.catches = effect.replays === true && machine.hasSample && isNew
       }
       // Delay repeated probes. A waiting peer repeats its probe every few seconds, which would take most of the storm's run time.

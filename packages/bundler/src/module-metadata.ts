@@ -52,7 +52,7 @@ export interface ModuleMetadata {
   /** The methods of the contract that the code may queue with `ctx.after`. They are found by a text search of the code. */
   readonly queued?: readonly string[]
   readonly transform: TransformKind
-  /** Identifies the code that converts the state; see `hashTransform`. Absent for a plain class, and if that code is unknown. */
+  /** Identifies the code that converts the state; see `hashTransform`. Absent if there is no such code, or if it is unknown. */
   readonly transformHash?: string
   /**
    * Present if the upgrade has a reverse transform, which lets a peer roll back a failed trial. `loses` describes the data lost in a

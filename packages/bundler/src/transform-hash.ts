@@ -8,7 +8,7 @@ const stringOrVariable = /"(?:[^"\\]|\\.)*"|(?<![\w$]|[^.]\.)[A-Za-z_$][\w$]{0,2
  * Returns a hash of the code with which an upgrade converts stored data. It is the same in each build of that code, whatever else the
  * bundle contains. It does not cover other functions that this code calls.
  *
- * Returns undefined if that code is unknown: for a program, and for a derived upgrade with the authoring functions of Instar 0.5.0.
+ * Returns undefined if there is no such code, or if it is unknown: for a program, and for a derived upgrade with the authoring functions of Instar 0.5.0.
  */
 export function hashTransform({
   to,
@@ -19,6 +19,7 @@ export function hashTransform({
 }: Partial<UpgradeDefinition>): string | undefined {
   const isDerived = derivation !== undefined && derivation.hasOwnTransform === undefined
   const changes = derivation?.declared?.changes
+  if ((transform ?? entries ?? map) === undefined) return undefined
   if (to?.program !== undefined || (isDerived && changes === undefined)) return undefined
   const parts = isDerived
     ? [derivation.stored, changes?.map(({ up, renamed, added, removed }) => [up, renamed, added, removed])]

@@ -13,8 +13,7 @@ import {
   listUpgradePathToVersion,
   sourceVersionOf,
   versionEntryOf,
-  type ClassUpgrade,
-  type VersionLog
+  type ClassUpgrade
 } from '@instar/core'
 import { listServiceMembers } from '../roll-out/roll-out.js'
 import {
@@ -145,7 +144,7 @@ async function hasRunMigration(
   throw new UnansweredQuestionsError([{ text, answer: { reads: [sourceVersion] } }])
 }
 
-/** Lists the upgrades on the way to `sourceVersion` that have a transform and the two contracts of the module, newest first. */
+/** Lists the upgrades with a transform and the two contracts of the module that peers at `sourceVersion` may have run, newest first. */
 async function listEarlierConversions(
   { facts, built }: BuiltClass,
   sourceVersion: number,
@@ -155,24 +154,30 @@ async function listEarlierConversions(
   const { newClass, oldContract, contract, transformHash } = facts
   const from = await findPublishedContractHash(oldContract ?? contract, context)
   const to = await findPublishedContractHash(contract, context)
-  const settled = listPath(log, place.mainBase)
-  const found: EarlierConversion[] = []
-  for (const version of listPath(log, sourceVersion).toReversed()) {
-    const upgrade = versionEntryOf(log, version).descriptor.classes.find(
+  const converts = (version: number): boolean =>
+    versionEntryOf(log, version).descriptor.classes.some(
       each =>
         each.transform !== 'none' &&
         each.contract === to &&
         classesAtVersion(log, sourceVersionOf(each, version)).get(each.oldClass ?? '')?.contract === from
     )
-    if (upgrade === undefined) continue
-    const code = transformHash === undefined ? undefined : await maybeLoadPublishedClass(context, newClass, version)
-    found.push({
-      version,
-      hasSameName: upgrade.entry === built.entry,
-      hasSameCode:
-        upgrade.bundle === built.bundle || (code !== undefined && code.facts.transformHash === transformHash),
-      isAhead: !settled.includes(version)
-    })
+  // Some peers have run a superseded conversion in place of its repair.
+  const listRun = (last: number): number[] =>
+    listUpgradePathToVersion(log, { since: 1, className: '' }, last)
+      .toReversed()
+      .flatMap(each => [each, ...(converts(each) ? versionEntryOf(log, each).descriptor.supersedes : [])])
+  const settled = listRun(place.mainBase)
+  const found: EarlierConversion[] = []
+  for (const version of listRun(sourceVersion)) {
+    const upgrades = versionEntryOf(log, version).descriptor.classes.filter(each => each.contract === to)
+    const hasSameName = upgrades.some(each => each.entry === built.entry)
+    // A patch counts too if its module is an upgrade that had already run. Loading a module is slow, so only likely patches are loaded.
+    if (!converts(version) && !hasSameName && !(version === sourceVersion && upgrades.length > 0)) continue
+    const published = (await maybeLoadPublishedClass(context, newClass, version))?.facts.transformHash
+    if (!converts(version) && published === undefined) continue
+    const hasSameCode =
+      upgrades.some(each => each.bundle === built.bundle) || (published !== undefined && published === transformHash)
+    found.push({ version, hasSameName, hasSameCode, isAhead: converts(version) && !settled.includes(version) })
   }
   return found
 }
@@ -191,10 +196,6 @@ export async function describeUpgradeAsPatch(
   return before === undefined || facts.transformHash === undefined || before === facts.transformHash
     ? `${patch} Their data stays as it is. If the conversion was wrong, ${remedy}.`
     : `${patch} The conversion has changed, but their committed data stays as it is. To change that data, ${remedy}.`
-}
-
-function listPath(log: VersionLog, version: number): readonly number[] {
-  return listUpgradePathToVersion(log, { since: 1, className: '' }, version)
 }
 
 function hasSameContract(a: ContractSummary | undefined, b: ContractSummary): boolean {

@@ -23,13 +23,14 @@ import {
 
 type Options = Partial<ReleaseChoices> & StatusOptions & { readonly isCodeGone?: true }
 
-/** Releases a module. The transform of each published version has the hash `cents`. */
+/** Releases a module. The transform in the module of version 2, and in a module `copy`, has the hash `cents`. */
 async function release(versions: VersionSpec[], module: BuiltClass & { from?: number }, options: Options = {}) {
   const context = createPlannerContext([firstVersion, ...versions], options)
   async function at(name: string, version: number): Promise<BuiltClass> {
     if (options.isCodeGone && version === 2) throw new InstarError('BundleUnavailable', 'No code.')
     const code = await context.published.at(name, version)
-    return { ...code, facts: { ...code.facts, transformHash: 'cents' } }
+    const isUpgrade = version === 2 || code.built.entry === 'copy.mjs'
+    return isUpgrade ? { ...code, facts: { ...code.facts, transformHash: 'cents' } } : code
   }
   const { descriptor, hints } = await draftRelease(
     [{ entry: module.source, from: module.from, readModule: async () => module }],
@@ -115,6 +116,10 @@ describe.for<[string, VersionSpec, Partial<ModuleMetadata>]>([
       expect((await release([cents, patch], again, { reads: [3] })).transforms).toEqual(['3 none'])
     }
   )
+
+  it('does not run again after a copy was released as a patch, and then edited', async () => {
+    await expect(release([cents, { code: 'copy' }], module('copy', 'other'))).rejects.toThrow('a second time')
+  })
 
   it('does not run again with --from', async () => {
     await expect(release([cents], { ...module('cents'), from: 2 })).rejects.toThrow('release it without --from')
