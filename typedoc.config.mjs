@@ -12,7 +12,10 @@ const entries = packages.flatMap(folder => {
     readFileSync(new URL(`packages/${folder}/package.json`, import.meta.url), 'utf8')
   )
   return Object.entries(exports)
-    .filter(([entry, target]) => target.types !== undefined && !['./internal', './derive', './web'].includes(entry))
+    .filter(
+      ([entry, target]) =>
+        target.types !== undefined && !['./internal', './derive', './shapes', './web'].includes(entry)
+    )
     .map(([entry, { types }]) => ({
       name: name + entry.slice(1),
       source: types.replace('./dist/', `packages/${folder}/src/`).replace(/\.d\.ts$/, '.ts')

@@ -3,6 +3,7 @@ import { sha256Hex, type Program } from '@instar/core'
 import type { BuiltClass, BuiltProgram } from '@instar/planner'
 import { defineContract, query } from '@instar/simulator-runtime'
 import { serialiseContractTypes } from '@instar/simulator-runtime/derive'
+import { fingerprintContract } from '@instar/simulator-runtime/web'
 import * as z from 'zod'
 
 /** A file in a program's folder of steps. Its name starts with its id. */
@@ -76,7 +77,8 @@ const method = query(z.tuple([]), z.int())
 export function buildContract(format: number, added: readonly number[] = []): BuiltClass['facts']['contract'] {
   const names = [`get${format}`, ...added.map(id => `has${id}`)]
   const methods = Object.fromEntries(names.map(name => [name, method]))
-  const types = serialiseContractTypes(defineContract(className, methods))
+  const contract = defineContract(className, methods)
+  const types = { ...serialiseContractTypes(contract), fingerprint: fingerprintContract(contract) }
   return { name: className, methods: names.map(name => ({ name, kind: 'query' })), types }
 }
 

@@ -6,12 +6,25 @@ import {
   formatContractDifferences,
   hasConditionsInCode,
   serialiseContractTypes,
+  toContractShape,
   type ContractDiffLine,
   type SerialisedContractTypes
 } from '@instar/simulator-runtime/derive'
-import { filterByFingerprint, findMethodWithOpaqueSchema, fingerprintContract } from '@instar/simulator-runtime/web'
+import {
+  formatTypePath,
+  inspectContract,
+  listLinksRecursively,
+  listRequiredKeys,
+  listTopLevelTypes,
+  pairContractMethods,
+  ShapeLinker,
+  type ValidatorShape
+} from '@instar/simulator-runtime/shapes'
+import { filterByFingerprint, fingerprintContract } from '@instar/simulator-runtime/web'
 import { describeGrpcMethodChange, type GrpcMethodSummary, summarizeGrpcMethod } from './grpc-compatibility.js'
-import { computeNativeSha256 } from './file-hashes.js'
+import { compareDetails, type ValidatorDifference } from './validators/compare-details.js'
+import { hashJsonSchema } from './validators/json-schema.js'
+import { hashNormalForm, summarizeDetails } from './validators/normal-form.js'
 
 /** A serializable summary of a contract: its name and its methods. */
 export interface ContractSummary {
@@ -19,9 +32,7 @@ export interface ContractSummary {
   /** The methods, sorted by name. */
   readonly methods: readonly MethodSummary[]
   /** The types of the arguments and results. They are not part of the contract's hash. Absent for a contract with gRPC methods. */
-  readonly types?: SerialisedContractTypes
-  /** The hash by which the fetch client names the contract. Absent if a validator cannot be inspected: the client then names a version. */
-  readonly fingerprint?: string
+  readonly types?: SerialisedContractTypes & { readonly fingerprint: string }
 }
 
 interface MethodSummary {
@@ -29,22 +40,20 @@ interface MethodSummary {
   readonly kind: MethodKind
   /** The HTTP method and path of a route, such as `GET /notes`. */
   readonly route?: string
-  /**
-   * A hash of the JSON Schema of the arguments. Absent if the validation library offers no JSON Schema, or if JSON Schema cannot express
-   * the arguments.
-   */
+  /** A hash of the normal form of the arguments. Absent if Instar knows nothing about their validator. */
   readonly input?: string
-  /** A hash of the JSON Schema of the result. Absent if the validation library offers no JSON Schema, or if JSON Schema cannot express the result. */
+  /** A hash of the normal form of the result. Absent if Instar knows nothing about its validator. */
   readonly output?: string
-  /** The request and response messages of a gRPC method. They replace the JSON Schemas, which a gRPC method does not have. */
+  /** The request and response messages of a gRPC method. They replace the two hashes. */
   readonly grpc?: GrpcMethodSummary
 }
 
+/** Summarizes a contract. It runs the author's functions for default values, so call it only in a confined process. */
 export function summarizeContract(contract: Contract): ContractSummary {
   const { name, methods } = contract
-  const facts = Object.entries(methods).map(([method, { kind, input, output, http, grpc }]): MethodSummary => {
-    const taken = hashJsonSchema(input, 'input')
-    const given = hashJsonSchema(output, 'output')
+  const shapes = inspectContract(contract)
+  const facts = Object.entries(methods).map(([method, { kind, http, grpc }]): MethodSummary => {
+    const [taken, given] = grpc ? [] : [shapes[method]?.input, shapes[method]?.output].map(hashKnownType)
     return {
       name: method,
       kind,
@@ -56,19 +65,40 @@ export function summarizeContract(contract: Contract): ContractSummary {
       })
     }
   })
-  const types = facts.some(each => each.grpc !== undefined) ? undefined : serialiseContractTypes(contract)
-  const fingerprint = findMethodWithOpaqueSchema(contract) === undefined ? fingerprintContract(contract) : undefined
-  return { name, methods: facts.sort((a, b) => (a.name < b.name ? -1 : 1)), ...omitUndefined({ types, fingerprint }) }
+  const types = facts.some(each => each.grpc !== undefined) ? undefined : summarizeTypes(contract)
+  return { name, methods: facts.sort((a, b) => (a.name < b.name ? -1 : 1)), ...omitUndefined({ types }) }
 }
 
-/** Whether a peer that serves one of two contracts would accept the calls of a fetch client that was built with the other. */
-export function canClientConfuse(a: ContractSummary, { fingerprint }: ContractSummary): boolean {
-  return fingerprint !== undefined && filterByFingerprint([a], fingerprint).length > 0
+/**
+ * Whether a peer that serves one of two contracts would accept the calls of a fetch client that was built with the other. If a validator
+ * cannot be inspected, that client names a version, and so is safe.
+ */
+export function canClientConfuse({ types: a }: ContractSummary, { types: b }: ContractSummary): boolean {
+  if (a === undefined || b === undefined) return false
+  const isOpaque = (b.shapes as readonly ValidatorShape[]).some(each => each.kind === 'opaque')
+  return !isOpaque && filterByFingerprint([a], b.fingerprint).length > 0
+}
+
+function hashKnownType(shape: ValidatorShape | undefined): string | undefined {
+  if (shape === undefined) return undefined
+  const { schema, furtherTypes } = summarizeDetails(shape)
+  return shape.kind === 'opaque' && (schema ?? furtherTypes) === undefined ? undefined : hashNormalForm(shape)
+}
+
+function summarizeTypes(contract: Contract): ContractSummary['types'] {
+  const roots = new Set<unknown>(Object.values(contract.methods).flatMap(each => [each.input, each.output]))
+  const annotate = (shape: ValidatorShape): object => {
+    // If a reader fails at any part of a later version's type, that whole type is opaque, and only its JSON Schema can be compared.
+    const { validator } = shape.source ?? {}
+    const ofRoot = validator && roots.has(validator) && { schema: hashJsonSchema(validator) }
+    return { details: { ...summarizeDetails(shape), ...ofRoot }, requiredKeys: listRequiredKeys(shape) }
+  }
+  return { ...serialiseContractTypes(contract, annotate), fingerprint: fingerprintContract(contract) }
 }
 
 /** The result of comparing two contracts. */
 export interface ContractComparison {
-  /** A phrase that describes the first difference, for error messages. Absent if no difference was found. */
+  /** A phrase that describes the first difference, for error messages. Absent if clients take both for the same contract. */
   readonly difference?: string
   /** Present if the newer contract only adds to the older one. Each phrase names one addition. */
   readonly additions?: readonly string[]
@@ -79,31 +109,78 @@ export interface ContractComparison {
    * They also show a stub of the converter that the author must write.
    */
   readonly unexplained?: readonly string[]
+  /** Set if the author can declare all `unexplained` differences as narrowings. */
+  readonly isDeclarable?: true
+  /** The places where the validators of a method accept other values, or return other values. Additions are not listed. */
+  readonly ofValidators: readonly ValidatorDifference[]
   /** The paths of the validators that cannot be inspected. The author must check by hand that these validators have not changed. */
   readonly uncompared: readonly string[]
 }
 
 /**
- * Compares two contracts by their method names, method kinds, and the JSON Schemas and types of arguments and results. Changes to
- * validation rules that are written as code go undetected.
+ * Compares two contracts by their method names, method kinds, and the normal forms of their arguments and results. Changes to validation
+ * rules that are written as code go undetected.
+ *
+ * The fetch client cannot tell two contracts with the same fingerprint apart. So such contracts have no `difference`, and only
+ * `ofValidators` shows what has changed.
+ *
+ * @param narrows whether the author has declared a narrowing of a method. If clients can see it, the newer contract counts as an extension
  */
-export function compareContracts(before: ContractSummary, after: ContractSummary): ContractComparison {
-  const {
-    additions = [],
-    differences = [],
-    refusable = []
-  } = (before.types && after.types && compareContractTypes(before.types, after.types)) ?? {}
+export function compareContracts(
+  before: ContractSummary,
+  after: ContractSummary,
+  narrows: (method: string) => boolean = () => false
+): ContractComparison {
+  if (before.types === undefined || after.types === undefined)
+    return {
+      uncompared: [],
+      ofValidators: [],
+      ...omitUndefined({ difference: describeFirstDifference(before, after) })
+    }
+  const { additions, differences, refusable } = compareContractTypes(before.types, after.types)
   const uncompared = [...new Set(differences.filter(each => each.isUncertain).map(each => each.path))]
+  const certain = differences.filter(each => !each.isUncertain)
+  const toNarrowings = (list: typeof differences) =>
+    list.flatMap(({ narrows: method, path, what }) => (method === undefined ? [] : { method, path, what }))
+  const ofDetails = compareContractDetails(before, after)
   // A validator that cannot be inspected does not count as a difference on its own. But if the contracts also differ in another way, such a
   // validator prevents the newer contract from counting as an extension (a contract that only adds to the older one).
-  const [ofTypes] = [
-    ...differences.filter(each => !each.isUncertain).map(({ path, what }) => `${path} ${what}`),
+  const isOpaque = differences.some(each => each.isUncertain && each.narrows === undefined)
+  const looksSame =
+    before.types.fingerprint === after.types.fingerprint ||
+    (additions.length === 0 &&
+      ((isOpaque && certain.length === 0) || filterByFingerprint([before.types], after.types.fingerprint).length > 0))
+  if (looksSame && before.name === after.name && certain.every(each => each.narrows !== undefined))
+    return { uncompared, ofValidators: [...toNarrowings(certain), ...ofDetails] }
+
+  const [ofTypes = 'its types are written differently'] = [
+    ...certain.map(({ path, what }) => `${path} ${what}`),
     ...additions.map(each => `it adds ${each}`)
   ]
-  const difference = describeFirstDifference(before, after) ?? ofTypes
-  if (difference === undefined) return { uncompared }
-  if (differences.length > 0) return { difference, uncompared, unexplained: formatContractDifferences(differences) }
-  return { difference, uncompared, ...(before.name === after.name && additions.length > 0 && { additions, refusable }) }
+  const ofValidators = [...toNarrowings(differences), ...ofDetails]
+  const common = { difference: describeFirstDifference(before, after) ?? ofTypes, uncompared, ofValidators }
+  const undeclared = differences.filter(each => each.narrows === undefined || !narrows(each.narrows))
+  if (undeclared.length > 0) {
+    const isDeclarable = before.name === after.name && undeclared.every(each => each.narrows !== undefined)
+    return { ...common, unexplained: formatContractDifferences(undeclared), ...(isDeclarable && { isDeclarable }) }
+  }
+  if (before.name !== after.name) return common
+  const all = [...additions, ...new Set(differences.map(each => `other limits of ${each.path}`))]
+  return { ...common, additions: all.length > 0 ? all : ['another notation of its types'], refusable }
+}
+
+/** Lists the differences that the shapes of two contracts do not show. */
+function compareContractDetails(before: ContractSummary, after: ContractSummary): ValidatorDifference[] {
+  if (before.types === undefined || after.types === undefined) return []
+  const shapes = { old: toContractShape(before.types), new: toContractShape(after.types) }
+  return listTopLevelTypes(pairContractMethods(shapes, new ShapeLinker()).methods).flatMap(root => {
+    const side = root.role === 'arguments' ? 'input' : 'output'
+    const [old, next] = [before, after].map(({ methods }) => methods.find(each => each.name === root.name)?.[side])
+    const found = compareDetails(root, old === next)
+    const notes = listLinksRecursively(root.link).flatMap(each => each.notes)
+    if (old === next || found.length > 0 || notes.some(each => each.isInCode !== true)) return found
+    return { method: root.name, path: formatTypePath(root, ''), what: 'has another type' }
+  })
 }
 
 /** Returns the diff of two contracts, for the plan of a release. */
@@ -123,9 +200,7 @@ export function diffContracts(before: ContractSummary, after: ContractSummary): 
             return change === undefined ? [] : `~ method ${name}: ${change}`
           })
         ].map(toLine)
-  // A JSON Schema can differ although the types look the same, for example in a default.
-  const other = lines.length === 0 ? describeFirstDifference({ ...before, name: after.name }, after) : undefined
-  return other === undefined ? lines : [toLine(`~ method ${other}`)]
+  return [...lines, ...compareContractDetails(before, after).map(({ path, what }) => toLine(`~ ${path} ${what}`))]
 }
 
 /** Whether a contract has rules that {@link compareContracts} cannot compare, because they are written as code. */
@@ -154,40 +229,4 @@ function describeFirstDifference(before: ContractSummary, after: ContractSummary
 
 function areKnownAndDifferent(before: string | undefined, after: string | undefined): boolean {
   return before !== undefined && after !== undefined && before !== after
-}
-
-interface JsonSchemaConverter {
-  readonly jsonSchema?: Readonly<Record<'input' | 'output', (options: { readonly target: string }) => unknown>>
-}
-
-function hashJsonSchema(schema: { readonly '~standard': object }, side: 'input' | 'output'): string | undefined {
-  // Some validation libraries offer no JSON Schema.
-  const { jsonSchema } = schema['~standard'] as JsonSchemaConverter
-  try {
-    const converted = jsonSchema?.[side]({ target: 'draft-2020-12' })
-    return converted === undefined
-      ? undefined
-      : computeNativeSha256(new TextEncoder().encode(toCanonicalJson(converted)))
-  } catch {
-    // Libraries throw if JSON Schema cannot express a type, such as a date. Such a type is not compared.
-    return undefined
-  }
-}
-
-/** Keywords that only describe a schema. Callers do not depend on them. */
-const annotations = new Set(['$schema', '$comment', 'title', 'description'])
-
-/** Serializes a schema. Equal schemas give the same string, regardless of key order. */
-function toCanonicalJson(value: unknown): string {
-  if (Array.isArray(value)) return `[${value.map(toCanonicalJson).join(',')}]`
-  if (typeof value !== 'object' || value === null) return JSON.stringify(value)
-  const entries = Object.entries(value)
-    // Remove a keyword only if its value is a string. A data property that happens to be named `title` has a schema as its value, and must
-    // stay.
-    .filter(([key, each]) => each !== undefined && !(annotations.has(key) && typeof each === 'string'))
-    .sort(([a], [b]) => (a < b ? -1 : 1))
-  // The order of required properties has no meaning.
-  const text = (key: string, each: unknown): string =>
-    key === 'required' && Array.isArray(each) ? toCanonicalJson((each as unknown[]).toSorted()) : toCanonicalJson(each)
-  return `{${entries.map(([key, each]) => `${JSON.stringify(key)}:${text(key, each)}`).join(',')}}`
 }

@@ -20,7 +20,7 @@ describe('comparing contracts', () => {
       ),
       put: command(z.tuple([word, z.int()]), z.boolean())
     })
-    expect(compare(shelf, same)).toEqual({ uncompared: [] })
+    expect(compare(shelf, same)).toEqual({ uncompared: [], ofValidators: [] })
   })
 
   it.each([
@@ -60,7 +60,7 @@ describe('comparing contracts', () => {
       raw: query(plain as never, plain),
       size: query(z.tuple([]), z.int())
     })
-    expect(compare(before, before)).toEqual({ uncompared: ['raw(…)', 'raw()'] })
+    expect(compare(before, before)).toEqual({ uncompared: ['raw(…)', 'raw()'], ofValidators: [] })
     const after = defineContract('Shelf', { ...before.methods, clear: command(z.tuple([z.int()]), z.void()) })
     expect(compare(before, after)).toMatchObject({ difference: 'clear takes other arguments' })
   })

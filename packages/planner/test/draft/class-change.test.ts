@@ -72,7 +72,7 @@ describe('a patch', () => {
     ],
     ['without one', { kind: 'any' }, []]
   ])('says what the author must compare in a contract %s', (_, shape, hints) => {
-    const contract = { ...classModule().facts.contract, types: { methods: {}, shapes: [shape] } }
+    const contract = { ...classModule().facts.contract, types: { methods: {}, shapes: [shape], fingerprint: '' } }
     const module = classModule('new', { contract })
     expect(deriveChangeFromPlainClass(module, { ...module.facts, version: 2 }).hints).toEqual(hints.map(containing))
   })

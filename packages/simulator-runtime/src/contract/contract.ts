@@ -53,7 +53,7 @@ export interface Contract<
 
 /**
  * An entry of `calls`: a contract that the code passes to `ctx.peer`, `ctx.after` or `ctx.setTimer`. The build identifies the contract by
- * looking for a published contract that has the same methods and JSON Schemas. If several published contracts match, add `version` to
+ * looking for a published contract that has the same methods and types. If several published contracts match, add `version` to
  * select the right one.
  */
 export type DeclaredCall = Contract | { readonly contract: Contract; readonly version: number }

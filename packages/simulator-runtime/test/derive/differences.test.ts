@@ -6,6 +6,7 @@ import { z } from 'zod'
 import { z as zod3 } from 'zod/v3'
 import {
   compareContractTypes,
+  deriveExtension,
   serialiseContractTypes,
   type DeriveOptions,
   type SerialisedContractTypes
@@ -75,6 +76,14 @@ describe('two contracts', () => {
     const [old, next] = [taking(z.tuple([text])), taking(z.tuple([text.trim().refine(Boolean)]))]
     const { differences } = compareContractTypes(serialiseContractTypes(old), serialiseContractTypes(next))
     expect(differences.map(each => each.isUncertain)).toEqual([true, true])
+  })
+
+  it('differ in a new field that only accepts undefined, but a host still loads such a published extension', () => {
+    const [old, next] = [contractReturning(z.object({})), contractReturning(z.object({ meta: z.unknown() }))]
+    expect(() => derive(old, next)).toThrow('get().meta is new and required')
+    // A host compares contracts in this form, to convert the calls of inherited code.
+    expect(compare(old, next)).toEqual(['+ the field get().meta'])
+    expect(deriveExtension(old, next).derivation.methods[0]?.result.down({ meta: 1 })).toEqual({})
   })
 
   it('are the same in two libraries', () => {

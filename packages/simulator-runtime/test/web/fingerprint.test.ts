@@ -55,3 +55,22 @@ test('a rule in code matters only if two contracts differ in nothing else', () =
   expect(filterByFingerprint([trimmed], plain.fingerprint)).toEqual([trimmed])
   expect(filterByFingerprint([trimmed, plain], plain.fingerprint)).toEqual([plain])
 })
+
+test('the options that only the build compares leave the fingerprint of Instar 0.5.0 as it is', () => {
+  const types = [
+    z.object({ a: z.unknown(), b: z.string().exactOptional(), c: z.int().default(1), d: z.int().catch(0) }).required(),
+    z.record(z.enum(['a', 'b']), z.coerce.number()),
+    z.tuple([z.iso.datetime({ offset: true }), z.httpUrl(), z.uuidv4(), z.email({ pattern: /a/ })]),
+    z.strictObject({ a: z.xor([z.string(), z.null()]), b: z.preprocess(String, z.string().pipe(z.email())) }),
+    v.tuple([v.fallback(v.string(), ''), v.undefinedable(v.number()), v.pipe(v.string(), v.hash(['md5']))]),
+    type({ a: /a/i, b: 'unknown', c: 'number = 1', d: 'string.numeric.parse' })
+  ]
+  expect(types.map(print)).toEqual([
+    '5c396e9e3757684b5c396e9e3757684b',
+    '944322d91b11a261944322d91b11a261',
+    '6d0673d1270ef6fe6d0673d1270ef6fe',
+    '7db7937f8928fcb57db7937f8928fcb5',
+    '8d756cf6ec7fe41e8d756cf6ec7fe41e',
+    '646b45f6f41c55e0646b45f6f41c55e0'
+  ])
+})

@@ -188,15 +188,21 @@ export interface SerialisedContractTypes {
   readonly shapes: readonly object[]
 }
 
-/** Returns the types of a contract in a form that can be sent as JSON. Never throws. */
-export function serialiseContractTypes(contract: Contract): SerialisedContractTypes {
+/**
+ * Returns the types of a contract in a form that can be sent as JSON. Never throws.
+ * @param annotate returns further fields for a shape. A host passes none, so that it judges published code as its predecessor did
+ */
+export function serialiseContractTypes(
+  contract: Contract,
+  annotate?: (shape: ValidatorShape) => object
+): SerialisedContractTypes {
   const methods = inspectContract(contract)
   const shapes = listShapesRecursively(...Object.values(methods).flatMap(each => [each.input, each.output]))
   const numbers = new Map(shapes.map((shape, i) => [shape, i]))
   const toNumber = (shape: ValidatorShape) => numbers.get(shape) as number & ValidatorShape
   return {
     methods: mapValues(methods, each => ({ ...each, input: toNumber(each.input), output: toNumber(each.output) })),
-    shapes: shapes.map(shape => mapNestedShapes(shape, toNumber))
+    shapes: shapes.map(shape => ({ ...mapNestedShapes(shape, toNumber), ...annotate?.(shape) }))
   }
 }
 
@@ -254,7 +260,8 @@ export function hasTypeRevisions({ shapes }: SerialisedContractTypes): boolean {
   return (shapes as readonly ValidatorShape[]).some(each => each.rules?.some(isRevisionRule))
 }
 
-function toContractShape({ methods, shapes }: SerialisedContractTypes): ContractShape {
+/** Restores the shapes of a serialised contract. They have no validators. */
+export function toContractShape({ methods, shapes }: SerialisedContractTypes): ContractShape {
   const made = shapes.map(() => ({}) as ValidatorShape)
   const toShape = (number: unknown) => made[number as number] as ValidatorShape
   for (const [i, shape] of shapes.entries())

@@ -29,6 +29,8 @@ export interface ContractDifference {
    * if the types differ only in a rule that is written as code.
    */
   readonly isUncertain: boolean
+  /** The name of the method, if its two types differ here only in which values they accept. A release can declare that as a narrowing. */
+  readonly narrows?: string
 }
 
 /** How two contracts differ. Only the `differences` need code from the author, and the `additions` do not. */
@@ -81,11 +83,12 @@ export function compareTopLevelTypes(
       if (needsChange(finding)) unexplained.push(finding)
       else if (!additions.has(note)) additions.set(note, `${describeAddition(note)} ${path}`)
     }
-  const differences = unexplained.map(({ note, path, owner }) => ({
+  const differences = unexplained.map(({ note, path, owner, root }) => ({
     path,
     what: note.what,
     stub: writeStub(unexplained.filter(each => each.owner.link === owner.link)),
-    isUncertain: note.kind === 'opaque' || note.isInCode === true
+    isUncertain: note.kind === 'opaque' || note.isInCode === true,
+    ...((note.kind === 'narrower' || note.kind === 'wider') && { narrows: root.name })
   }))
   return { additions: [...additions.values()], differences }
 }
@@ -131,6 +134,12 @@ export function formatContractDifferences(differences: readonly ContractDifferen
   ])
 }
 
+/** Returns the path of a part of a top-level type, such as `open(0).title`. @param steps the path within that type, such as `[0].title` */
+export function formatTypePath({ name, role }: TopLevelTypePair, steps: string): string {
+  if (role === 'arguments') return name + (steps.replace(/^\[(\d*)\]/, '($1)') || '(…)')
+  return role === 'result' ? `${name}()${steps}` : `stored.${name}${steps}`
+}
+
 function hasSameShape({ notes }: ShapeLink): boolean {
   return notes.every(each => each.isRevision)
 }
@@ -146,13 +155,9 @@ function describeAddition({ kind, field }: ShapeDifference): string {
  * @param sameShapeChanges the changes whose two types have the same shape, such as a change from dollars to cents
  */
 function collectFindings(root: TopLevelTypePair, sameShapeChanges: readonly TypeChange[]): Finding[] {
-  const { name, role } = root
   const findings: Finding[] = []
   const visited = { open: new Set<ShapeLink>(), covered: new Set<ShapeLink>() }
-  const toPath = (steps: string): string => {
-    if (role === 'arguments') return name + (steps.replace(/^\[(\d*)\]/, '($1)') || '(…)')
-    return role === 'result' ? `${name}()${steps}` : `stored.${name}${steps}`
-  }
+  const toPath = (steps: string): string => formatTypePath(root, steps)
 
   /**
    * @param isCovered true if an enclosing type has an `up` function, which may convert these values. Incompatible types are still reported
@@ -202,7 +207,7 @@ function findPartlyAppliedChanges(link: ShapeLink, sameShapeChanges: readonly Ty
  * sample value, and the fields of their results are noted. If one of them throws, it is assumed to compute all fields, because the sample
  * may have been invalid.
  */
-function probeConverters(link: ShapeLink): (field: Partial<OldAndNew<string>> | undefined) => boolean {
+export function probeConverters(link: ShapeLink): (field: Partial<OldAndNew<string>> | undefined) => boolean {
   const { change } = link
   if (change?.up === undefined || findObjectShapesConvertedByField(link) === undefined) return () => false
   const convert: Convert = { up: (_from, to) => ({ to }), down: (_from, to) => ({ to }) }

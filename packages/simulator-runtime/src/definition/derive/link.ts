@@ -5,13 +5,13 @@
 // are compared by identity, so a `change(…)` never applies to another type with the same shape.
 
 import type { Change } from '../change.js'
+import { mayBeAbsent } from './shapes/absence.js'
 import { inspectValidator } from './shapes/inspect.js'
 import {
   customConditionDescription,
   expandUnion,
   formatShape,
   isNullishShape,
-  isOptionalShape,
   isRevisionRule,
   listUnionOptions,
   mergeConstraints,
@@ -138,8 +138,8 @@ export class ShapeLinker {
       link.parts.push({ role: 'field', step, link: this.link(shape, partner), field: { old: key, new: newKey } })
       unpaired.delete(newKey)
     }
-    for (const [key, shape] of unpaired)
-      link.notes.push({ ...describeNewPart(shape), step: `.${key}`, field: { new: key } })
+    for (const key of unpaired.keys())
+      link.notes.push({ ...describeNewPart(next, key), step: `.${key}`, field: { new: key } })
     if (old.keys && next.keys) link.parts.push({ role: 'keys', step: '[key]', link: this.link(old.keys, next.keys) })
     if (next.isStrict === true && old.isStrict !== true)
       link.notes.push({ kind: 'narrower', what: 'now refuses undeclared fields' })
@@ -150,11 +150,11 @@ export class ShapeLinker {
     for (let i = 0; i < Math.max(old.items.length, next.items.length); i++) {
       const [before, after, step] = [old.items[i] ?? old.rest, next.items[i] ?? next.rest, `[${i}]`]
       if (after === undefined) link.notes.push({ kind: 'mismatch', step, what: 'is gone' })
-      else if (before === undefined) link.notes.push({ ...describeNewPart(after), step })
+      else if (before === undefined) link.notes.push({ ...describeNewPart(next, i), step })
       else {
         link.parts.push({ role: 'item', step, link: this.link(before, after) })
         if (i >= next.items.length) link.notes.push({ kind: 'wider', step, what: 'can now be absent' })
-        if (i >= old.items.length && !isOptionalShape(after))
+        if (i >= old.items.length && !mayBeAbsent(next, i))
           link.notes.push({ kind: 'narrower', step, what: 'is now required' })
       }
     }
@@ -268,8 +268,10 @@ function hasOption(options: readonly ValidatorShape[], option: ValidatorShape): 
   return options.some(each => isSameValidator(each, option))
 }
 
-function describeNewPart(shape: ValidatorShape): ShapeDifference {
-  return isOptionalShape(shape) ? { kind: 'added', what: 'is new' } : { kind: 'mismatch', what: 'is new and required' }
+function describeNewPart(container: ShapeOfKind<'object' | 'list'>, key: string | number): ShapeDifference {
+  return mayBeAbsent(container, key)
+    ? { kind: 'added', what: 'is new' }
+    : { kind: 'mismatch', what: 'is new and required' }
 }
 
 /** Scores how likely it is that an option of the old union corresponds to an option of the new union. Returns 0 if the two cannot correspond. */

@@ -40,6 +40,8 @@ export interface ShapeConstraints {
   readonly isStrict?: boolean
   /** Set if the validator transforms its input with code. Its output must then not be validated again. */
   readonly transforms?: boolean
+  /** The result of `listRequiredKeys`, in a shape that was sent to another process and so has no `source`. */
+  readonly requiredKeys?: readonly string[]
 }
 
 /** The validator from which a shape was read. */
@@ -176,7 +178,7 @@ export function unwrapShape(shape: ValidatorShape): ValidatorShape {
   return others.length === 0 ? only : shape
 }
 
-/** Whether a field or an argument of this shape may be left out. */
+/** Whether a shape accepts `undefined`. To learn whether a field or an argument may be left out, use `mayBeAbsent`. */
 export function isOptionalShape(shape: ValidatorShape): boolean {
   return listUnionOptions(shape).some(
     each => each.kind === 'any' || (each.kind === 'literal' && each.name === 'undefined')
