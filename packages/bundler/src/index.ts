@@ -23,3 +23,9 @@ export { computeNativeSha256, hashFile } from './file-hashes.js'
 export type { DeclaredCallSummary, ModuleMetadata } from './module-metadata.js'
 export type { ProgramMetadata } from './program-metadata.js'
 export { isEnvironmentFile, readProgramFiles, writeProgramFiles, type ProgramFiles } from './program-files.js'
+export {
+  compareBundleValidators,
+  type ComparedBundles,
+  type ValidatorComparison
+} from './validators/compare-bundles.js'
+export type { ValidatorDifference } from './validators/compare-details.js'

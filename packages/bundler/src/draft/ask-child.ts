@@ -1,23 +1,23 @@
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { forkConfined } from '@instar/simulator-runtime/confinement'
-import type { DraftChildRequest, StoredDataRequest } from './draft-child.js'
 
 const ownPackage = fileURLToPath(new URL('../..', import.meta.url))
-const childModule = join(ownPackage, 'dist/draft/draft-child.js')
 
 /**
  * Sends a request to a new confined process, which can use only the files in `folder`, and no network.
  * Returns a `flaw` if the process fails, or does not respond in time.
+ * @param script the compiled script of the process, relative to `dist`
  */
 export async function askChild<Reply>(
-  request: DraftChildRequest | StoredDataRequest,
+  request: object,
   folder: string,
-  timeoutMs: number
+  timeoutMs: number,
+  script = 'draft/draft-child.js'
 ): Promise<Reply | { readonly flaw: string }> {
   let reply: Reply | undefined
   const child = forkConfined({
-    module: childModule,
+    module: join(ownPackage, 'dist', script),
     package: ownPackage,
     read: [],
     write: folder,
