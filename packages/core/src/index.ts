@@ -231,6 +231,7 @@ export {
   splitReleaseNotes,
   type SourceCommit
 } from './descriptor/source-commit.js'
+export { addNarrowingsToNotes, findNarrowingsInNotes } from './descriptor/narrowings.js'
 export { findRemovedFeature } from './descriptor/removed-features.js'
 export { serviceTraitsOf } from './service-traits.js'
 export {

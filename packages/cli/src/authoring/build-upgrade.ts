@@ -1,4 +1,5 @@
 import { join, resolve } from 'node:path'
+import type { ComparedBundles, ValidatorComparison } from '@instar/bundler'
 import {
   classesAtVersion,
   type Descriptor,
@@ -81,6 +82,7 @@ export interface BuildUpgradeOptions extends UpgradeOptions, SourceVersionOption
   readonly workplace: ImageBuildContext
   readonly keys?: string
   readonly public?: readonly string[]
+  readonly narrows?: readonly string[]
   readonly program?: ProgramCliSettings
 }
 
@@ -192,9 +194,25 @@ export async function buildNextVersion(
     [...privateFolders, resolve(io.cwd, options.out)]
   )
   return createProposalFromDraft(
-    await draftRelease(sources, { ...options, schedule, git, nowMs: io.now() }, view),
+    await draftRelease(
+      sources,
+      { ...options, schedule, git, nowMs: io.now() },
+      { ...view, compareValidators: createValidatorComparer() }
+    ),
     view.trust
   )
+}
+
+/** Returns a function that compares the validators of two bundles only once, although a draft runs again after each question. */
+function createValidatorComparer(): (bundles: ComparedBundles) => Promise<ValidatorComparison> {
+  const results = new Map<string, ValidatorComparison>()
+  return async bundles => {
+    const { compareBundleValidators } = await import('@instar/bundler')
+    const key = [bundles.published?.bundle, bundles.next.bundle, bundles.isUpgrade].join()
+    const result = results.get(key) ?? (await compareBundleValidators(bundles))
+    results.set(key, result)
+    return result
+  }
 }
 
 function describeClassUpgrade(each: Descriptor['classes'][number]): string {

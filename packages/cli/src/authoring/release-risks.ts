@@ -4,6 +4,7 @@ import {
   describeRollbackLoss,
   describeUpgradeLosses,
   endpointsOf,
+  findNarrowingsInNotes,
   formatDuration,
   formatNameList,
   isDirectEndpoint,
@@ -25,8 +26,10 @@ export function listReleaseRisks(descriptor: Descriptor, plan?: Pick<UpgradePlan
   const hasSeveralClasses = new Set(classes.map(each => each.newClass)).size > 1
   const ofEach = (list: readonly ClassUpgrade[], describe: (upgrade: ClassUpgrade) => readonly string[]): string[] =>
     list.flatMap(each => describe(each).map(text => (hasSeveralClasses ? `${each.newClass}: ${text}` : text)))
+  const narrowed = findNarrowingsInNotes(descriptor.notes)
   const risks = [
     ...ofEach(upgrades, each => describeLosses(each, version)),
+    ...(narrowed === undefined ? [] : [`The release narrows ${narrowed}: calls that work today may fail or change.`]),
     ...describeSupersededVersions(descriptor),
     ...ofEach(upgrades, each => describeEndedVersions(each, descriptor, plan)),
     ...ofEach(classes, ({ program }) => (program === undefined ? [] : describeProgram(program))),

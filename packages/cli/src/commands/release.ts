@@ -31,6 +31,7 @@ const serviceOnlyFlags = [
   'needs',
   'health',
   'drops',
+  'narrows',
   'probation',
   'durability',
   'back',
@@ -126,6 +127,11 @@ function addSourceOptions(command: CliCommand): CliCommand {
       '--channel <names>',
       'the channels that get the release, such as beta, stable,beta or all (default: stable)',
       parseChannels
+    )
+    .option(
+      '--narrows <methods>',
+      'let these methods refuse or change values that the running version accepts, as in a security fix; signers see their names; separate names with commas, or repeat the option',
+      (text: string, earlier?: readonly string[]) => [...(earlier ?? []), ...text.split(',').map(each => each.trim())]
     )
   return addRepairOptions(addProgramOptions(command, 'as before'))
 }

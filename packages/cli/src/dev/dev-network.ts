@@ -320,6 +320,7 @@ const yearMs = 365 * dayMs
  */
 const devReleaseSettings = {
   notes: '',
+  narrows: 'any',
   schedule: { strategy: { type: 'eager' }, bundles: [], hints: [] },
   health: { off: true },
   probation: 0,

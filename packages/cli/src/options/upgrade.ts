@@ -115,7 +115,7 @@ export function addUpgradeOptions(command: CliCommand): CliCommand {
 const rareOptionsByHeading: Readonly<Record<string, readonly string[]>> = {
   'Roll-out:': ['deadline', 'deadline-spread', 'before-last', 'needs'],
   'Health and data:': ['health', 'drops', 'probation', 'durability', 'irreversible'],
-  'Older versions:': ['supersedes', 'reads', 'from', 'ends', 'retire-after', 'retire-by'],
+  'Older versions:': ['supersedes', 'reads', 'from', 'narrows', 'ends', 'retire-after', 'retire-by'],
   'Programs:': [
     'had',
     'settled',

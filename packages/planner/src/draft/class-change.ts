@@ -1,4 +1,4 @@
-import type { ModuleMetadata } from '@instar/bundler'
+import type { ModuleMetadata, ValidatorDifference } from '@instar/bundler'
 import { compareContracts, hasRulesInCode } from '@instar/bundler/contracts'
 import {
   type ClassUpgrade,
@@ -26,6 +26,8 @@ export interface ClassChange {
   readonly health?: DeclaredHealthPolicy
   /** The data that the module's transform removes on purpose (R28). */
   readonly drops?: readonly string[]
+  /** The methods with a narrowing, which the author has declared. */
+  readonly narrows?: readonly string[]
   readonly hints: readonly string[]
 }
 
@@ -80,15 +82,18 @@ type PublishedClass = ModuleMetadata & MergeState & { readonly version: number }
  * Determines what a plain class (one without upgrade code) changes. If the contract stays the same, the release is a patch (§6). If the
  * class only adds to the contract, the release is an extension.
  * @param isRepair whether the author may have written the class for a superseded version instead of `before`
+ * @param narrows whether the author has declared a narrowing of a method
  * @throws InstarError `BadInput` if the contract differs in another way
  */
 export function deriveChangeFromPlainClass(
   { facts, source, builtProgram }: BuiltClass,
   before: PublishedClass,
-  isRepair = false
+  isRepair = false,
+  narrows?: (method: string) => boolean
 ): ClassChange {
   const { newClass, contract, state } = facts
-  const { difference, additions, refusable, unexplained, uncompared } = compareContracts(before.contract, contract)
+  const comparison = compareContracts(before.contract, contract, narrows)
+  const { difference, additions, refusable, unexplained, uncompared } = comparison
   const fields = {
     oldClass: newClass,
     newClass,
@@ -107,9 +112,22 @@ export function deriveChangeFromPlainClass(
   const ofRepair = isRepair ? ` You can also add that upgrade with --from ${before.version}=<module>.` : ''
   const remedy = `${suggestMerge(facts, before)}To write the upgrade that a changed contract needs, run instar upgrade draft ${source}.${ofRepair}`
   if (unexplained === undefined) throw createBadInputError(`${refusal}: ${difference}. ${remedy}`)
-  throw new InstarError('BadInput', [`${refusal}.`, ...unexplained, '', remedy].join('\n'), {
+  const toDeclare = comparison.isDeclarable ? [suggestNarrowing(comparison.ofValidators)] : []
+  throw new InstarError('BadInput', [`${refusal}.`, ...unexplained, '', remedy, ...toDeclare].join('\n'), {
     detail: { isListing: true }
   })
+}
+
+/** Returns the sentence that shows how to declare the narrowings of these methods. */
+export function suggestNarrowing(differences: readonly ValidatorDifference[]): string {
+  const methods = listNarrowedMethods(differences).join(',')
+  const argument = /^[\w,.-]+$/.test(methods) ? methods : `'${methods.replaceAll("'", `'\\''`)}'`
+  return `If these calls may fail or change, as in a security fix, add --narrows ${argument}`
+}
+
+/** Returns the names of the methods that these differences narrow, sorted. */
+export function listNarrowedMethods(differences: readonly ValidatorDifference[]): string[] {
+  return [...new Set(differences.flatMap(each => (each.isWidening ? [] : each.method)))].sort()
 }
 
 /** Suggests a merge if the class lacks released methods, unless the author's branch contains their release and has removed them since. */

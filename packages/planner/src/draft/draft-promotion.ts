@@ -119,7 +119,7 @@ async function draftWithPromotedCode(
     needs: choices.needs ?? classes[0]?.needs,
     health: choices.health ?? (changed.length > 1 ? undefined : classes[0]?.health)
   }
-  return draftUpgrade({ ...terms, ...context, modules, place, base: promoted, builtOn: bases })
+  return draftUpgrade({ ...terms, ...context, modules, place, base: promoted, builtOn: bases, narrows: 'any' })
 }
 
 /**

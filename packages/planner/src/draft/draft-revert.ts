@@ -265,6 +265,7 @@ async function draftPreviousCode(
     ...choices,
     ...context,
     reverts: on === 'snapshot' ? on : true,
+    narrows: 'any',
     title: `Revert to version ${place.mainBase}`,
     place,
     modules,

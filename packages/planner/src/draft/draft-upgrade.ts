@@ -1,6 +1,7 @@
 import type { BuiltBundle, ProgramFiles } from '@instar/bundler'
 import { compareContracts } from '@instar/bundler/contracts'
 import {
+  addNarrowingsToNotes,
   appendVersion,
   buildPastSimulationChain,
   channelOf,
@@ -44,6 +45,7 @@ import {
   type ClassChange
 } from './class-change.js'
 import { hashContract, lookUpContractHashes, resolveCalledContracts } from './link-contracts.js'
+import { reviewValidators, toNarrowingTest } from './narrowings.js'
 import { copyRepairsForSupersededVersions, describeUpgradeAsPatch, hasRunUpgrade } from './repeated-upgrades.js'
 import {
   assertNoOldCodeOnNewerState,
@@ -101,7 +103,8 @@ export async function draftUpgrade(init: DraftUpgradeInit): Promise<ReleaseDraft
   const newest = versionEntryOf(log, log.length)
   const modules = [...init.modules, ...(await copyRepairsForSupersededVersions(init.modules, init))]
   const assigned = await assignSourceVersions(modules, log, place, async (module, sourceVersion) => {
-    const change = await deriveClassChange(module, sourceVersion, init)
+    const derived = await deriveClassChange(module, sourceVersion, init)
+    const change = await reviewValidators(module, derived, sourceVersion, init)
     const health = mergeHealthPolicy(module, change, init.health)
     return { ...change, hints: [...module.hints, ...change.hints], ...omitUndefined({ health }) }
   })
@@ -109,13 +112,14 @@ export async function draftUpgrade(init: DraftUpgradeInit): Promise<ReleaseDraft
   const built = dropIncompleteSourceVersions(assigned, init)
   const steps = draftReleaseSteps(built, init)
   const missing = listVersionsWithMissingClassUpgrades(built, log, mainBase, supersedes)
+  const narrowed = [...new Set(built.flatMap(each => each.change.narrows ?? []))]
   const draft: Descriptor = {
     format: 1,
     network: newest.descriptor.network,
     version: newest.version + 1,
     previous: newest.chainId,
     title: init.title,
-    notes: joinReleaseNotes(init.notes, init.git),
+    notes: joinReleaseNotes(addNarrowingsToNotes(init.notes, narrowed), init.git),
     createdAt: new Date(init.nowMs).toISOString(),
     runtime: defaultRuntimeRequirement,
     supersedes: [...supersedes],
@@ -296,7 +300,8 @@ function chooseContractHash(
 function assertSameTargetContract(modules: readonly ModuleWithSourceVersion[]): void {
   for (const module of modules) {
     const first = modules.find(each => each.facts.newClass === module.facts.newClass) ?? module
-    const { difference } = compareContracts(first.facts.contract, module.facts.contract)
+    const { ofValidators, ...comparison } = compareContracts(first.facts.contract, module.facts.contract)
+    const difference = comparison.difference ?? ofValidators.map(({ path, what }) => `${path} ${what}`)[0]
     if (difference !== undefined)
       throw createBadInputError(
         `${module.source} must lead to the same contract as ${first.source}, but ${difference}.`
@@ -321,7 +326,7 @@ async function deriveClassChange(
       version: sourceVersion
     }
     const hasOtherSourceVersions = init.place.supersedes.length + listReleaseParents(init.place).length > 1
-    const change = deriveChangeFromPlainClass(code, before, hasOtherSourceVersions && !isNamed)
+    const change = deriveChangeFromPlainClass(code, before, hasOtherSourceVersions && !isNamed, toNarrowingTest(init))
     if (!isNamed) assertNoOldCodeOnNewerState(code, log, sourceVersion)
     return change
   }

@@ -1,6 +1,6 @@
 // The inputs of a draft: the author's built code and options, and what the local peer knows about the network.
 
-import type { BuiltBundle, ModuleMetadata, ProgramFiles } from '@instar/bundler'
+import type { BuiltBundle, ComparedBundles, ModuleMetadata, ProgramFiles, ValidatorComparison } from '@instar/bundler'
 import {
   ignoreErrorCode,
   InstarError,
@@ -112,6 +112,8 @@ export interface PlannerContext {
     /** Returns the class that runs at a version, without the upgrade code that was released with it. */
     at(className: string, version: number): Promise<BuiltClass>
   }
+  /** Gives sample values to the real validators of two bundles. Without it, a draft compares only their normal forms. */
+  readonly compareValidators?: (bundles: ComparedBundles) => Promise<ValidatorComparison>
 }
 
 /** Returns the class that runs at a version, or undefined if no connected peer has its code any more. */
@@ -128,6 +130,11 @@ export interface ReleaseSettings extends AuthorRollOutSettings {
   readonly title: string
   readonly schedule: BuiltSchedule
   readonly nowMs: number
+  /**
+   * The methods that may refuse or change values which the running version accepts (`--narrows`). With `any`, the validators are not
+   * reviewed, which suits code that was published before.
+   */
+  readonly narrows?: readonly string[] | 'any' | undefined
   /** Absent if the sources are in no git repository, or if the code comes from a published version. */
   readonly git?: GitCheckout | undefined
 }
