@@ -15,7 +15,7 @@ interface ValibotNode extends Validator {
 /** The fields that the shape or this file reads, and those that only affect error messages, TypeScript types or speed. */
 const ignored = new Set(
   `kind type pipe requirement entries item items rest key value options enum literal wrapped default fallback async expects
-  message name cache cacheConfig`.split(/\s+/)
+  message name cache cacheConfig instarRevision`.split(/\s+/)
 )
 /** The transformations after which the shape still has the rules of a pipe. */
 const harmless = /^(trim(_start|_end)?|to_(lower|upper)_case|normalize|brand|flavor|readonly)$/

@@ -37,7 +37,7 @@ interface Definition extends Readonly<Record<'keyType' | 'valueType' | 'left' | 
 const ignored = new Set(
   `type checks check format pattern hostname value minimum maximum length inclusive prefix suffix includes shape catchall element items
   rest options entries values keyType valueType partial left right in out innerType parts defaultValue discriminator unionFallback abort
-  error message path params`.split(/\s+/)
+  error message path params instarRevision`.split(/\s+/)
 )
 const effects = {
   coerce: 'repair',

@@ -6,6 +6,7 @@ import { canClientConfuse } from '@instar/bundler/contracts'
 import {
   classesAtVersion,
   findCalledContractId,
+  isExtension,
   listUpgradePathToVersion,
   sourceVersionOf,
   type ClassUpgrade,
@@ -29,12 +30,18 @@ export async function assertClientsCanTellContractsApart(draft: ReleaseDraft, co
     const { facts, source } = modules[i] as BuiltClass
     const start = sourceVersionOf(upgrade, descriptor.version)
     for (const version of listServedContractVersions(log, upgrade, start, context)) {
+      // An extension keeps the meaning of all types, so a client may take it for the contract that it extends.
+      if (version === start && isExtension(upgrade)) continue
       const old =
         (version === start ? facts.oldContract : undefined) ??
         (await maybeLoadPublishedClass(context, upgrade.newClass, version))?.facts.contract
       if (old === undefined || !canClientConfuse(old, facts.contract)) continue
+      const otherwise =
+        version === start
+          ? 'If only the stored data changes, write a migration without simulation objects.'
+          : `To return to that contract, use instar revert, or wait until version ${version} is retired.`
       throw createBadInputError(
-        `The contract of ${source} has the same methods and types as version ${version}, so a client could call the wrong one. Rename the field whose meaning changes, or give its new type a revision: revision(2, <validator>).${version === start ? ' If only the stored data changes, write a migration without simulation objects.' : ''}`
+        `The contract of ${source} has the same methods and types as version ${version}, so a client could call the wrong one. Rename the field whose meaning changes, or give its new type a revision: revision(2, <validator>). ${otherwise}`
       )
     }
   }

@@ -2,9 +2,9 @@
 
 import type { ValidatorDifference } from '@instar/bundler'
 import { compareContracts } from '@instar/bundler/contracts'
-import { ignoreErrorCode, InstarError } from '@instar/core'
+import { InstarError } from '@instar/core'
 import { listNarrowedMethods, suggestNarrowing, type ClassChange } from './class-change.js'
-import type { BuiltClass, PlannerContext, ReleaseSettings } from './inputs.js'
+import { maybeLoadPublishedClass, type BuiltClass, type PlannerContext, type ReleaseSettings } from './inputs.js'
 
 type ReviewInit = Pick<ReleaseSettings, 'narrows'> & Pick<PlannerContext, 'published' | 'compareValidators'>
 
@@ -61,7 +61,7 @@ async function findDifferences(
 ): Promise<{ differences: readonly ValidatorDifference[]; flaw?: string }> {
   if (fields.oldClass === undefined) return { differences: [] }
   const isUpgrade = !fields.compatible && fields.adds === undefined
-  const running = await published.at(fields.oldClass, version).catch(ignoreErrorCode('BundleUnavailable'))
+  const running = await maybeLoadPublishedClass({ published }, fields.oldClass, version)
   const served = (isUpgrade ? facts.oldContract : undefined) ?? facts.contract
   const comparison = running && compareContracts(running.facts.contract, served)
   // With `--from`, an upgrade can claim another contract than the published one. Its validators then have no counterparts.

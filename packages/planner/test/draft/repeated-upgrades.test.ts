@@ -156,7 +156,10 @@ describe('a further migration', () => {
 })
 
 describe('a new contract that a client cannot tell from an older one', () => {
-  const lookAlike = (query: string) => ({ ...contractWith(query), types: { methods: {}, shapes: [], fingerprint: 'f'.repeat(32) } })
+  const lookAlike = (query: string) => ({
+    ...contractWith(query),
+    types: { methods: {}, shapes: [], fingerprint: 'f'.repeat(32) }
+  })
   const ways = { compatible: false, future: 'direct', past: 'direct' } as const
 
   it('is refused with both remedies', async () => {
