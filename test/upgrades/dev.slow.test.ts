@@ -200,6 +200,14 @@ describe('instar dev with a class', { timeout }, () => {
     await expect.poll(() => read('/new.txt'), { timeout: 30_000 }).toBe('added')
   })
 
+  test('drops the page only if the class turns it off', async () => {
+    await edit('tally.ts', "assets: './public', ", '')
+    await expectOutput({ type: 'failed', message: expect.stringContaining('add assets: false') as string })
+    await edit('tally.ts', '{ config:', '{ assets: false, config:')
+    const status = async () => (await fetch(ready.peers[0]!.http, { headers: { accept: 'text/html' } })).status
+    await expect.poll(status, { timeout: 30_000 }).toBe(404)
+  })
+
   test('leaves no process and no file when its terminal closes', () => expectCleanEnd('SIGHUP', 130))
 })
 

@@ -49,6 +49,8 @@ export interface ModuleMetadata {
   readonly refused?: readonly string[]
   /** The options of the new class that decide how it behaves, by name. The value is a short text, or empty for a flag or a function. */
   readonly options?: Readonly<Record<string, string>>
+  /** The options that the new class turns off by name, with `false` or an empty list. Absent if there are none. */
+  readonly turnedOff?: readonly string[]
   /** The methods of the contract that the code may queue with `ctx.after`. They are found by a text search of the code. */
   readonly queued?: readonly string[]
   readonly transform: TransformKind
@@ -182,7 +184,7 @@ function summarizeDerivation(
   return { refusable, diff: diffDerivedUpgrade({ old, new: next }, derivation), ...(!hasOwnTransform && { stored }) }
 }
 
-function summarizeOptions(code: Partial<ClassDefinition>): Pick<ModuleMetadata, 'options'> {
+function summarizeOptions(code: Partial<ClassDefinition>): Pick<ModuleMetadata, 'options' | 'turnedOff'> {
   const { onMembersChanged, calls = [] } = code
   const flags = (['assets', 'headers', 'initialize', 'readEntry'] as const).filter(name => code[name] !== undefined)
   const called = calls.map(each => ('contract' in each ? each.contract : each).name).join(', ') || undefined
@@ -190,7 +192,8 @@ function summarizeOptions(code: Partial<ClassDefinition>): Pick<ModuleMetadata, 
     ...Object.fromEntries(flags.map(name => [name, ''])),
     ...omitUndefined({ onMembersChanged, calls: called, config: listRequiredConfig(code)?.join(', ') })
   }
-  return Object.keys(options).length === 0 ? {} : { options }
+  const turnedOff = [...(code.turnedOff ?? []), ...(code.calls?.length === 0 ? ['calls'] : [])]
+  return { ...(Object.keys(options).length > 0 && { options }), ...(turnedOff.length > 0 && { turnedOff }) }
 }
 
 /** Lists the runtime capabilities that a class and its upgrade need because of their options. */

@@ -11,6 +11,7 @@ export {
   type RevertDataChoice
 } from './draft/draft-revert.js'
 export { draftUpgrade, type ReleaseDraft } from './draft/draft-upgrade.js'
+export { assertNoDroppedOptions } from './draft/dropped-options.js'
 export {
   generatedProgramClassName,
   migrationStepWildcard,

@@ -11,7 +11,13 @@ import { basename, join, resolve } from 'node:path'
 import { compareContracts } from '@instar/bundler'
 import { InstarError, invariant, listChannelUpgradePath, stableChannel, toPeerName } from '@instar/core'
 import { dataPaths } from '@instar/node/control'
-import { assertReleaseNotBlocked, computeReleaseAncestry, draftUpgrade, type BuiltClass } from '@instar/planner'
+import {
+  assertNoDroppedOptions,
+  assertReleaseNotBlocked,
+  computeReleaseAncestry,
+  draftUpgrade,
+  type BuiltClass
+} from '@instar/planner'
 import { buildPublishableDocuments, loadKeystore } from '@instar/signer'
 import { buildGenesis } from '../authoring/build-genesis.js'
 import { createProposalFromDraft, writeProposalFolder } from '../authoring/build-upgrade.js'
@@ -354,6 +360,7 @@ class DevPublisher {
     const { log, trusted } = trust
     const [status, keystore] = await Promise.all([client.status(), loadKeystore(join(this.#directory, 'keys'), {})])
     const from = listChannelUpgradePath(log, stableChannel).findLast(each => each <= after) ?? 1
+    const published = { at: async (name: string) => findClass(classes, name) }
     const draft = await draftUpgrade({
       ...devReleaseSettings,
       title,
@@ -361,13 +368,14 @@ class DevPublisher {
       status,
       // The upgrade only needs to begin from the version `from`, because no peer runs one of the versions that this release supersedes.
       modules: modules.map(module => ({ ...module, from, isImplied: true })),
-      published: { at: async name => findClass(classes, name) },
+      published,
       place: computeReleaseAncestry(log, { [stableChannel]: from }),
       // Disable the rollback for a release that has no trial. To support a rollback, the new host (the process that runs the author's code)
       // would also load the old code, and the old code's output would be printed again.
       ...(staysOnTrial ? { stable: dayMs } : { stable: 0, back: 'none' }),
       nowMs: io.now()
     })
+    await assertNoDroppedOptions(draft, published)
     assertReleaseNotBlocked(draft.log, status)
     const built = await createProposalFromDraft(draft, trust)
     const out = join(this.#directory, 'upgrade')

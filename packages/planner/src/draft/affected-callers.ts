@@ -147,15 +147,18 @@ function warnOfPartlyRetiredContract(
 }
 
 /**
- * Warns if the old class declares a contract in `calls` and the new class does not. This is an easy mistake: a subclass inherits the code
- * that makes the calls, but not the `calls` declaration. The trial would not reveal the mistake at an idle peer.
+ * Warns if the `calls` of the new class lack a contract that the old class declares. The trial would not reveal the mistake at an idle peer.
+ * A class without any calls needs no warning, because `assertNoDroppedOptions` has made the author say so.
  */
 function warnOfUndeclaredCalls(log: VersionLog, upgrade: ClassUpgrade): string[] {
   const { oldClass = '', newClass, calls = [], simulationCalls = [], past } = upgrade
   const before = classesAtVersion(log, sourceVersionOf(upgrade, log.length)).get(oldClass)?.calls ?? []
   return before.flatMap(called => {
     const old = `The old ${oldClass} calls ${describeCalledContract(called)}`
-    if (!calls.some(each => matchesClassInCertificate(log, { class: each.className, running: each }, called.className)))
+    const isDeclared = calls.some(each =>
+      matchesClassInCertificate(log, { class: each.className, running: each }, called.className)
+    )
+    if (!isDeclared && calls.length > 0)
       return `${old}, but the new ${newClass} declares no contract of that class. If it still calls one, add it to \`calls\`.`
     if (
       past === 'twin' &&

@@ -20,6 +20,7 @@ import {
 import type { PeerStatus } from '@instar/node/control'
 import { listAuthorQuestionsAboutRetiringVersions } from './affected-callers.js'
 import { draftUpgrade, type ReleaseDraft } from './draft-upgrade.js'
+import { assertNoDroppedOptions } from './dropped-options.js'
 import {
   assertNoTransformOutsideStableChannel,
   findSkippedOrRepeatedTransforms,
@@ -108,6 +109,7 @@ export function draftRelease(
     const draft = await draftUpgrade({ ...choices, ...context, ...basis, had, modules, place, base })
     assertNoTransformOutsideStableChannel(draft.log)
     await assertClientsCanTellContractsApart(draft, context)
+    await assertNoDroppedOptions(draft, context.published)
     const transformQuestions = findSkippedOrRepeatedTransforms(draft.log, bases, decided).map(
       ({ sourceVersion, cause }) => ({
         text: `${cause} Which module upgrades from version ${sourceVersion}? If your code reads that data as it is, write --reads ${sourceVersion} instead.`,

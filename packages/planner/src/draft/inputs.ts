@@ -155,13 +155,13 @@ export const generatedProgramClassName = 'Program'
 
 /** Strips the upgrade code from a module and keeps only its new class, so that the module can be released as a patch. */
 export function stripUpgradeCode(module: BuiltClass): BuiltClass {
-  const { newClass, contract, state, config, uses, options, transformHash } = module.facts
+  const { newClass, contract, state, config, uses, options, turnedOff, assets, transformHash } = module.facts
   const facts = {
     kind: 'class',
     newClass,
     contract,
     state,
-    ...omitUndefined({ config, uses, options, transformHash }),
+    ...omitUndefined({ config, uses, options, turnedOff, assets, transformHash }),
     transform: 'none',
     compatible: false
   } as const

@@ -73,7 +73,7 @@ describe('the plan', () => {
     ['These peers have retired it, and refuse the calls: …from-2.', [twin('b'), calling(1)], [1, 2]],
     [
       'The old Mail calls the contract of Shop from version 1, but the new Mail declares no contract',
-      [{ newClass: 'Mail' }]
+      [{ newClass: 'Mail', calls: [{ className: 'Mail', version: 1 }] }]
     ],
     ['its twin does not declare', [mailTwin]],
     ['Pass the old class as `from`', [direct('b'), { ...mailTwin, simulationCalls: [shopAt(2)] }]],
@@ -100,6 +100,7 @@ describe('the plan', () => {
     ['the twin is retired', [twin('b'), calling(2), patch], [2]],
     ['a twin follows a twin', [twin('b'), twin('c')]],
     ['a twin declares the old calls', [{ ...mailTwin, simulationCalls: [shopAt(1)] }]],
+    ['the class turns its calls off', [{ newClass: 'Mail' }]],
     ['the release adds a class', [calling(1, 'Bank')]]
   ])('has no warning if %s', (_, later, lows = [1]) => {
     expect(warn(later, lows)).toEqual([])

@@ -17,7 +17,10 @@ export type ReadEntry = (entry: MappedEntry) => void | Promise<void>
 
 /** The options that relate a class to other contracts and to earlier upgrades. */
 export interface ClassRelations {
-  /** The other contracts that the class calls. Peers keep serving those contracts as long as any member of the network runs this class. */
+  /**
+   * The other contracts that the class calls. Peers keep serving those contracts as long as any member of the network runs this class. An
+   * empty list drops the option of the previous version.
+   */
   readonly calls?: readonly DeclaredCall[]
   /**
    * Fixes the past simulation objects of earlier upgrades. List a corrected copy of each such upgrade, as `defineUpgrade` returns it. A
@@ -31,23 +34,25 @@ export interface MemberOptions<C extends Contract = Contract> {
   /**
    * The name of a command or flow without arguments. The method runs when the object first starts, and whenever the ids, labels or groups
    * of the relevant members change. The relevant members are those that run this class or a class in `calls`. Like a timer with
-   * `anyVersion`, the call goes to whichever version the peer runs at that time.
+   * `anyVersion`, the call goes to whichever version the peer runs at that time. `false` drops the option of the previous version.
    */
-  readonly onMembersChanged?: {
-    [M in keyof TimersOf<C>]: TimersOf<C>[M] extends () => void ? M : never
-  }[keyof TimersOf<C>] &
-    string
+  readonly onMembersChanged?:
+    | ({ [M in keyof TimersOf<C>]: TimersOf<C>[M] extends () => void ? M : never }[keyof TimersOf<C>] & string)
+    | false
 }
 
 /** Options of a class. */
 export interface ClassOptions<Config = unknown> extends ConfigOptions<Config>, ClassRelations {
-  /** The folder with the files of a web page, relative to the file that calls `defineClass`. Peers serve them over HTTP. */
-  readonly assets?: string
+  /**
+   * The folder with the files of a web page, relative to the file that calls `defineClass`. Peers serve them over HTTP. `false` drops the
+   * page of the previous version.
+   */
+  readonly assets?: string | false
   readonly initialize?: Initialize
   readonly readEntry?: ReadEntry
   /**
    * Allows `ctx.header`, `ctx.setHeader` and `ctx.redirect`. The peer then refuses commands and flows from web pages of other origins, to
-   * prevent cross-site request forgery.
+   * prevent cross-site request forgery. `false` drops the option of the previous version.
    */
   readonly headers?: boolean
 }
@@ -80,6 +85,8 @@ export interface ClassDefinition<C extends Contract = Contract> extends ConfigOp
    * The build finds that file in the stack trace of `callSite`.
    */
   readonly assets?: { readonly folder: string; readonly callSite: Error }
+  /** The options that the author has set to `false`. Only the build reads this field. For a host, these options are simply absent. */
+  readonly turnedOff?: readonly string[]
 }
 
 /** Defines a class. Use the result as the default export of the first version, or as `to` of an upgrade. */
@@ -92,11 +99,15 @@ export function defineClass<C extends Contract, Config = unknown>(
     throw new TypeError(
       `${contract.name} has \`state: 'directory'\`, but a class cannot keep files of its own: keep its state in ctx.state, or run it as a program (defineProgram)`
     )
-  const { config, exampleConfig, calls, simulations, onMembersChanged, initialize, readEntry } = options
+  const { config, exampleConfig, calls, simulations, initialize, readEntry } = options
+  const onMembersChanged = options.onMembersChanged === false ? undefined : options.onMembersChanged
+  const assets = options.assets === false ? undefined : options.assets
+  const turnedOff = (['assets', 'headers', 'onMembersChanged'] as const).filter(name => options[name] === false)
   return {
     instar: 'class',
     format: 1,
-    ...(options.assets !== undefined && { assets: { folder: options.assets, callSite: new Error('assets') } }),
+    ...(assets !== undefined && { assets: { folder: assets, callSite: new Error('assets') } }),
+    ...(turnedOff.length > 0 && { turnedOff }),
     contract,
     ...(options.headers === true && { headers: true }),
     implementation: implementation as ClassDefinition['implementation'],
