@@ -253,7 +253,7 @@ const scratchFolderPrefix = 'instar-check-'
  * Creates a folder for the states of a check. The caller must remove the folder. Unless TMPDIR is set, the folder is on an in-memory file
  * system, if the machine has one. On a disk, a check would take ten times as long, because LevelDB syncs whenever it opens a database.
  */
-function createScratchFolder(): string {
+export function createScratchFolder(): string {
   const prefersMemory = process.platform === 'linux' && process.env['TMPDIR'] === undefined
   try {
     if (prefersMemory) return createTemporaryFolder(scratchFolderPrefix, '/dev/shm')

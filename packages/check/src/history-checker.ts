@@ -240,7 +240,8 @@ function compareRuns(first: HistoryResult, second: HistoryResult): HistoryResult
   }
 }
 
-function createSampleCallSource(lineage: VersionsUnderTest, source: HistoryGenerator): SampleCallSource {
+/** Returns the source of the calls among which the reference model searches for an equivalent of a command. */
+export function createSampleCallSource(lineage: VersionsUnderTest, source: HistoryGenerator): SampleCallSource {
   return ({ object }) => {
     const version = lineage.revisions.findIndex(revision => lineage.classes.get(revision)?.contract === object.contract)
     const calls = source.pools[version]?.commands.flatMap(each => each.calls) ?? []

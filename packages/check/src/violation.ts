@@ -44,6 +44,11 @@ export interface CheckViolation {
   readonly actual?: string
 }
 
+/** Whether a call has returned a valid result that differs from the expected one. */
+export function isWrongResult(violation: CheckViolation | undefined): boolean {
+  return violation?.kind === 'sequence' || violation?.kind === 'identity'
+}
+
 /** Thrown when a generated test finds a mistake. The test ends there. */
 export class ViolationError extends Error {
   constructor(readonly flaw: CheckViolation) {

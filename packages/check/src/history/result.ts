@@ -1,4 +1,6 @@
 import type { GeneratedTestCoverage } from '../coverage/gaps.js'
+import type { CheckedCall } from '../reference/calls.js'
+import type { CallResponse } from '../reference/reference-object.js'
 import type { CheckViolation } from '../violation.js'
 import type { TestHistory } from './steps.js'
 
@@ -13,6 +15,16 @@ export interface TranscriptLine {
   readonly expected?: string
   /** The states in the database after this line of the transcript. */
   readonly real?: string
+}
+
+/** A response of the real code, and its place in the history. */
+export interface ObservedResponse {
+  readonly call: CheckedCall
+  readonly response: CallResponse
+  /** The number of steps that had begun, and of transcript lines that existed, when the response arrived. */
+  readonly stepCount: number
+  readonly lineCount: number
+  readonly violation?: CheckViolation | undefined
 }
 
 export interface HistoryResult {

@@ -5,7 +5,7 @@ import type { VersionCallPool } from '../arguments/call-pools.js'
 import { CoverageRecorder } from '../coverage/coverage-recorder.js'
 import { emptyTestCoverage } from '../coverage/gaps.js'
 import { DerivedUpgradeOracle } from '../derived/derived-upgrade-oracle.js'
-import { createViolationError, ViolationError } from '../violation.js'
+import { createViolationError, isWrongResult, ViolationError } from '../violation.js'
 import type { SampleCallSource } from '../reference/equivalent-calls.js'
 import {
   isErrorResponse,
@@ -26,7 +26,7 @@ import {
 import { CallChooser } from './call-chooser.js'
 import { applyLifecycleEvent, type CommandId, ObjectUnderTest, type ReferenceModels } from './object-under-test.js'
 import { assertShadowRunConsistent, ResponseVerifier } from './response-verifier.js'
-import type { HistoryResult, TranscriptLine } from './result.js'
+import type { HistoryResult, ObservedResponse, TranscriptLine } from './result.js'
 import {
   type CallStep,
   describeLifecycleEvent,
@@ -61,6 +61,11 @@ interface HistoryRun {
   readonly showsStates: boolean
   /** The folder for the state. It must not exist yet, and is removed at the end. */
   readonly directory: string
+  /**
+   * Receives each response. With this listener, the history continues after a result that differs from the expected one, and after a
+   * transform that is not repeatable.
+   */
+  readonly onResponse?: (observed: ObservedResponse) => void
 }
 
 /** Runs a sequence of calls and events on the real code, and compares every response with the correct one (R6–R10). */
@@ -194,7 +199,8 @@ class HistoryRunner {
     await this.#addTranscriptLine(describeLifecycleEvent(step, this.#lifecycle))
     if (unreadable !== undefined) throw createViolationError('identity', unreadable)
     this.#verifier.assertNoSimulationFailed()
-    if (this.#real.recorder.flaw !== undefined) throw new ViolationError(this.#real.recorder.flaw)
+    if (this.#real.recorder.flaw !== undefined && this.#run.onResponse === undefined)
+      throw new ViolationError(this.#real.recorder.flaw)
     if (step.event === 'upgrade') this.#coverage.recordUpgrade(this.#lifecycle.current)
     // The event has applied or rolled back a derived upgrade, so a different class now computes the responses. They may differ from the
     // earlier responses, so discard those. Only the oracle's predictions can verify the new responses.
@@ -333,10 +339,17 @@ class HistoryRunner {
 
   /** Checks a response with `compare`. If the response is correct, stores its values for use as arguments of later calls. */
   async #check(call: CheckedCall, response: CallResponse, compare: () => Promise<void>): Promise<void> {
-    await this.#oracle
-      .checkArguments(call, response)
-      .then(compare)
-      .catch((error: unknown) => this.#fail(error, formatCallAndResponse(call, response), call))
+    const { onResponse } = this.#run
+    const observed = { call, response, stepCount: this.#executedSteps.length, lineCount: this.#lines.length }
+    try {
+      await this.#oracle.checkArguments(call, response).then(compare)
+      onResponse?.(observed)
+    } catch (error) {
+      const violation = error instanceof ViolationError ? error.flaw : undefined
+      onResponse?.({ ...observed, violation })
+      if (onResponse === undefined || !isWrongResult(violation))
+        await this.#fail(error, formatCallAndResponse(call, response), call)
+    }
     this.#chooser.recordCall(call, response)
     this.#coverage.recordResponse(call, response)
     this.#coverage.recordSimulatedCall(call, response, this.#lifecycle.current)

@@ -12,7 +12,8 @@ import {
 } from '../history-checker.js'
 import type { CheckFailure } from '../report.js'
 
-const ownPackage = fileURLToPath(new URL('../..', import.meta.url))
+/** The folder of this package, which a worker may read. */
+export const ownPackage = fileURLToPath(new URL('../..', import.meta.url))
 /** Always start the worker from the built file. Node cannot run the TypeScript sources, because their imports name `.js` files. */
 const workerModule = fileURLToPath(new URL('../../dist/workers/worker.js', import.meta.url))
 /**
@@ -32,7 +33,7 @@ export function toModuleUrls(
 }
 
 /** Returns the paths that the author's modules are allowed to read: the modules' own folders, and the installed packages. */
-function listReadablePaths({ versions, specifications }: CheckModuleUrls): readonly string[] {
+export function listReadablePaths({ versions, specifications }: CheckModuleUrls): readonly string[] {
   const folders = new Set([...versions, ...specifications].map(each => dirname(fileURLToPath(each))))
   return [...folders].flatMap(folder => [folder, ...listModuleLookupPaths(folder)])
 }

@@ -1,0 +1,311 @@
+// The short check of a release. It runs the histories of the full check, but judges them differently, because a release may change results
+// on purpose, and may inherit faults:
+//
+// - Lost data stops the release. So does a crash or a broken contract, unless the running version has it too.
+// - A changed result is only reported, and the history continues.
+// - Any other violation is only reported, and the next history begins.
+
+import { join } from 'node:path'
+import type { ClassDefinition, UpgradeDefinition } from '@instar/simulator-runtime'
+import { createSampleCallSource } from '../history-checker.js'
+import { checkConvertersInMemory } from '../history/check-converters.js'
+import { runInTimeZone } from '../history/clock.js'
+import { HistoryGenerator } from '../history/generate.js'
+import type { HistoryResult, ObservedResponse } from '../history/result.js'
+import { runHistory } from '../history/run-history.js'
+import { shrinkHistory } from '../history/shrink.js'
+import { isLifecycleEvent, type HistoryStep, type TestHistory } from '../history/steps.js'
+import { formatCallAndResponse, formatCheckedCall, toCheckedCallKey } from '../reference/calls.js'
+import {
+  contractOfVersion,
+  prepareVersionsUnderTest,
+  revisionOfVersion,
+  withoutSecondMember,
+  type VersionsUnderTest
+} from '../versions.js'
+import { isWrongResult, type CheckViolation, type FlawKind } from '../violation.js'
+import { findLostData, toControlHistory, type LostData, type ObservedRun } from './lost-data.js'
+import { RunningVersion } from './running-version.js'
+
+/** What the descriptor says about the upgrade of a class. Peers follow it, whatever else the module contains. */
+export interface ReleaseTerms {
+  /** Whether peers run only the new class on the old state, as in a patch or an extension. */
+  readonly sharesState: boolean
+  /** Whether the contract stays the same. */
+  readonly compatible: boolean
+  /** Whether a rollback gives the old class the data of the trial. */
+  readonly rollsBackData: boolean
+  /** Whether the author has declared that the upgrade deletes data, with `drops`. */
+  readonly dropsData: boolean
+  /** Whether the author has declared that the reverse transform loses data. */
+  readonly losesInRollback: boolean
+}
+
+/** A fault that stops a release. */
+export interface ReleaseFault extends CheckViolation {
+  readonly remedy?: string
+  /** The calls and events that lead to the fault. */
+  readonly steps: readonly string[]
+}
+
+/** What the check of a release has found so far. */
+export interface ReleaseVerdict {
+  /** The number of finished histories. */
+  readonly histories: number
+  readonly fault?: ReleaseFault
+  /** The shortest example of a changed result. */
+  readonly change?: string
+  /** The first violation that neither stops the release nor is a changed result. */
+  readonly remark?: string
+  /** Why the check could not run, or not to its end. A verdict with an obstacle has no fault. */
+  readonly obstacle?: string
+}
+
+type Definition = ClassDefinition | UpgradeDefinition
+type Specifications = Parameters<typeof prepareVersionsUnderTest>[1]
+
+/**
+ * Returns the versions that peers run, given the default exports of the running and the released bundle.
+ *
+ * @throws TypeError if they cannot be checked
+ */
+export function prepareRelease(
+  [running, released]: readonly [Definition, Definition],
+  specifications: Specifications,
+  { sharesState, compatible }: ReleaseTerms
+): VersionsUnderTest {
+  const classOf = (definition: Definition) => (definition.instar === 'class' ? definition : definition.to)
+  if (sharesState || released.instar === 'class') {
+    const calls = specifications.filter(each => each?.instar === 'calls')
+    return prepareVersionsUnderTest([classOf(running), classOf(released)], calls)
+  }
+  const upgrade = compatible ? { ...released, from: released.to.contract } : released
+  return prepareVersionsUnderTest([classOf(running), upgrade], specifications)
+}
+
+interface ReleaseCheckerInit {
+  /** Loads new copies of the versions, which share no variables with earlier copies. */
+  readonly load: () => Promise<VersionsUnderTest>
+  readonly terms: ReleaseTerms
+  readonly histories: number
+  /** After this many milliseconds, no further history begins. */
+  readonly searchMs: number
+  /** The folder in which each history creates its state. */
+  readonly folder: string
+  /** Receives the verdict after each history, and whenever a shorter history shows the fault. The last verdict is the result. */
+  readonly onVerdict: (verdict: ReleaseVerdict) => void
+}
+
+/** The seed is fixed, so that a release gets the same verdict each time. */
+const seed = 1
+/** The number of histories that test only the converters of a derived upgrade, in memory, before each history on a real database. */
+const inMemoryHistoriesPerHistory = 2
+const shrinkTimeoutMs = 2000
+/** A fault must recur this often, because a busy machine or chance can cause a single failure. */
+const confirmationCount = 2
+
+const crashKinds: readonly FlawKind[] = ['type', 'simulation']
+/** Only `readEntry` ends a history with the kind `identity` here, because a wrong result does not end it. */
+const stoppingKinds: readonly FlawKind[] = [...crashKinds, 'erasure', 'converter', 'transform', 'identity']
+
+/** A fault, with the history that ends at it. */
+interface FoundFault {
+  readonly fault: ReleaseFault
+  readonly history: TestHistory
+  readonly lost?: LostData
+}
+
+type JudgedRun = HistoryResult & ObservedRun
+
+/** Checks a release in this process. @throws TypeError if the versions cannot be checked */
+export async function runReleaseCheck(init: ReleaseCheckerInit): Promise<void> {
+  await new ReleaseChecker(init, await init.load(), await init.load()).run()
+}
+
+class ReleaseChecker {
+  readonly #init: ReleaseCheckerInit
+  readonly #lineage: VersionsUnderTest
+  readonly #reference: VersionsUnderTest
+  readonly #source: HistoryGenerator
+  readonly #running: RunningVersion
+  #verdict: ReleaseVerdict = { histories: 0 }
+  #runs = 0
+
+  constructor(init: ReleaseCheckerInit, lineage: VersionsUnderTest, reference: VersionsUnderTest) {
+    this.#init = init
+    // Without a second member, a query that asks all members can be verified too.
+    this.#lineage = withoutSecondMember(lineage)
+    this.#reference = withoutSecondMember(reference)
+    this.#source = new HistoryGenerator(reference, {}, seed)
+    this.#running = new RunningVersion(this.#reference, this.#source)
+  }
+
+  async run(): Promise<void> {
+    if (this.#source.pools.some(({ commands, queries }) => commands.length + queries.length === 0))
+      throw new TypeError('the contract has no command or query')
+    const endMs = performance.now() + this.#init.searchMs
+    const inMemoryCount = this.#reference.derived.size === 0 ? 0 : inMemoryHistoriesPerHistory
+    for (let number = 0; number < this.#init.histories && performance.now() < endMs; number++) {
+      for (let i = 0; i < inMemoryCount; i++) {
+        const history = await this.#source.generateShortHistory(number * inMemoryCount + i)
+        if (await this.#reportFault(history, each => this.#judgeConverters(each))) return
+      }
+      const history = this.#withSwitches(await this.#source.generateShortHistory(number))
+      if (await this.#reportFault(history, each => this.#judge(each))) return
+      this.#update({ histories: number + 1 })
+    }
+  }
+
+  #update(change: Partial<ReleaseVerdict>): void {
+    this.#verdict = { ...this.#verdict, ...change }
+    this.#init.onVerdict(this.#verdict)
+  }
+
+  /** Makes each history end with an upgrade and a rollback, and removes the steps that cannot show a fault of the release. */
+  #withSwitches(history: TestHistory): TestHistory {
+    const all: HistoryStep[] = [...history.steps, { event: 'upgrade', by: 1 }, { event: 'rollBack' }]
+    const skipped = ['restart', ...(this.#init.terms.rollsBackData ? [] : ['rollBack'])]
+    const steps = all.flatMap((step): HistoryStep | [] => {
+      if (isLifecycleEvent(step)) return skipped.includes(step.event) ? [] : step
+      const { beside: _beside, ...call } = step
+      return call
+    })
+    // A peer that has run the old version keeps that version's initial state, so the history begins there.
+    return { ...history, start: 1, steps: history.start === 1 ? steps : [{ event: 'upgrade', by: 1 }, ...steps] }
+  }
+
+  /** Runs a history, and returns whether it stops the release. Reports such a fault at once, because the time can end during the shrinking. */
+  async #reportFault(
+    history: TestHistory,
+    judge: (each: TestHistory) => Promise<FoundFault | undefined>
+  ): Promise<boolean> {
+    const first = await judge(history)
+    if (first === undefined) return false
+    // A changed stored form often breaks both directions. The upgrade matters more, and has another remedy.
+    const calls = first.history.steps.filter(step => !isLifecycleEvent(step))
+    const upgraded: TestHistory = { ...first.history, steps: [...calls, { event: 'upgrade', by: 1 }] }
+    const found = (first.lost?.at === 'rollBack' ? await judge(upgraded) : undefined) ?? first
+    const { fault, lost } = found
+    for (let i = 0; i < confirmationCount; i++)
+      if ((await judge(found.history))?.fault.kind !== fault.kind) return false
+    if (lost && (await this.#running.losesAtRestart(found.history, lost.observed.call, await this.#init.load())))
+      return false
+    this.#update({ fault })
+    const endMs = performance.now() + shrinkTimeoutMs
+    await shrinkHistory(found.history, {
+      isOver: () => performance.now() > endMs,
+      fails: async smaller => {
+        const again = await judge(smaller)
+        if (again?.fault.kind !== fault.kind || again.lost?.at !== lost?.at) return undefined
+        this.#update({ fault: again.fault })
+        return again.history
+      }
+    })
+    return true
+  }
+
+  async #judgeConverters(history: TestHistory): Promise<FoundFault | undefined> {
+    const { flaw, lines, ran } = await runInTimeZone(history.zone, () =>
+      checkConvertersInMemory(this.#reference, history, this.#source.pools)
+    )
+    return flaw && { fault: { ...flaw, steps: lines.map(each => each.what) }, history: ran }
+  }
+
+  async #judge(history: TestHistory): Promise<FoundFault | undefined> {
+    const run = await this.#run(history)
+    const { flaw, lines, responses } = run
+    if (flaw?.kind === 'load') throw new TypeError(flaw.text)
+    const wrong = responses.filter(each => isWrongResult(each.violation))
+    const probes = [
+      ...run.ran.probes,
+      ...responses.flatMap(each => (each.violation && this.#isQuery(each) ? each.call : []))
+    ]
+    const ran = { ...run.ran, probes: [...new Map(probes.map(each => [toCheckedCallKey(each), each])).values()] }
+    if (flaw !== undefined && !stoppingKinds.includes(flaw.kind))
+      this.#update({ remark: this.#verdict.remark ?? flaw.text })
+    else if (flaw !== undefined && !(await this.#isInherited(flaw, run)))
+      return { fault: { ...flaw, steps: lines.map(each => each.what) }, history: ran }
+    if (wrong.length === 0) return undefined
+    // The first run has changed its probes from step to step, so it cannot be compared with the control run.
+    const found = await this.#findLostData(history.isFixed ? run : await this.#run(ran))
+    if (found === undefined) await this.#noteChange(wrong, ran)
+    return found
+  }
+
+  /** Whether the running version has this fault too. */
+  async #isInherited({ kind, text }: CheckViolation, { ran, responses }: JudgedRun): Promise<boolean> {
+    if (kind === 'identity') return this.#running.refusesOwnEntry(ran)
+    const last = responses.at(-1)
+    if (!crashKinds.includes(kind) || last?.violation?.kind !== kind) return false
+    const hasDiverged = responses.some(each => isWrongResult(each.violation))
+    return this.#running.crashesToo(ran, last.call, text, hasDiverged)
+  }
+
+  async #findLostData(run: JudgedRun): Promise<FoundFault | undefined> {
+    const { dropsData, losesInRollback } = this.#init.terms
+    if (dropsData) return undefined
+    const isPredicted = run.steps.every(
+      step => isLifecycleEvent(step) || revisionOfVersion(this.#lineage, step.call.version) === 1
+    )
+    const lost = findLostData(run, await this.#run(toControlHistory(run.ran)), isPredicted)
+    // The oracle knows what the rollback of a derived upgrade loses. A handwritten reverse transform declares that only in words.
+    const derived = this.#lineage.derived.get(2)
+    const isHandwritten = derived === undefined || derived.derivation.hasOwnTransform === true
+    if (lost === undefined || (lost.at === 'rollBack' && losesInRollback && isHandwritten)) return undefined
+    const { call, response, stepCount, lineCount, violation } = lost.observed
+    const steps = [...run.lines.slice(0, lineCount).map(each => each.what), formatCallAndResponse(call, response)]
+    return {
+      fault: { ...(violation as CheckViolation), ...this.#describeLoss(lost), kind: 'sequence', steps },
+      history: { ...run.ran, steps: run.steps.slice(0, stepCount) },
+      lost
+    }
+  }
+
+  #describeLoss({ at }: LostData): Pick<ReleaseFault, 'text' | 'remedy'> {
+    const { sharesState } = this.#init.terms
+    if (at === 'upgrade')
+      return {
+        text: 'after the upgrade, data that the old code has stored is lost or reads wrong',
+        remedy: sharesState
+          ? 'Read the old form of the data too, or convert it with instar upgrade draft. Declare an intended loss with --drops.'
+          : 'Convert that data in `stored` or in the transform. Declare an intended loss with --drops.'
+      }
+    return {
+      text: 'after a rollback, data that the new code has stored is lost or reads wrong',
+      remedy: sharesState
+        ? 'Write only what the old code can read, or release with --back copy.'
+        : 'Convert that data for the old version, or release with --back copy.'
+    }
+  }
+
+  async #noteChange(wrong: readonly ObservedResponse[], history: TestHistory): Promise<void> {
+    const examples = wrong.map(
+      ({ call, violation }) =>
+        `${formatCheckedCall(call).replace(/^v\d\./, '')} returns ${violation?.actual} instead of ${violation?.expected}`
+    )
+    const [shortest = ''] = examples.toSorted((a, b) => a.length - b.length)
+    const isShorter = shortest.length < (this.#verdict.change?.length ?? Infinity)
+    if (isShorter && (await this.#running.isDeterministic(history))) this.#update({ change: shortest })
+  }
+
+  #isQuery({ call }: ObservedResponse): boolean {
+    return contractOfVersion(this.#lineage, call.version).methods[call.method]?.kind === 'query'
+  }
+
+  async #run(history: TestHistory): Promise<JudgedRun> {
+    const responses: ObservedResponse[] = []
+    const result = await runInTimeZone(history.zone, () =>
+      runHistory({
+        lineage: this.#lineage,
+        reference: this.#reference,
+        history,
+        pools: this.#source.pools,
+        samples: createSampleCallSource(this.#reference, this.#source),
+        showsStates: false,
+        directory: join(this.#init.folder, String(++this.#runs)),
+        onResponse: each => responses.push(each)
+      })
+    )
+    return { ...result, steps: result.ran.steps, responses }
+  }
+}
