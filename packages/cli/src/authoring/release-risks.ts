@@ -10,6 +10,7 @@ import {
   isDirectEndpoint,
   resolveHealthPolicy,
   sourceVersionOf,
+  splitReleaseNotes,
   type ClassUpgrade,
   type Descriptor,
   type Program
@@ -37,6 +38,9 @@ export function listReleaseRisks(descriptor: Descriptor, plan?: Pick<UpgradePlan
     ...(instar === undefined
       ? []
       : [`Peers that have opted in run Instar ${instar.release} outside the sandbox, with all rights of their user.`]),
+    ...(splitReleaseNotes(descriptor.notes).isUnchecked && upgrades.some(each => each.program === undefined)
+      ? ['The author has skipped the check for lost data and new crashes (--no-check).']
+      : []),
     ...ofEach(upgrades, describeWeakenedChecks)
   ]
   return [...new Set(risks)]

@@ -105,7 +105,7 @@ async function draftWithPromotedCode(
     modules.push(...[...new Set(sourceVersions)].map(from => ({ ...module, from })))
   }
   const { title, notes, classes } = versionEntryOf(log, promoted).descriptor
-  const { text, source } = splitReleaseNotes(notes)
+  const { text, source, isUnchecked } = splitReleaseNotes(notes)
   // Copy the declared data losses (`drops`) into the promotion, so that its signers see which data the peers in the target channels will lose.
   const drops = changed.flatMap(([name]) => {
     const lineage = findClassLineage(log, name, promoted)
@@ -114,7 +114,7 @@ async function draftWithPromotedCode(
   const terms = {
     ...choices,
     title,
-    notes: joinReleaseNotes(choices.notes || text, source),
+    notes: joinReleaseNotes(choices.notes || text, source, isUnchecked),
     drops: [...drops, ...(choices.drops ?? [])],
     needs: choices.needs ?? classes[0]?.needs,
     health: choices.health ?? (changed.length > 1 ? undefined : classes[0]?.health)

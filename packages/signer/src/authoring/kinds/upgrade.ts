@@ -212,7 +212,7 @@ function unwrapVerdict<T>(verdict: Verdict<T>): T {
 
 function describeUpgrade(trusted: TrustState, change: UpgradeChange, body: JsonObject): readonly string[] {
   const { descriptor } = change
-  const { text: notes, source } = splitReleaseNotes(descriptor.notes)
+  const { text: notes, source, isUnchecked } = splitReleaseNotes(descriptor.notes)
   return [
     `version ${descriptor.version} "${descriptor.title}" of network ${trusted.network.slice(0, 8)}`,
     `created ${descriptor.createdAt}, for Instar ${descriptor.runtime}`,
@@ -228,6 +228,7 @@ function describeUpgrade(trusted: TrustState, change: UpgradeChange, body: JsonO
       : [
           `source, as the author claims: commit ${source.commit}, ${source.isClean ? 'without' : 'WITH'} uncommitted changes`
         ]),
+    ...(isUnchecked ? ['check: SKIPPED by the author with --no-check'] : []),
     ...describeChangesOfOtherVersions(trusted, change, body)
   ]
 }
