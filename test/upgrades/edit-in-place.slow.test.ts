@@ -84,7 +84,7 @@ test('the plan of the rename fits a screen, and only --verbose shows hashes', as
   const plan = await instar('release src/upgrade-from-v1.ts --dry-run')
   expect(plan).toContain('~ field title becomes summary')
   expect(plan).toContain(`Old sources: commit ${first}, which builds the bundle of version 1.`)
-  expect(plan).toContain('Risks: none found.')
+  expect(plan).toContain('Risks: none found.\nChecked: no lost data')
   expect(plan).not.toMatch(/[0-9a-f]{16}|model|revision|lose/i)
   expect(
     plan
@@ -184,7 +184,7 @@ test('release suggests a merge to a branch that lacks a released method', async 
   const fourth = commit()
   const plan = await instar(`release src/app.ts ${fast}`)
   expect(plan).toMatch(new RegExp(`from commit ${fourth}\n[^]*\\+ method count`))
-  expect(plan).not.toContain('may lose')
+  expect(plan).not.toContain('Results differ')
   git('switch', '--detach', third)
   expect(await instar('release src/app.ts', 2)).toContain(`which has count: first run git merge ${fourth}`)
 })
@@ -198,11 +198,9 @@ test('after the released commit was amended, the draft takes the new one, which 
   expect(drafted + (await instar('release src/app.ts --dry-run'))).not.toContain('git merge')
 })
 
-test('the plan and the draft notice stored data that has moved, and refuses a folder as its file', async () => {
+test('the release and the draft notice stored data that has moved, and the draft refuses a folder as its file', async () => {
   await edit('src/app.ts', /(?<=sublevel.*)'tasks'/g, "'todos'")
-  const plan = await instar('release src/app.ts --dry-run')
-  expect(plan).toContain('stored data is not converted')
-  expect(plan).toMatch(/! Version 4 stores tasks.summary as a string .* may lose the existing data/)
+  expect(await instar('release src/app.ts --dry-run', 1)).toMatch(/old code has stored is lost[^]*instar upgrade draft/)
   expect(await instar('upgrade draft src/app.ts --out src', 2)).toContain('name a new file')
   await instar('upgrade draft src/app.ts')
   expect(await readFile(join(project, 'src/upgrade-from-v4.ts'), 'utf8')).toMatch(

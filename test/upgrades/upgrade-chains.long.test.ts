@@ -207,7 +207,7 @@ test('an author learns how an upgrade affects an older twin', { timeout: 120_000
       const call = `upgradeOf('${kind}', { contract: 2, format: 2 }, { contract: 2, format: ${format} })`
       const module = await writeModule(chain.folder, kind, call)
       const out = join(chain.folder, kind)
-      const built = await instar('upgrade', 'build', module, '--title', kind, '--out', out)
+      const built = await instar('upgrade', 'build', module, '--title', kind, '--out', out, '--no-check')
       const shown = await instar('proposal', 'show', join(out, 'proposal.json'))
       expect(JSON.stringify([built, shown])).toContain(hint)
       expect(shown).toMatchObject({ plan: { peers: [{ servesAfter }] } })

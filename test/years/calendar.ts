@@ -81,7 +81,7 @@ export class FakeDateNetwork {
       `${out}.ts`,
       `${await readFile(fixtureModule('counter'), 'utf8')}\nexport const patch = ${this.#patches}\n`
     )
-    const times = ['--stable', '1s', '--probation', '0s', '--retire-after', '0s']
+    const times = ['--stable', '1s', '--probation', '0s', '--retire-after', '0s', '--no-check']
     return { words: [`${out}.ts`, '--title', 'a patch', '--schedule', schedule, ...times, '--out', out], out }
   }
 

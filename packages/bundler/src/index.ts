@@ -11,7 +11,6 @@ export { buildScheduleBundle, toScheduleEntryName } from './build-schedule.js'
 export { buildSpecification } from './build-specification.js'
 export { loadBundleManifest, readBundle, verifyBundle, writeBundle, type Bundle } from './bundle-files.js'
 export { compareContracts, diffContracts, type ContractSummary } from './contract-facts.js'
-export { listAbandonedStoredFields } from './draft/compare-stored-data.js'
 export {
   draftUpgradeFile,
   type DraftedUpgradeFile,

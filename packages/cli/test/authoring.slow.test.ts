@@ -417,8 +417,8 @@ describe('patching a class', () => {
         const { out, err } = await instar(folder, ...command.split(' '), '--data', 'one')
         expect(out + err).toContain('The check of the upgrade to counter failed')
       }
-      await expectNamed('release ./patch.ts --keys keys --dry-run')
-      await expectNamed('upgrade build ./patch.ts -o patched')
+      await expectNamed('release ./patch.ts --keys keys --dry-run --no-check')
+      await expectNamed('upgrade build ./patch.ts -o patched --no-check')
       // A signer gets only the folder of the proposal.
       await rm(join(folder, 'upgrade'), { recursive: true })
       await expectNamed('proposal show patched/proposal.json')
@@ -454,7 +454,8 @@ describe('patching a class', () => {
 
   it('builds a class with a wider argument as an extension, once the author accepts the end of the twin', async () => {
     expect(await patch('./wider.ts')).toMatchObject({ code: 2, err: expect.stringContaining('--ends 1') as string })
-    const { out } = await patch('./wider.ts', '--ends', '1', '-o', 'wider', '--json')
+    // The check would stop this class, because a fraction breaks the total of old callers.
+    const { out } = await patch('./wider.ts', '--ends', '1', '-o', 'wider', '--json', '--no-check')
     expect(lastObject(out)).toMatchObject({
       descriptor: { classes: [{ adds: 'more values of add(0)', back: 'exact' }] }
     })

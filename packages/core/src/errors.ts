@@ -58,6 +58,11 @@ export const errorCodes = [
    * @fix Correct the module. It must load without files, network and environment variables.
    */
   'BundleLoadFailed',
+  /**
+   * The check of a release has found lost data, or a crash that the running version does not have.
+   * @fix Correct the module. If the finding is harmless, release with `--no-check`.
+   */
+  'UpgradeCheckFailed',
   /** The process that runs the author's code has failed, or a program did not become ready. @fix Read its last messages in `instar log`. */
   'HostFailed',
   /** The host took too long to load its code or open its state. @fix Look for slow code at import time, or raise `timing.loadMs`. */

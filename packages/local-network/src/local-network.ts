@@ -32,6 +32,8 @@ export interface PublishInit {
   readonly back?: 'exact' | 'transform' | 'copy' | 'none'
   /** The health policy, which decides whether a trial succeeds. */
   readonly health?: string
+  /** Whether the build checks the classes. Default: false, because a test often releases a bad class on purpose. */
+  readonly check?: boolean
   readonly retireAfter?: string
   readonly retireBy?: string
   /** The first faulty version that peers should skip. This upgrade replaces that version and all later ones. */
@@ -136,7 +138,7 @@ export class LocalNetwork {
       'upgrade',
       'build',
       ...modules,
-      ...toCliArgs({ ...upgradeDefaults, ...omitUndefined(given), ...places })
+      ...toCliArgs({ ...upgradeDefaults, ...omitUndefined(given), ...places, noCheck: upgrade.check !== true })
     ])
     const proposal = join(folder, 'proposal.json')
     await runInstarOrThrow(['proposal', 'sign', proposal, ...this.#dataAndKeysArgs(via), '--yes', '--irreversible'])

@@ -1,5 +1,4 @@
-// The confined process that loads two versions of a class. It drafts their upgrade for `draftUpgradeFile`, or compares what they store for
-// `listAbandonedStoredFields`.
+// The confined process that loads two versions of a class, and drafts their upgrade for `draftUpgradeFile`.
 
 import { once } from 'node:events'
 import { pathToFileURL } from 'node:url'
@@ -34,15 +33,6 @@ export type DraftChildReply =
   | { readonly mismatch: string }
   | { readonly flaw: string }
 
-export interface StoredDataRequest extends Pick<DraftChildRequest, 'oldText'> {
-  /** The paths of the built modules of the old and the new class. */
-  readonly bundles: readonly [string, string]
-}
-
-export interface StoredDataReply {
-  readonly abandoned: readonly string[]
-}
-
 type Exports = Readonly<Record<string, unknown>>
 
 const load = (path: string) => import(pathToFileURL(path).href) as Promise<Exports>
@@ -51,17 +41,6 @@ const load = (path: string) => import(pathToFileURL(path).href) as Promise<Expor
 async function loadClass(path: string): Promise<ClassDefinition> {
   const definition = (await load(path))['default'] as ClassDefinition | UpgradeDefinition
   return definition.instar === 'upgrade' ? definition.to : definition
-}
-
-async function compareStoredData({ bundles: [old, next], oldText }: StoredDataRequest): Promise<StoredDataReply> {
-  const [before, after] = await sampleStoredData([await loadClass(old), await loadClass(next)])
-  // A command that fails only in the new class stores nothing, which says nothing about its layout.
-  if (before === undefined || after?.failed.length !== before.failed.length) return { abandoned: [] }
-  const stored = groupStoredValues(after, oldText)
-  const abandoned = [...groupStoredValues(before, oldText)].flatMap(([name, values]) =>
-    listLostFields(values, stored.get(name) ?? []).map(field => name + field)
-  )
-  return { abandoned }
 }
 
 async function draft(request: DraftChildRequest): Promise<DraftChildReply> {
@@ -111,10 +90,10 @@ function toVersion(loaded: Exports, { name, modules }: VersionNames): DraftedVer
 
 const attempts = lockDown()
 // Exit explicitly. The classes may have started timers that would keep the process alive.
-const reply = (message: DraftChildReply | StoredDataReply): void => void process.send?.(message, () => process.exit(0))
+const reply = (message: DraftChildReply): void => void process.send?.(message, () => process.exit(0))
 const fail = (thrown: unknown): void => reply({ flaw: describeFailureOfConfinedCode(thrown, attempts) })
 process.once('disconnect', () => process.exit()).on('uncaughtException', fail)
 // A sample call can leave a failed call to another peer behind, which a real host ignores too.
 process.on('unhandledRejection', () => undefined)
-const [request] = (await once(process, 'message')) as [DraftChildRequest | StoredDataRequest]
-await ('bundles' in request ? compareStoredData(request) : draft(request)).then(reply, fail)
+const [request] = (await once(process, 'message')) as [DraftChildRequest]
+await draft(request).then(reply, fail)

@@ -70,6 +70,8 @@ export class PublishedClassLoader {
   readonly #log: VersionLog
   readonly #dataDirectory: string
   readonly #fetch: ((bundle: string) => Promise<void>) | undefined
+  /** Each bundle is requested only once, because a download that makes no progress lasts until its timeout. */
+  readonly #downloads = new Map<string, Promise<void> | undefined>()
   /** Caches the result for each module, because each inspection starts a process. */
   readonly #inspected = new Map<string, Promise<Pick<BuiltClass, 'built' | 'facts'>>>()
 
@@ -92,7 +94,8 @@ export class PublishedClassLoader {
       throw new InstarError('BadInput', `The network has no class ${className} at version ${version}.`)
     const { bundle, program, calls, uses } = found
     const source = `${className} at version ${version}`
-    await this.#fetch?.(bundle)
+    if (!this.#downloads.has(bundle)) this.#downloads.set(bundle, this.#fetch?.(bundle))
+    await this.#downloads.get(bundle)
     const builtProgram = program && { program, bundles: [], hints: [] }
     const { built, facts } = await this.#inspect(found, source)
     return stripUpgradeCode({

@@ -9,6 +9,7 @@ import {
   formatSize,
   InstarError,
   isExtension,
+  joinReleaseNotes,
   listProcessBundles,
   type Program,
   totalBundleBytes
@@ -44,6 +45,7 @@ import { buildSchedule, validateScheduleFeasibility } from './build-schedule.js'
 import { copyCheckRecords, describeFailedChecks } from './check-record.js'
 import { assertNoPrivateFolderInside, resolveProgramSettings } from './program-folder.js'
 import { buildProgramFromImages, classifySourceArgument } from './program-images.js'
+import { checkReleaseDraft, type ReleaseCheckSummary } from './release-check.js'
 import { computeReleaseChanges } from './release-changes.js'
 import { formatReleasePlan } from './release-plan.js'
 import { listSchedulingFunctionRefs } from './schedule-code.js'
@@ -57,6 +59,8 @@ export interface AuthoringContext extends PlannerContext {
 
 export interface ProposedUpgrade extends ReleaseDraft {
   readonly proposal: Proposal
+  /** Absent in a revert, a promotion and an update of Instar, which are never checked. */
+  readonly checked?: ReleaseCheckSummary
 }
 
 /**
@@ -84,6 +88,8 @@ export interface BuildUpgradeOptions extends UpgradeOptions, SourceVersionOption
   readonly public?: readonly string[]
   readonly narrows?: readonly string[]
   readonly program?: ProgramCliSettings
+  /** False if the user gives `--no-check`. */
+  readonly check: boolean
 }
 
 /**
@@ -108,10 +114,21 @@ export async function buildAndWriteUpgrade(
   const functions = listSchedulingFunctionRefs(descriptor)
   const bundles = [...descriptor.classes, ...functions, ...built.programFiles].map(each => each.bundle)
   const changes = await computeReleaseChanges(built, view, options, io)
-  const text = await formatReleasePlan({ descriptor, changes, hints }, io)
+  const text = await formatReleasePlan({ descriptor, changes, hints, checked: built.checked }, io)
   const { files, diffs, oldSources } = changes
   io.result(
-    { dryRun: isDry, version: descriptor.version, out, bundles, files, descriptor, hints, changes: diffs, oldSources },
+    {
+      dryRun: isDry,
+      version: descriptor.version,
+      out,
+      bundles,
+      files,
+      descriptor,
+      hints,
+      changes: diffs,
+      oldSources,
+      check: built.checked
+    },
     () => [
       text,
       options.verbose === true
@@ -144,7 +161,7 @@ export function readAuthoringContext(options: PeerCommandOptions, io: Io): Promi
 
 /**
  * Builds the next version from modules, a program's folder or images. By default, the new version supersedes (replaces) a version that has
- * failed or was halted. Writes no files.
+ * failed or was halted. Then runs the short check of its classes. Writes no files.
  */
 export async function buildNextVersion(
   paths: readonly string[],
@@ -193,14 +210,14 @@ export async function buildNextVersion(
     named.map(each => resolve(io.cwd, each.entry)),
     [...privateFolders, resolve(io.cwd, options.out)]
   )
-  return createProposalFromDraft(
-    await draftRelease(
-      sources,
-      { ...options, schedule, git, nowMs: io.now() },
-      { ...view, compareValidators: createValidatorComparer() }
-    ),
-    view.trust
-  )
+  const notes = joinReleaseNotes(options.notes, undefined, !options.check && sources.some(each => 'readModule' in each))
+  const draft = await draftRelease(sources, { ...options, notes, schedule, git, nowMs: io.now() }, { ...view, compareValidators: createValidatorComparer() })
+  const proposed = await createProposalFromDraft(draft, view.trust)
+  const out = resolve(io.cwd, options.out)
+  return {
+    ...proposed,
+    checked: options.check ? await checkReleaseDraft(draft, view, out, io) : { lines: [], warnings: [] }
+  }
 }
 
 /** Returns a function that compares the validators of two bundles only once, although a draft runs again after each question. */

@@ -12,6 +12,8 @@ import { defaultProposalFolder } from '../options/upgrade.js'
 export interface UpgradeCheckRecord {
   readonly format: 1
   readonly bundle: string
+  /** The bundle of the version before it in the check. Absent in the records of Instar 0.5.0. */
+  readonly oldBundle?: string | undefined
   /** True if the check found no failure. Meaningless if it ran no test cases (`histories` is 0). */
   readonly passed: boolean
   readonly specified: boolean
@@ -52,6 +54,17 @@ async function findCheckRecord(bundle: string, folder: string, cwd: string): Pro
   const beside = await readCheckRecord(folder, bundle)
   const other = await readCheckRecord(resolve(cwd, defaultProposalFolder), bundle)
   return beside === undefined || (other !== undefined && other.checkedAt > beside.checkedAt) ? other : beside
+}
+
+/** Returns the number of histories that the upgrade between two bundles has passed in its newest check, or 0. */
+export async function countPassedHistories(
+  oldBundle: string,
+  bundle: string,
+  folder: string,
+  cwd: string
+): Promise<number> {
+  const record = await findCheckRecord(bundle, folder, cwd)
+  return record?.passed === true && record.oldBundle === oldBundle ? record.histories : 0
 }
 
 /** Copies each class's newest result of `instar upgrade check` into the folder of the proposal, so that the signers receive the results. */

@@ -82,8 +82,6 @@ export async function computeReleaseChanges(
       : await diffClass(oldAt(from), upgrade, before, module)
     diffs.push({ name, from, lines })
     if (!upgrade.compatible) risks.push(...describeUnsignedRisks(module, upgrade, from))
-    if (before !== undefined && !descriptor.reverts)
-      risks.push(...(await warnOfUnconvertedData(upgrade, before, module, from)))
     for (const folder of module.oldSources ?? []) {
       const compared = !upgradeSharesState(upgrade) && {
         buildsBundle: before !== undefined && (await buildsPublishedModule(folder, before.built))
@@ -169,22 +167,6 @@ function describeUnsignedRisks({ facts }: BuiltClass, { transform, back }: Class
     ...(refused.length === 0
       ? []
       : [`After its upgrade, a peer refuses calls of ${formatNameList(refused)} from callers of version ${from}.`])
-  ]
-}
-
-/** Warns if a class stores other fields than the running one, although nothing converts the existing data. The contract does not show that. */
-async function warnOfUnconvertedData(
-  { transform, program }: ClassUpgrade,
-  before: BuiltClass,
-  after: BuiltClass,
-  from: number
-): Promise<string[]> {
-  if (transform !== 'none' || program !== undefined || before.built.bundle === after.built.bundle) return []
-  const { listAbandonedStoredFields } = await import('@instar/bundler')
-  const fields = await listAbandonedStoredFields(before.built, after.built)
-  if (fields.length === 0) return []
-  return [
-    `Version ${from} stores ${formatNameList(fields, placesMax)}, but the new code does not, so it may lose the existing data. To convert that data, run instar upgrade draft.`
   ]
 }
 

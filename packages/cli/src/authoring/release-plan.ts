@@ -21,6 +21,7 @@ import type { CommandOutput } from '../io.js'
 import type { OutputLines } from '../output/lines.js'
 import { formatUpgradePaths, type UpgradePlan } from './plan-upgrade.js'
 import { formatReleaseChanges, type ReleaseChanges } from './release-changes.js'
+import type { ReleaseCheckSummary } from './release-check.js'
 import { listReleaseRisks } from './release-risks.js'
 import { formatRollOutPlan } from './simulate-roll-out.js'
 
@@ -32,11 +33,12 @@ export interface ReleasePlanParts {
   readonly plan?: UpgradePlan
   /** Further risks and remarks, as whole sentences. */
   readonly hints: readonly string[]
+  readonly checked?: ReleaseCheckSummary | undefined
 }
 
 /** Returns the plan of a release. Without risks, it fits a screen together with the question that follows it. */
 export async function formatReleasePlan(
-  { descriptor, changes, plan, hints }: ReleasePlanParts,
+  { descriptor, changes, plan, hints, checked }: ReleasePlanParts,
   output: CommandOutput
 ): Promise<OutputLines> {
   const { version, title, notes } = descriptor
@@ -50,6 +52,7 @@ export async function formatReleasePlan(
         ({ origin, from }) =>
           `The upgrade runs old sources from ${origin}, which do not build the bundle of version ${from}. They may differ from the running code, or a dependency has changed.`
       ),
+      ...(checked?.warnings ?? []),
       ...(plan?.warnings ?? []),
       ...hints
     ].map(each => output.style('yellow', `! ${each}`))
@@ -60,6 +63,7 @@ export async function formatReleasePlan(
     heading('Changes:'),
     indent(formatReleaseChanges(changes, output)),
     risks.length === 0 ? heading('Risks: none found.') : [heading('Risks:'), indent(risks)],
+    checked?.lines ?? [],
     plan === undefined ? [] : [heading('Roll-out:'), indent(await formatRollOut(descriptor, plan, output))]
   ]
 }

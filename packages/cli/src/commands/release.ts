@@ -21,6 +21,7 @@ import { parseChannels } from '../options/values.js'
 interface SourceOptions extends SourceVersionOptions, ProgramCliOptions {
   readonly title?: string
   readonly instar?: true
+  readonly check: boolean
 }
 
 type SourceArguments = readonly [string, ...string[]]
@@ -61,7 +62,7 @@ export function addReleaseCommand(program: CliCommand): void {
   const command = program
     .command('release')
     .description(
-      'Builds the next version, shows the plan, signs and publishes it, and follows the roll-out. A module with only a class, or the folder of a program, becomes a patch. A class that only adds to its contract becomes an extension. If an earlier release has failed or is halted, the new one supersedes it. The command exits with 0 when all live peers have committed. Otherwise it names the peer, its error and the next command. If more signatures are needed, it leaves a proposal for the other signers and exits with 5.'
+      'Builds the next version, checks its classes for up to ten seconds, shows the plan, signs and publishes it, and follows the roll-out. A module with only a class, or the folder of a program, becomes a patch. A class that only adds to its contract becomes an extension. If an earlier release has failed or is halted, the new one supersedes it. The command exits with 0 when all live peers have committed. Otherwise it names the peer, its error and the next command. If more signatures are needed, it leaves a proposal for the other signers and exits with 5.'
     )
     .option('--instar', 'update Instar itself: name the archives of npm run pack server, one for each platform')
     .notWith('--instar', serviceOnlyFlags)
@@ -100,7 +101,7 @@ export function addUpgradeBuildCommand(upgrade: CliCommand): void {
     .command('build')
     .summary('build the next version as a proposal, without signing it')
     .description(
-      'Builds the next version as instar release does, but needs no key and publishes nothing. It writes the code (reproducible bundles), a description of the upgrade (the descriptor), and a proposal for instar proposal sign. A module with only a class, or the folder of a program, becomes a patch. The build runs your modules in a sandbox, where they have no access to the network, the environment, or other files.'
+      'Builds and checks the next version as instar release does, but needs no key and publishes nothing. It writes the code (reproducible bundles), a description of the upgrade (the descriptor), and a proposal for instar proposal sign. A module with only a class, or the folder of a program, becomes a patch. The build runs your modules in a sandbox, where they have no access to the network, the environment, or other files.'
     )
   addUpgradeOptions(addSourceOptions(command))
     .examples(
@@ -132,6 +133,10 @@ function addSourceOptions(command: CliCommand): CliCommand {
       '--narrows <methods>',
       'let these methods refuse or change values that the running version accepts, as in a security fix; signers see their names; separate names with commas, or repeat the option',
       (text: string, earlier?: readonly string[]) => [...(earlier ?? []), ...text.split(',').map(each => each.trim())]
+    )
+    .option(
+      '--no-check',
+      'skip the short check, which stops a class that loses data or has a new crash; the signers see that you skipped it'
     )
   return addRepairOptions(addProgramOptions(command, 'as before'))
 }

@@ -121,6 +121,7 @@ async function writeCheckRecords({ report, bundles }: CheckedModules, out: strin
     await writeCheckRecord(out, {
       format: 1,
       bundle,
+      oldBundle: bundles[i - 1],
       passed: failure === undefined,
       specified: !unspecified.includes(i + 1),
       seed,
@@ -167,10 +168,11 @@ async function checkModules(
     for (const [i, entry] of entries.entries()) {
       const { built: bundle } = await buildWithOldSources(entry)
       await writeBundle(join(folder, String(i)), bundle)
-      // The record of the check must name the id that the bundle will have when it is released. That id depends on the bundle's assets, so
+      // The record of the check must name the ids that the bundles have when they are released. An id depends on the bundle's assets, so
       // build them too. If they fail to build, continue, because the check itself needs no assets.
-      const released =
-        i > 0 && mayHaveAssets(bundle) ? await inspectClassBundle(bundle, entry).catch(() => undefined) : undefined
+      const released = mayHaveAssets(bundle)
+        ? await inspectClassBundle(bundle, entry).catch(() => undefined)
+        : undefined
       built.push({ id: (released?.built ?? bundle).bundle, path: join(folder, String(i), 'files', bundle.entry) })
     }
     const modules = specifications.map((_, i) => join(folder, `specification-${i}.mjs`))

@@ -114,7 +114,7 @@ export function addUpgradeOptions(command: CliCommand): CliCommand {
 /** The rarely used options of a release, keyed by the heading under which `--help --all` shows them. */
 const rareOptionsByHeading: Readonly<Record<string, readonly string[]>> = {
   'Roll-out:': ['deadline', 'deadline-spread', 'before-last', 'needs'],
-  'Health and data:': ['health', 'drops', 'probation', 'durability', 'irreversible'],
+  'Health and data:': ['no-check', 'health', 'drops', 'probation', 'durability', 'irreversible'],
   'Older versions:': ['supersedes', 'reads', 'from', 'narrows', 'ends', 'retire-after', 'retire-by'],
   'Programs:': [
     'had',

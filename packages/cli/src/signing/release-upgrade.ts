@@ -163,7 +163,7 @@ async function printReleasePlan(
   io: Io
 ): Promise<void> {
   const { describeProposal, listProposalWarnings } = await import('@instar/signer')
-  const { descriptor, bundles, proposal } = built
+  const { descriptor, bundles, proposal, checked } = built
   const { trust, status } = view
   const known = trust.upgrades.map(each => each.descriptor)
   const codeOf = ({ bundle, entry }: CodeRef) => bundles.find(each => each.bundle === bundle)?.files.get(entry)
@@ -172,9 +172,9 @@ async function printReleasePlan(
   const out = resolve(io.cwd, options.out)
   const failures = await describeFailedChecks(descriptor, out, io.cwd)
   // A patch needs no `instar upgrade check`, and that command cannot test a program. So leave out both kinds, and the plan shows no hint
-  // about a missing check for them.
+  // about a missing check for them. A new release has the result of its own check instead.
   const classes = descriptor.classes.filter(
-    each => each.program === undefined && !(each.compatible && upgradeSharesState(each))
+    each => checked === undefined && each.program === undefined && !(each.compatible && upgradeSharesState(each))
   )
   const checks = await describeUpgradeCheckResults({ ...descriptor, classes }, out, io.cwd)
   const changes = await computeReleaseChanges(built, view, options, io)
@@ -184,16 +184,19 @@ async function printReleasePlan(
     ...listProposalWarnings(proposal, trust.trusted.state),
     ...hints.filter(each => !passed.includes(each))
   ]
-  const text = await formatReleasePlan({ descriptor, changes, plan, hints: warnings }, io)
+  const text = await formatReleasePlan({ descriptor, changes, plan, hints: warnings, checked }, io)
   const { files, diffs, oldSources } = changes
   const risks = [...listReleaseRisks(descriptor, plan), ...changes.risks]
-  io.result({ version: descriptor.version, descriptor, plan, files, hints, changes: diffs, risks, oldSources }, () => [
-    text,
-    '',
-    options.verbose === true
-      ? [describeProposal(proposal, trust.trusted.state), passed, '', formatPeerPlans(plan, io), '']
-      : []
-  ])
+  io.result(
+    { version: descriptor.version, descriptor, plan, files, hints, changes: diffs, risks, oldSources, check: checked },
+    () => [
+      text,
+      '',
+      options.verbose === true
+        ? [describeProposal(proposal, trust.trusted.state), passed, '', formatPeerPlans(plan, io), '']
+        : []
+    ]
+  )
 }
 
 /**

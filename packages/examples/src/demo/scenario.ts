@@ -21,7 +21,8 @@ export async function upgradeStores(service: StoreNetwork, log: Log, meanwhile?:
     modules: [storeModulePath('causal-store')],
     title: 'Version vectors',
     schedule: storeModulePath('spare-neighbours'),
-    retireAfter: '5s'
+    retireAfter: '5s',
+    check: true
   })
   log('version 2 is published: it changes the stored form and the protocol')
   await service.waitUntil('a store serves version 2', () => stores.some(peer => statuses.get(peer)?.served?.[1] === 2))
@@ -44,7 +45,8 @@ export interface BadReleaseOutcome {
 }
 
 /**
- * Releases a bad patch in the default waves, and waits until its roll-out has stopped. The clients' workload must be running.
+ * Releases a bad patch in the default waves, without the check of a release, and waits until its roll-out has stopped. The clients'
+ * workload must be running.
  *
  * @throws Error unless exactly one store has tried the patch, and has rolled back
  */
