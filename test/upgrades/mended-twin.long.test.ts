@@ -32,7 +32,7 @@ const files = {
   'twin.ts': module(`twin('faulty')`),
   'mended.ts': module(`twin('mended')`),
   'listing.ts': module(`note(v2, { calls: [v1], simulations: [twin('listed')] })`),
-  'patch.ts': module('note(v2)'),
+  'patch.ts': module('note(v2, { calls: [] })'),
   'reads-1.ts': module('reader(v1)'),
   'reads-2.ts': module('reader(v2)')
 }
