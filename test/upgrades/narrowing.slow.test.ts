@@ -49,8 +49,8 @@ test('an update of zod is refused only for the method whose values it refuses, a
 })
 
 test('the declared update is a patch, and a co-signer sees its narrowing', async () => {
-  await instar('upgrade build app.ts --narrows at')
-  expect(await instar('proposal show upgrade/proposal.json')).toMatch(/narrows:? at/i)
+  await instar('upgrade build app.ts --narrows at --no-check')
+  expect(await instar('proposal show upgrade/proposal.json')).toMatch(/Narrows: at.*check: SKIPPED/)
   const plan = await instar(`${release} --narrows at`)
   expect(plan).toMatch(/Risks: ! The release narrows at:.* now refuses "2026-01-31T12:30Z".*Version 2 is committed/)
 })

@@ -9,7 +9,6 @@ import {
   formatSize,
   InstarError,
   isExtension,
-  joinReleaseNotes,
   listProcessBundles,
   type Program,
   totalBundleBytes
@@ -210,8 +209,12 @@ export async function buildNextVersion(
     named.map(each => resolve(io.cwd, each.entry)),
     [...privateFolders, resolve(io.cwd, options.out)]
   )
-  const notes = joinReleaseNotes(options.notes, undefined, !options.check && sources.some(each => 'readModule' in each))
-  const draft = await draftRelease(sources, { ...options, notes, schedule, git, nowMs: io.now() }, { ...view, compareValidators: createValidatorComparer() })
+  const isUnchecked = !options.check && sources.some(each => 'readModule' in each)
+  const draft = await draftRelease(
+    sources,
+    { ...options, isUnchecked, schedule, git, nowMs: io.now() },
+    { ...view, compareValidators: createValidatorComparer() }
+  )
   const proposed = await createProposalFromDraft(draft, view.trust)
   const out = resolve(io.cwd, options.out)
   return {

@@ -119,7 +119,7 @@ export async function draftUpgrade(init: DraftUpgradeInit): Promise<ReleaseDraft
     version: newest.version + 1,
     previous: newest.chainId,
     title: init.title,
-    notes: joinReleaseNotes(addNarrowingsToNotes(init.notes, narrowed), init.git),
+    notes: joinReleaseNotes(addNarrowingsToNotes(init.notes, narrowed), init.git, init.isUnchecked),
     createdAt: new Date(init.nowMs).toISOString(),
     runtime: defaultRuntimeRequirement,
     supersedes: [...supersedes],

@@ -2,9 +2,9 @@
 // gone. So a release must repeat each of these options, or turn it off by name.
 
 import type { ModuleMetadata } from '@instar/bundler'
-import { ignoreErrorCode, InstarError, sourceVersionOf } from '@instar/core'
+import { InstarError, sourceVersionOf } from '@instar/core'
 import type { ReleaseDraft } from './draft-upgrade.js'
-import type { BuiltClass, PlannerContext } from './inputs.js'
+import { maybeLoadPublishedClass, type BuiltClass, type PlannerContext } from './inputs.js'
 
 interface GuardedOption {
   readonly name: string
@@ -53,7 +53,7 @@ export async function assertNoDroppedOptions(
     // The folder of a program inherits a published module, to which the author cannot add an option.
     const isInherited = upgrade.program !== undefined && earlier.has(upgrade.bundle)
     if (upgrade.oldClass === undefined || isInherited || descriptor.supersedes.includes(from)) continue
-    const before = await published.at(upgrade.oldClass, from).catch(ignoreErrorCode('BundleUnavailable'))
+    const before = await maybeLoadPublishedClass({ published }, upgrade.oldClass, from)
     if (before !== undefined) assertOptionsKept(modules[i] as BuiltClass, before.facts, from)
   }
 }

@@ -135,6 +135,8 @@ export interface ReleaseSettings extends AuthorRollOutSettings {
    * reviewed, which suits code that was published before.
    */
   readonly narrows?: readonly string[] | 'any' | undefined
+  /** True if the author skips the check of the release (`--no-check`). */
+  readonly isUnchecked?: boolean
   /** Absent if the sources are in no git repository, or if the code comes from a published version. */
   readonly git?: GitCheckout | undefined
 }
