@@ -29,7 +29,7 @@ export interface Convert {
 
 /**
  * Converts a whole value. Both functions must be pure and synchronous. When they convert the arguments or the result of a call, they may
- * throw `Disallowed` to refuse that call.
+ * throw `Disallowed` to refuse that call. If `down` throws it for a stored entry, a rollback sets that entry aside.
  */
 export interface ValueChange<Old, New> {
   /** Converts an old value to the new type. */

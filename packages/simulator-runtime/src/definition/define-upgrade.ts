@@ -2,6 +2,7 @@ import { omitUndefined } from '@instar/core/defined'
 import type { Contract, DeclaredCall, ObjectOf } from '../contract/contract.js'
 import { deriveUpgrade, type DerivedUpgradeMetadata, type DeriveOptions } from './derive/derive.js'
 import { assertNoMisspeltStoredNames } from './derive/stored.js'
+import { isObjectWithFields } from './derive/values.js'
 import type { Change, MethodsByHand, StoredTypes } from './change.js'
 import type { ReadOnlyStateView, StateView } from './state-view.js'
 import type { ClassDefinition, Initialize, ReadEntry } from './define-class.js'
@@ -68,6 +69,11 @@ interface CommonUpgradeInit<From extends Contract, To extends Contract> {
    * does not switch to the release (R28).
    */
   readonly drops?: readonly string[]
+  /**
+   * The methods whose callers lose something on purpose, each with a description: `{ list: 'archived tasks' }`. `instar upgrade check` then
+   * accepts other results of these methods, and the fields that they erase. Signers see the descriptions in the result of the check.
+   */
+  readonly loses?: Readonly<Record<string, string>>
 }
 
 /** An upgrade that lists only its changed types. From them, Instar derives the two simulation objects, the transform and the reverse transform. */
@@ -174,6 +180,7 @@ export interface UpgradeDefinition<From extends Contract = Contract, To extends 
   readonly reverse?: ReverseDefinition
   readonly health?: HealthDefinition
   readonly drops?: readonly string[]
+  readonly loses?: Readonly<Record<string, string>>
   /** Present if the upgrade has `changes`. @hidden */
   readonly derivation?: DerivedUpgradeMetadata
 }
@@ -197,14 +204,15 @@ export function defineUpgrade<
   if (to.program !== undefined && init.verify !== undefined)
     throw new TypeError("`verify` cannot read a program's files: check them in its migration, and exit with an error")
   assertCompatibleOptions(init)
+  assertValidLosses(init.loses)
   const from = contractOf(init.from)
   const verify = init.verify === undefined ? {} : { verify: init.verify }
   const health = init.health === undefined ? {} : { health: toHealthDefinition(init.health) }
-  const drops = init.drops === undefined ? {} : { drops: init.drops }
+  const losses = omitUndefined({ drops: init.drops, loses: init.loses })
   const old = twin !== undefined && 'instar' in init.from ? init.from : undefined
   const calls = [...new Set([to, old, init].flatMap(each => each?.calls ?? []))]
   const headers = omitUndefined({ headers: to.headers ?? ('instar' in init.from ? init.from.headers : undefined) })
-  const ends = { instar: 'upgrade', format: 1, from, to, calls, ...verify, ...health, ...drops, ...headers } as const
+  const ends = { instar: 'upgrade', format: 1, from, to, calls, ...verify, ...health, ...losses, ...headers } as const
   if (twin !== undefined) {
     return {
       ...ends,
@@ -253,6 +261,11 @@ function assertCompatibleOptions(init: { readonly to: ClassDefinition } & Partia
     throw new TypeError(
       'an upgrade with `changes` must say what is stored: add `stored: { <sublevel>: <old type> }`, or `stored: {}` if no entry has a changed type'
     )
+}
+
+function assertValidLosses(loses: unknown = {}): void {
+  if (!isObjectWithFields(loses) || Object.values(loses).some(each => typeof each !== 'string' || each.trim() === ''))
+    throw new TypeError("`loses` of an upgrade must name methods: write loses: { <method>: 'what its callers lose' }")
 }
 
 function toReverseDefinition(

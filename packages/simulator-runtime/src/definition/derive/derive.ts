@@ -16,6 +16,7 @@ import { ConverterCompiler } from './converters.js'
 import { diffContractShapes, type ContractDiffLine, type DeclaredChanges } from './diff.js'
 import { compareTopLevelTypes, UnexplainedDifferencesError, type ContractTypeComparison } from './differences.js'
 import { listLinksRecursively, ShapeLinker, type OldAndNew, type ShapeLink } from './link.js'
+import { createArgumentComparison } from './losses.js'
 import {
   collectArgumentValidators,
   createNewToOldCallConverter,
@@ -143,7 +144,7 @@ function deriveSimulations(
   const converters = new ConverterCompiler(linker, 'calls')
   const methods = linked.methods.map(each => ({
     ...each,
-    args: converters.compile(each.args),
+    args: { ...converters.compile(each.args), ...createArgumentComparison(each.args) },
     result: converters.compile(each.result)
   }))
   const inputs = { old: collectArgumentValidators(contracts.old), new: collectArgumentValidators(contracts.new) }

@@ -15,6 +15,7 @@ import {
   type TopLevelTypePair
 } from './differences.js'
 import { type OldAndNew, resolveNameInNewVersion, type ShapeLink, type ShapeLinker } from './link.js'
+import type { ArgumentComparison } from './losses.js'
 import { inspectContract, type ContractShape } from './shapes/inspect.js'
 import type { ValidatorShape } from './shapes/shape.js'
 import {
@@ -41,7 +42,7 @@ export interface DerivedMethodOptions extends Partial<Record<Role, MethodsByHand
  * and the new type, or the converters that were compiled from such a pair.
  */
 export interface MethodPair<T = ConverterPair> extends OldAndNew<string> {
-  readonly args: T
+  readonly args: T extends ConverterPair ? T & ArgumentComparison : T
   readonly result: T
   readonly byHand: Readonly<Record<Role, boolean>>
 }
@@ -183,7 +184,9 @@ function createArgumentConverter(role: Role, pair: MethodPair, inputs: OldAndNew
   // only if the caller uses the new version. For a caller of the old version, added values are fine, because the upgrade adds the same
   // values to old stored entries.
   const findDifference = (args: Arguments, returned: Arguments): string | undefined =>
-    findPathOfLostArrayItem(args, returned) ?? (role === 'future' ? findPathOfLostArrayItem(returned, args) : undefined)
+    role === 'past'
+      ? pair.args.findLoss(args, returned)
+      : (findPathOfLostArrayItem(args, returned) ?? findPathOfLostArrayItem(returned, args))
 
   function assertRoundTrip(args: Arguments, converted: Arguments): MaybePromise<void> {
     const returned = pair.args[outward](converted) as Arguments

@@ -16,10 +16,11 @@ import {
   type ShapeLink,
   type ShapeLinker
 } from './link.js'
+import { findUndeclaredLoss } from './losses.js'
 import { isProvablyReversible } from './reversible.js'
 import { inspectValidator } from './shapes/inspect.js'
 import { listShapesRecursively, mapNestedShapes, sharesFieldValidators, type ValidatorShape } from './shapes/shape.js'
-import { findPathOfLostValue, isObjectWithFields, validateAgainstShape, type PlainObject } from './values.js'
+import { findPathOfLostValue, validateAgainstShape } from './values.js'
 
 /** The converters for the entries that match one name in the `stored` option. */
 interface StoredType extends ConverterPair {
@@ -128,42 +129,13 @@ export function createStoredTypeLookup(roots: readonly TopLevelTypePair[], linke
       name,
       pattern: new RegExp(`^${name.replace(/\/$/, '').split('*').map(escapeRegExp).join('[^/]*')}(/|$)`),
       ...converters.compile(link),
-      findLoss: (original: unknown, restored: unknown) => findUndeclaredLoss([link], original, restored),
+      findLoss: (original: unknown, restored: unknown) => findUndeclaredLoss(link, original, restored),
       validate: async (side: 'old' | 'new', value: unknown) => validateAgainstShape(link[side], value)
     }))
   return entry => {
     const path = entryPath(entry)
     return types.find(each => each.pattern.test(path))
   }
-}
-
-/**
- * Returns the path of the first part of `original` that `restored` lacks. Ignores any loss that a `change(…)` declares.
- *
- * @param outer the pairs of old and new types that can apply to the value. A union type can have several such pairs
- */
-function findUndeclaredLoss(outer: readonly ShapeLink[], original: unknown, restored: unknown): string | undefined {
-  const links = [...outer]
-  for (const { parts } of links)
-    links.push(...parts.flatMap(({ role, link }) => (role === 'option' && !links.includes(link) ? link : [])))
-  const lost = findPathOfLostValue(original, restored)
-  if (lost === undefined || links.some(each => each.change?.loses !== undefined)) return undefined
-  if (lost === '') return lost
-  // Ignore the fields that the upgrade removes or adds. An added field can already occur in an old entry, because the old class may have
-  // stored it without declaring it. `up` then keeps the stored value.
-  const declared = links.flatMap(({ change, notes }) => [
-    ...Object.keys({ ...change?.removed, ...change?.added }),
-    ...notes.flatMap(({ kind, field }) => (kind === 'added' ? (field?.new ?? []) : []))
-  ])
-  const parts = links.flatMap(each => each.parts)
-  for (const [key, value] of Object.entries(original as PlainObject)) {
-    if (declared.includes(key)) continue
-    const step = isObjectWithFields(original) ? `.${key}` : `[${key}]`
-    const nested = parts.flatMap(each => (each.step === step || each.role === 'rest' ? each.link : []))
-    const below = findUndeclaredLoss(nested, value, (restored as PlainObject)[key])
-    if (below !== undefined) return step + below
-  }
-  return undefined
 }
 
 /**

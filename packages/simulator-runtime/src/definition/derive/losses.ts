@@ -1,0 +1,79 @@
+// Compares an old value with the result of `up` and then `down`. Peers and `instar upgrade check` share these rules:
+//
+// - Filling in an absent value is no loss. That includes `null`, if the new type no longer accepts it in that place.
+// - A `change(…)` can declare a loss with `loses` or `removed`. The declaration covers only values of its own type.
+
+import type { ShapeLink } from './link.js'
+import { listUnionOptions, type ValidatorShape } from './shapes/shape.js'
+import { findPathOfLostValue, isObjectWithFields, type PlainObject } from './values.js'
+
+/** Functions that return the path of the first part of an old call's arguments that the restored arguments lack. */
+export interface ArgumentComparison {
+  /** Reports declared losses too, because a peer refuses a call whose data it cannot keep (R8). */
+  readonly findLoss: (original: readonly unknown[], restored: readonly unknown[]) => string | undefined
+  /** Ignores declared losses. Absent if the bundle contains the authoring functions of Instar 0.5.0. */
+  readonly findUndeclaredLoss?: ArgumentComparison['findLoss']
+}
+
+/** Creates the comparison for the arguments of one method. */
+export function createArgumentComparison(link: ShapeLink): ArgumentComparison {
+  const compare = (listIgnored: typeof listDeclaredLosses): ArgumentComparison['findLoss'] => {
+    // The two lists may differ in length, because a last argument can be absent.
+    return (original, restored) =>
+      findLostPart(
+        [link],
+        original,
+        Array.from(original.keys(), i => restored[i]),
+        listIgnored
+      )
+  }
+  return { findLoss: compare(() => []), findUndeclaredLoss: compare(listDeclaredLosses) }
+}
+
+/** Returns the path of the first part of `original` that `restored` lacks. Ignores the losses that a `change(…)` declares. */
+export function findUndeclaredLoss(link: ShapeLink, original: unknown, restored: unknown): string | undefined {
+  return findLostPart([link], original, restored, listDeclaredLosses)
+}
+
+function listDeclaredLosses(links: readonly ShapeLink[]): readonly string[] | 'all' {
+  if (links.some(each => each.change?.loses !== undefined)) return 'all'
+  // An added field can already occur in an old entry, because the old class may have stored it without declaring it. `up` then keeps the
+  // stored value.
+  return links.flatMap(({ change, notes }) => [
+    ...Object.keys({ ...change?.removed, ...change?.added }),
+    ...notes.flatMap(({ kind, field }) => (kind === 'added' ? (field?.new ?? []) : []))
+  ])
+}
+
+/** @param outer the pairs of old and new types that can apply to the value. A union type can have several such pairs */
+function findLostPart(
+  outer: readonly ShapeLink[],
+  original: unknown,
+  restored: unknown,
+  listIgnored: typeof listDeclaredLosses
+): string | undefined {
+  const lost = findPathOfLostValue(original, restored)
+  if (lost === undefined || (original === null && outer.some(noLongerAcceptsNull))) return undefined
+  const links = [...outer]
+  for (const { parts } of links)
+    links.push(...parts.flatMap(({ role, link }) => (role === 'option' && !links.includes(link) ? link : [])))
+  const ignored = listIgnored(links)
+  if (ignored === 'all') return undefined
+  if (lost === '') return lost
+  const parts = links.flatMap(each => each.parts)
+  for (const [key, value] of Object.entries(original as PlainObject)) {
+    if (ignored.includes(key)) continue
+    const step = isObjectWithFields(original) ? `.${key}` : `[${key}]`
+    const nested = parts.flatMap(each => (each.step === step || each.role === 'rest' ? each.link : []))
+    const below = findLostPart(nested, value, (restored as PlainObject)[key], listIgnored)
+    if (below !== undefined) return step + below
+  }
+  return undefined
+}
+
+/** Whether a type has lost `null`, and keeps its other kinds of value. A type that has become a list, for example, can still express "none". */
+function noLongerAcceptsNull({ old, new: next }: ShapeLink): boolean {
+  const isNull = (shape: ValidatorShape): boolean => shape.kind === 'literal' && shape.name === 'null'
+  const [olds, news] = [listUnionOptions(old), listUnionOptions(next)]
+  return olds.some(isNull) && news.every(each => !isNull(each) && olds.some(({ kind }) => kind === each.kind))
+}
