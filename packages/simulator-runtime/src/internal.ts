@@ -32,7 +32,7 @@ export {
 export type { BinaryLevelDatabase } from '@instar/disk/level'
 export { encodeNetworkMembers, MembershipSnapshot, placeholderPeerId, type ClassMembers } from './members.js'
 export { isUnawaitedCallError, suppressUnhandledCallRejection } from './call/pending-flow-calls.js'
-export { createContractStub, wrapPeerCallError } from './call/peer-calls.js'
+export { assertValidQueuedCall, createContractStub, wrapPeerCallError } from './call/peer-calls.js'
 export { inspectValidator } from './definition/derive/shapes/inspect.js'
 export { isOptionalShape, listUnionOptions, type ValidatorShape } from './definition/derive/shapes/shape.js'
 export { findPathOfLostArrayItem, findPathOfLostValue, formatFirstIssue } from './definition/derive/values.js'

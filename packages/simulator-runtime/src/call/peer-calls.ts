@@ -5,7 +5,7 @@ import type { HostCallRequest, HostRuntimeInit, OutgoingCall } from '../host-typ
 import type { OutboxCall } from '../outbox/outbox-call.js'
 import { validateWithSchema } from '../code/validate.js'
 import { findInheritedCallConverters } from '../code/inherited-calls.js'
-import { formatFacadeName, type Facade } from '../code/facade.js'
+import { formatFacadeName, type Facade, type FacadeCode } from '../code/facade.js'
 import { createOutOfContractError, resolveCalledContract } from '../code/call-errors.js'
 
 /**
@@ -108,17 +108,9 @@ export async function callPeer(call: PeerCall, init: PeerCallInit, signal: Abort
 }
 
 /** Prepares a call that is sent after the commit. @throws CallError OutOfContract if the arguments are too large, or if a synchronous validator refuses them */
-export function createQueuedCall(
-  { facade, peer, contract, name, method, args }: PeerCall,
-  request: ParentRequest
-): OutboxCall {
-  if (!/^[\x21-\x7e]{1,128}$/.test(peer))
-    throw createOutOfContractError(facade, name, 'ctx.after was not given the id of a peer')
-  const valid = validateWithSchema(method.input['~standard'], args, problem =>
-    createOutOfContractError(facade, name, `it sent ${contract.name}.${name} with invalid arguments: ${problem}`)
-  )
-  // Do not wait for an asynchronous validator, because the receiver checks the arguments too.
-  if (valid instanceof Promise) valid.catch(() => undefined)
+export function createQueuedCall(call: PeerCall, request: ParentRequest): OutboxCall {
+  assertValidQueuedCall(call)
+  const { facade, peer, contract, name, args } = call
   const bytes = encodeArguments({ facade, name, args })
   // Reset the hop count, because the command's caller could have set it to just below the limit. The command would then succeed, but the
   // receiver would refuse the command's outgoing call for having too many hops.
@@ -126,6 +118,24 @@ export function createQueuedCall(
   const { contractId } = resolveCalledContract(facade, contract, 'ctx.after')
   const called = { className: contract.name, version: facade.version, contractId }
   return { peer, ...called, method: name, args: bytes, ...chain }
+}
+
+/** Validates the receiver and the arguments of a call of `ctx.after`. @throws CallError OutOfContract */
+export function assertValidQueuedCall({
+  facade,
+  peer,
+  contract,
+  name,
+  method,
+  args
+}: Omit<PeerCall, 'facade'> & { readonly facade: FacadeCode }): void {
+  if (!/^[\x21-\x7e]{1,128}$/.test(peer))
+    throw createOutOfContractError(facade, name, 'ctx.after was not given the id of a peer')
+  const valid = validateWithSchema(method.input['~standard'], args, problem =>
+    createOutOfContractError(facade, name, `it sent ${contract.name}.${name} with invalid arguments: ${problem}`)
+  )
+  // Do not wait for an asynchronous validator, because the receiver checks the arguments too.
+  if (valid instanceof Promise) valid.catch(() => undefined)
 }
 
 function encodeArguments({ facade, name, args }: Pick<PeerCall, 'facade' | 'name' | 'args'>): Uint8Array {

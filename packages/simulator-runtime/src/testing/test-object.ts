@@ -349,9 +349,10 @@ export class TestObject {
    * @param by overrides the default: `transform` runs the upgrade's reverse transform, and `copy` restores a retained copy of the old state
    */
   rollBack(version: number, by?: 'transform' | 'copy'): Promise<StateMeta> {
+    // A real peer stops serving the newer version after a rollback with a reverse transform, or if it has no future simulation object.
+    const keepsNewer = by === undefined && this.#plans.canServeEarly(version + 1)
     return this.#switchHost(
-      // If `by` is given, as for a rollback with a reverse transform, also stop serving the newer version. A real peer does the same.
-      { current: version, onTrial: false, ...omitUndefined({ highest: by === undefined ? undefined : version }) },
+      { current: version, onTrial: false, ...(!keepsNewer && { highest: version }) },
       by ?? this.#plans.selectRollbackMode(version + 1)
     )
   }

@@ -122,6 +122,12 @@ export class TestHostPlanBuilder {
       : 'copy'
   }
 
+  /** Whether an object that runs the previous version can serve this one. */
+  canServeEarly(version: number): boolean {
+    const definition = this.#definitionOf(version)
+    return definition?.instar !== 'upgrade' || definition.future !== undefined || keepsContract(definition)
+  }
+
   /** Returns the class or upgrade definition that a host plan refers to. */
   load({ entry }: CodeRef): Promise<unknown> {
     return Promise.resolve(this.#definitionOf(Number(entry)))
@@ -319,10 +325,24 @@ export function computeContractRevisions(versions: TestVersions): readonly numbe
     const compatible =
       definition.instar === 'class'
         ? i > 0 && !extendsContract(contractOf(versions[i - 1]), definition.contract)
-        : definition.from === definition.to.contract
+        : keepsContract(definition)
     revisions.push(compatible ? (revisions[i - 1] ?? 1) : i + 1)
   }
   return revisions
+}
+
+/**
+ * Whether an upgrade keeps its contract, as the build decides it. The two contracts may be equal copies, because the old class of an
+ * upgrade that was edited in place has sources of its own.
+ */
+function keepsContract({ from, to: { contract }, future, past }: UpgradeDefinition): boolean {
+  if (from === contract) return true
+  if ((future ?? past) !== undefined || !areSameContracts(from, contract)) return false
+  const { additions, differences } = compareContractTypes(
+    serialiseContractTypes(from),
+    serialiseContractTypes(contract)
+  )
+  return additions.length === 0 && differences.every(each => each.isUncertain)
 }
 
 function extendsContract(old: Contract, next: Contract): boolean {
@@ -341,7 +361,7 @@ function transformOf(definition: TestVersions[number] | undefined): TransformKin
 /** Returns whether the upgrade to this version leaves the state as it is, like a patch or an extension (§8). */
 export function isStatePreservingVersion(definition: TestVersions[number] | undefined): boolean {
   if (definition?.instar !== 'upgrade') return definition !== undefined
-  return definition.from === definition.to.contract && transformOf(definition) === 'none'
+  return transformOf(definition) === 'none' && keepsContract(definition)
 }
 
 function isTwinUpgrade(definition: TestVersions[number] | undefined): boolean {
