@@ -13,7 +13,8 @@ import {
   type HistoryChecker
 } from './history-checker.js'
 import type { NetworkSpecification } from './network-specification.js'
-import { determinismAdvice, type CheckCounts, type CheckFailure, type CheckReport } from './report.js'
+import { determinismAdvice } from './remedies.js'
+import type { CheckCounts, CheckFailure, CheckReport } from './report.js'
 import type { Specification } from './specification.js'
 import { prepareVersionsUnderTest, type VersionDefinitions } from './versions.js'
 import { toModuleUrls, WorkerHistoryChecker, type SpecificationSummary } from './workers/worker-history-checker.js'
@@ -107,11 +108,9 @@ async function runCheckInFolder(folder: string, init: CheckUpgradeInit, seed: nu
   const stop = (): void => void Promise.all(examiners.map(each => each.close()))
   init.signal?.addEventListener('abort', stop, { once: true })
   try {
-    const { failed, counts, coverage, unrepeated } = await runGeneratedTests(
-      init,
-      planGeneratedTests(init, hasNetwork),
-      examiners
-    )
+    const planned = planGeneratedTests(init, hasNetwork)
+    const plannedHistories = planned.filter(each => each.kind !== 'rehearsal').length
+    const { failed, counts, coverage, unrepeated } = await runGeneratedTests(init, planned, examiners)
     const failure = failed === undefined ? undefined : await explainFailure(failed)
     init.signal?.throwIfAborted()
     return {
@@ -119,6 +118,8 @@ async function runCheckInFolder(folder: string, init: CheckUpgradeInit, seed: nu
       ...omitUndefined({ failure, unrepeated: failure === undefined ? unrepeated : undefined }),
       seed,
       ...counts,
+      plannedHistories,
+      isOutOfTime: failure === undefined && counts.histories < plannedHistories,
       unspecified,
       gaps: failure === undefined && init.path === undefined ? coverage.open : [],
       attempts: [...new Set(examiners.flatMap(each => each.attempts()))]

@@ -15,6 +15,7 @@ import { generateNetworkScenario, shrinkNetworkScenario, type NetworkScenario } 
 import { deriveHistorySeed } from './random.js'
 import type { SampleCallSource } from './reference/equivalent-calls.js'
 import { areEqualValues } from './plain-values.js'
+import { determinismAdvice, withRemedy } from './remedies.js'
 import type { CheckFailure } from './report.js'
 import { withoutSecondMember, type VersionsUnderTest } from './versions.js'
 
@@ -114,7 +115,7 @@ export class InProcessHistoryChecker implements HistoryChecker {
         calls,
         events,
         coverage,
-        failure: failure && { ...failure, seed: this.#init.seed, path: formatGeneratedTestId(unit) }
+        failure: failure && { ...withRemedy(failure), seed: this.#init.seed, path: formatGeneratedTestId(unit) }
       }
     }
     const { specifications, derived } = this.#init.lineage
@@ -162,7 +163,7 @@ export class InProcessHistoryChecker implements HistoryChecker {
       shortest = result.failure
       return result.ran
     })
-    return { ...shortest, seed: this.#init.seed, path: formatGeneratedTestId(unit) }
+    return { ...withRemedy(shortest), seed: this.#init.seed, path: formatGeneratedTestId(unit) }
   }
 
   #runNetwork(unit: GeneratedTest, given?: NetworkScenario): Promise<NetworkHistoryResult> {
@@ -209,7 +210,7 @@ export class InProcessHistoryChecker implements HistoryChecker {
   #toCheckFailure(unit: GeneratedTest, result: HistoryResult): CheckFailure | undefined {
     if (result.flaw === undefined) return undefined
     return {
-      ...result.flaw,
+      ...withRemedy(result.flaw),
       transcript: formatHistoryTranscript(result),
       seed: this.#init.seed,
       path: formatGeneratedTestId(unit)
@@ -225,7 +226,7 @@ function compareRuns(first: HistoryResult, second: HistoryResult): HistoryResult
   const [calls, events] = [first.calls + second.calls, first.events + second.events]
   if (second.flaw !== undefined && second.flaw.kind !== 'interleaving') {
     const text = `the same history fails when it runs again in the same process: ${second.flaw.text}. The code keeps something outside of its state`
-    return { ...second, calls, events, flaw: { ...second.flaw, kind: 'determinism', text } }
+    return { ...second, calls, events, flaw: { ...second.flaw, kind: 'determinism', text, remedy: determinismAdvice } }
   }
   const at = first.lines.findIndex((line, i) => !areEqualValues(line.what, second.lines[i]?.what))
   if (at === -1) return { ...first, calls, events }

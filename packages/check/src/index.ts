@@ -15,7 +15,14 @@ export { defineCalls, type CallsInit, type CallsSpecification } from './calls-sp
 export { checkUpgrade, type CheckBudget, type CheckUpgradeInit } from './check-upgrade.js'
 export { describeGaps, type CheckGap } from './coverage/gaps.js'
 export type { FlawKind } from './violation.js'
-export { assertPassed, describeReport, type CheckCounts, type CheckFailure, type CheckReport } from './report.js'
+export {
+  assertPassed,
+  describeExtent,
+  describeReport,
+  type CheckCounts,
+  type CheckFailure,
+  type CheckReport
+} from './report.js'
 export {
   defineNetwork,
   type ClientCall,

@@ -1,9 +1,13 @@
+import { formatNameList } from '@instar/core'
 import { describeForbiddenActions } from '@instar/simulator-runtime/confinement'
 import { describeGaps, type CheckGap } from './coverage/gaps.js'
+import { determinismAdvice } from './remedies.js'
 import type { CheckViolation } from './violation.js'
 
 /** A mistake that a check has found, and how to reproduce it. */
 export interface CheckFailure extends CheckViolation {
+  /** What the author can do: how to correct the mistake, and how to declare the behaviour if it is intended. */
+  readonly remedy: string
   /** The shortest known sequence of calls and events that shows the mistake, with all states and the first wrong response. */
   readonly transcript: string
   readonly seed: number
@@ -27,6 +31,10 @@ export interface CheckReport extends CheckCounts {
   /** The first failure that did not occur again when the same generated test was repeated. Such a failure does not make the check fail. */
   readonly unrepeated?: CheckFailure
   readonly seed: number
+  /** The number of histories that the budget allows. */
+  readonly plannedHistories: number
+  /** Whether the time limit has ended the check before it has run all planned histories. */
+  readonly isOutOfTime: boolean
   /** Versions whose upgrade needs a specification and has none. Rules that require a specification were skipped for these versions. */
   readonly unspecified: readonly number[]
   /** The cases that no generated test covered. Empty after a failure, because a failure ends the check early. */
@@ -34,10 +42,6 @@ export interface CheckReport extends CheckCounts {
   /** The forbidden actions that the modules attempted, such as opening a connection. Each item completes the sentence "it tried to …". */
   readonly attempts: readonly string[]
 }
-
-/** The advice for an author whose code gives different results in two runs of the same generated test. */
-export const determinismAdvice =
-  'Replace Math.random and the random functions of crypto with ctx.random(), ctx.randomBytes() or ctx.randomUUID(). Take the time from ctx.now(), and keep all data in ctx.state.'
 
 /** Formats a report for users. */
 export function describeReport(report: CheckReport): string {
@@ -52,17 +56,49 @@ export function describeReport(report: CheckReport): string {
   return `${describeResult(report)}${once}${unreached}${refused}`
 }
 
-function describeResult({ passed, failure, histories, calls, events, seed, unspecified }: CheckReport): string {
-  const amount = `${histories} histories, ${calls} calls and ${events} events (seed ${seed})`
+/**
+ * Says in one short line how far a check without a failure has got, for example: "12 of 400 histories, because the time ran out; v1.edit
+ * never succeeded".
+ */
+export function describeExtent({ histories, plannedHistories, isOutOfTime, gaps }: CheckReport): string {
+  const amount = isOutOfTime
+    ? `${histories} of ${plannedHistories} histories, because the time ran out`
+    : `${histories} histories`
+  const clauses = Object.entries(headlineGaps).flatMap(([kind, predicate]) => {
+    const subjects = gaps.filter(gap => gap.kind === kind).map(gap => gap.subject)
+    const others = subjects.length > namesMax ? [`${subjects.length - namesMax} more`] : []
+    return subjects.length === 0 ? [] : `${formatNameList([...subjects.slice(0, namesMax), ...others])} ${predicate}`
+  })
+  return [amount, ...clauses].join('; ')
+}
+
+/** The gaps that make a pass worth little. A class that rejects a login with a result instead of an error shows as `neverChanged`. */
+const headlineGaps = {
+  neverUpgraded: 'never ran',
+  neverSucceeded: 'never succeeded',
+  neverChanged: 'never stored anything'
+} as const
+const namesMax = 3
+
+function describeResult(report: CheckReport): string {
+  const { passed, failure, histories, calls, events, seed, unspecified, isOutOfTime, gaps } = report
+  const amount = `${calls} calls and ${events} events (seed ${seed})`
   if (failure !== undefined) {
-    return `${failure.transcript}\n\nFound in ${amount}; reproduce it with seed ${failure.seed} and path ${failure.path} (--seed ${failure.seed}:${failure.path}).`
+    return `${failure.transcript}\n\n${failure.remedy}\n\nFound in ${histories} histories, ${amount}; reproduce it with seed ${failure.seed} and path ${failure.path} (--seed ${failure.seed}:${failure.path}).`
   }
   if (!passed) return 'The upgrade was not checked, because no history ran. Allow more histories or more time.'
-  const partly =
-    unspecified.length === 0
-      ? ''
-      : ` The upgrade to version ${unspecified.join(', ')} has no specification, so only general rules were checked.`
-  return `No defect found in ${amount}.${partly}`
+  const isBlocked = gaps.some(({ kind }) => kind === 'neverSucceeded' || kind === 'neverChanged')
+  return [
+    `No defect found in ${describeExtent(report)}.`,
+    ...(isBlocked
+      ? ['If these methods need a login or existing data, give the first calls with `opening` in defineCalls.']
+      : []),
+    ...(isOutOfTime ? ['To run all histories, allow more time (--budget).'] : []),
+    ...(unspecified.length === 0
+      ? []
+      : [`The upgrade to version ${unspecified.join(', ')} has no specification, so only general rules were checked.`]),
+    `The check ran ${amount}.`
+  ].join(' ')
 }
 
 /** Throws if the check has failed, or has run no generated test. The error contains the whole report. Use this function in tests. */

@@ -203,6 +203,12 @@ function formatContract(contract: Contract): string {
   return `${contract.name} (${Object.keys(contract.methods).join(', ')})`
 }
 
+/** Returns the methods whose callers lose something on purpose in the upgrade to a version, each with the author's description. */
+export function declaredLossesOf(lineage: VersionsUnderTest, version: number): ReadonlyMap<string, string> {
+  const definition = lineage.versions[version - 1]
+  return new Map(Object.entries((definition?.instar === 'upgrade' ? definition.loses : undefined) ?? {}))
+}
+
 /** Returns the author's code that restores the old state after a failed trial (§8). Returns `undefined` if the upgrade has none. */
 export function findReverseTransformDefinition(
   definition: ClassDefinition | UpgradeDefinition | undefined

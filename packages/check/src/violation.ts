@@ -42,6 +42,8 @@ export interface CheckViolation {
   readonly text: string
   readonly expected?: string
   readonly actual?: string
+  /** What the author can do. Set it if this violation has a more precise remedy than its kind has in `remedies.ts`. */
+  readonly remedy?: string
 }
 
 /** Whether a call has returned a valid result that differs from the expected one. */
@@ -59,7 +61,7 @@ export class ViolationError extends Error {
 export function createViolationError(
   kind: FlawKind,
   text: string,
-  values: Pick<CheckViolation, 'expected' | 'actual'> = {}
+  values: Pick<CheckViolation, 'expected' | 'actual' | 'remedy'> = {}
 ): ViolationError {
   return new ViolationError({ kind, text, ...values })
 }

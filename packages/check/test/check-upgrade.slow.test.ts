@@ -271,23 +271,22 @@ describe('the checker', () => {
       const { failure } = await checkUpgrade({ ...init, seed: 1 })
       expect(failure).toMatchObject({ kind: 'sequence', seed: 1 })
       expect(failure?.transcript).toMatchInlineSnapshot(`
-        "2026-03-08 (times in UTC, the code runs in the time zone UTC)
-        09:59:55.000   introduce 2
-                         expected  v1 {}   v2 {}
-                         real      v1 {}
-        2026-03-09
-        17:00:12.498   v2.tag("b", 1) = nothing   (the future simulation object of version 2)
-                         expected  v1 {"b"}   v2 {"b" → 1}
-                         real      v1 {"b"}   simulation object of v2 {"b" → 1}
-        17:15:15.498   v1.remove("b") = true      (the object)
-                         expected  v1 {}   v2 {}
-                         real      v1 {}   simulation object of v2 {"b" → 1}
-        17:15:16.498   v1.add("b") = nothing      (the object)
-                         expected  v1 {"b"}   v2 {"b" → 0}
-                         real      v1 {"b"}   simulation object of v2 {"b" → 1}
-        17:15:16.498 → v2.tagOf("b") = 1          (the future simulation object of version 2)
-                         expected  v1 {"b"}   v2 {"b" → 0}
-                         real      v1 {"b"}   simulation object of v2 {"b" → 1}
+        "2026-01-01 (times in UTC, the code runs in the time zone UTC)
+        00:00:00   introduce 2
+                     expected  v1 {}   v2 {}
+                     real      v1 {}
+        00:00:12   v2.tag("b", 1) = nothing   (the future simulation object of version 2)
+                     expected  v1 {"b"}   v2 {"b" → 1}
+                     real      v1 {"b"}   simulation object of v2 {"b" → 1}
+        00:00:13   v1.remove("b") = true      (the object)
+                     expected  v1 {}   v2 {}
+                     real      v1 {}   simulation object of v2 {"b" → 1}
+        00:00:14   v1.add("b") = nothing      (the object)
+                     expected  v1 {"b"}   v2 {"b" → 0}
+                     real      v1 {"b"}   simulation object of v2 {"b" → 1}
+        00:00:14 → v2.tagOf("b") = 1          (the future simulation object of version 2)
+                     expected  v1 {"b"}   v2 {"b" → 0}
+                     real      v1 {"b"}   simulation object of v2 {"b" → 1}
         sequence: v2.tagOf("b") does not get the result of the class of version 2
           expected  0
           actual    1"

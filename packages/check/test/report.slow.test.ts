@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { z } from 'zod'
-import { assertPassed, checkUpgrade, defineSpecification, describeReport } from '../src/index.js'
+import { assertPassed, checkUpgrade, defineSpecification, describeExtent, describeReport } from '../src/index.js'
 import {
   command,
   defineClass,
@@ -65,6 +65,20 @@ describe('the report of a check', { timeout: 60_000 }, () => {
       - The state only grew in these places: the number of entries in "log" of v1. If no command removes anything there, the disk will fill up.
       - These methods need a network: v1.tidy. Call them in the actions of defineNetwork."
     `)
+  })
+
+  it('says in its first line which commands had no effect, and what to do', async () => {
+    const report = await checkUpgrade({ versions, seed: 1, budget: { histories: 2 } })
+    expect(describeExtent(report)).toBe('2 histories; v1.unlock never succeeded; v1.remember never stored anything')
+    expect(describeReport(report).split('\n')[0]).toMatch(
+      /^No defect found in 2 histories; v1.unlock.*`opening` in defineCalls/
+    )
+  })
+
+  it('says in its first line that the time ran out', async () => {
+    const report = await checkUpgrade({ versions, seed: 1, budget: { histories: 100_000, timeMs: 1000 } })
+    expect(report).toMatchObject({ passed: true, isOutOfTime: true, plannedHistories: 100_000 })
+    expect(describeReport(report)).toMatch(/^No defect found in \d+ of 100000 histories, because the time ran out/)
   })
 
   it.each([

@@ -1,6 +1,7 @@
 import fc from 'fast-check'
 import type { Contract, Method } from '@instar/simulator-runtime'
 import { inspectValidator } from '@instar/simulator-runtime/internal'
+import { areEqualValues } from '../plain-values.js'
 import type { CheckedCall } from '../reference/calls.js'
 import type { ArgumentsArbitrary } from '../specification.js'
 import {
@@ -20,6 +21,8 @@ export interface MethodCallPool {
   readonly method: string
   readonly calls: readonly CheckedCall[]
   readonly accepts: ArgumentsPredicate
+  /** Those of the `calls` that the previous version cannot express. Empty unless this version is a derived upgrade or an extension. */
+  readonly newCalls?: readonly CheckedCall[]
 }
 
 /** Sample calls of one version's commands and queries, without edge cases. */
@@ -71,7 +74,20 @@ function withOldCalls(
       return []
     }
   })
-  return { ...pool, calls: [...calls, ...converted.filter(({ args }) => accepts(args))] }
+  const newCalls = step === undefined ? [] : calls.filter(({ args }) => !survivesRoundTrip(pair?.args, args))
+  return { ...pool, calls: [...calls, ...converted.filter(({ args }) => accepts(args))], newCalls }
+}
+
+function survivesRoundTrip(
+  converters: Readonly<Record<'up' | 'down', (value: unknown) => unknown>> | undefined,
+  args: ArgumentList
+): boolean {
+  try {
+    return areEqualValues(converters?.up(converters.down(args)), args)
+  } catch {
+    // A converter refuses these arguments, so the old version cannot express them.
+    return false
+  }
 }
 
 /**
@@ -128,10 +144,10 @@ function generateVersionCallPool(
     >
     const accepts: ArgumentsPredicate = args =>
       acceptsArguments(declared, args) && assumptions.every(holds => holds?.(args) ?? true)
-    const calls = fc
-      .sample(arbitrary, { numRuns: poolSize, seed })
-      .filter(accepts)
-      .map(args => ({ version, method, args }))
+    const samples = fc.sample(arbitrary, { numRuns: poolSize, seed })
+    const calls = samples.filter(accepts).map(args => ({ version, method, args }))
+    // The author may exclude a whole method with `assume`. The report then says that the method never succeeded.
+    if (calls.length === 0 && samples.some(args => acceptsArguments(declared, args))) continue
     if (calls.length === 0) {
       throw new TypeError(
         `None of ${poolSize} generated arguments is accepted by ${contract.name}.${method}. Provide them with defineCalls: arguments: { ${method}: fc => fc.tuple(…) }.`

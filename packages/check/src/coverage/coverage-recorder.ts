@@ -7,6 +7,7 @@ import { decodeStoredValue, type StoredEntries } from '../reference/memory-state
 import { isErrorResponse, isPeerCallUnsupportedResponse, type CallResponse } from '../reference/reference-object.js'
 import {
   contractOfVersion,
+  declaredLossesOf,
   revisionOfVersion,
   type DerivedUpgradeOrExtension,
   type VersionsUnderTest
@@ -29,8 +30,11 @@ export class CoverageRecorder {
 
   constructor(lineage: VersionsUnderTest) {
     this.#lineage = lineage
-    for (let version = 2; version <= lineage.versions.length; version++)
+    for (let version = 2; version <= lineage.versions.length; version++) {
       this.#recordGap('neverUpgraded', `version ${version}`, false)
+      for (const [method, loss] of declaredLossesOf(lineage, version))
+        this.#recordGap('declaredLoss', `${method} loses ${loss} in version ${version}`, false)
+    }
     for (const [revision, { contract }] of lineage.classes) {
       for (const [method, { kind }] of Object.entries(contract.methods))
         this.#recordGap(kind === 'flow' ? 'flow' : 'neverSucceeded', `v${revision}.${method}`, false)

@@ -13,6 +13,7 @@ export interface CheckGap {
    * - `flow`: the method has several steps or calls another peer, and never succeeded in a test with several nodes
    * - `neverFinished`: a client action in a test with several nodes always failed, or `atRest` never ran because some queued call was
    *   always stuck
+   * - `declaredLoss`: the upgrade names the method in `loses`, so its results were not compared
    */
   readonly kind:
     | 'neverUpgraded'
@@ -26,6 +27,7 @@ export interface CheckGap {
     | 'onlyGrows'
     | 'flow'
     | 'neverFinished'
+    | 'declaredLoss'
   /** The version, method, list or part of the state, for example `v2.reply`. */
   readonly subject: string
   /** Set if `kind` is `ownFault`: one example of the skipped calls, together with its error. */
@@ -69,7 +71,9 @@ const gapMessages: Readonly<Record<CheckGap['kind'], (subjects: string) => strin
   onlyGrows: parts =>
     `The state only grew in these places: ${parts}. If no command removes anything there, the disk will fill up.`,
   flow: flows => `These methods need a network: ${flows}. Call them in the actions of defineNetwork.`,
-  neverFinished: parts => `These parts of the network's specification never ran to completion: ${parts}.`
+  neverFinished: parts => `These parts of the network's specification never ran to completion: ${parts}.`,
+  declaredLoss: losses =>
+    `The author has declared these losses, so the results of these methods were not compared: ${losses}.`
 }
 
 /** Formats gaps for users, with one line for each kind. */

@@ -10,12 +10,13 @@
 //   across that upgrade.
 // - A new class may compute a value for a new field, where a future simulation object can only return a default. To ignore such fields,
 //   responses of the new version are converted with `down` before they are compared. Likewise, responses of the old version are converted
-//   with `up` if the author drops old data on purpose.
+//   with `up` if the upgrade fills in absent values, or if the author drops old data on purpose.
 
 import { omitUndefined } from '@instar/core'
 import { isStatePreservingVersion } from '@instar/simulator-runtime/internal'
-import type { ArgumentList } from '../arguments/nested-values.js'
+import { isList, isPlainObject, valueAtPath, type ArgumentList } from '../arguments/nested-values.js'
 import { ViolationError, type CheckViolation } from '../violation.js'
+import { areEqualValues } from '../plain-values.js'
 import { areSameResponses, type CheckedCall } from '../reference/calls.js'
 import { MemoryState, type StoredEntries } from '../reference/memory-state.js'
 import {
@@ -28,6 +29,7 @@ import type { ReferenceModel } from '../reference/reference-model.js'
 import {
   classOfRevision,
   contractOfVersion,
+  declaredLossesOf,
   revisionOfVersion,
   type DerivedUpgradeOrExtension,
   type VersionsUnderTest
@@ -44,8 +46,8 @@ import { FieldErasureChecker } from './write-back.js'
 
 interface DerivedUpgradeOracleInit {
   readonly lineage: VersionsUnderTest
-  /** The running version, and the range of served versions. */
-  readonly life: Readonly<Record<'low' | 'current' | 'high', number>>
+  /** The running version, the range of served versions, and the range of versions that have run. */
+  readonly life: Readonly<Record<'low' | 'current' | 'high' | 'start' | 'reached', number>>
   readonly reference: () => ReferenceModel
   /** Returns the real state of the running class. */
   readonly loadEntries: () => Promise<StoredEntries>
@@ -59,7 +61,7 @@ export class DerivedUpgradeOracle {
   readonly converters: ReadonlyMap<DerivedUpgradeOrExtension, StateConverter>
   readonly #init: DerivedUpgradeOracleInit
   readonly #steps: readonly DerivedUpgradeOrExtension[]
-  /** The upgrades whose new class has run a command that the old contract cannot express. */
+  /** The upgrades whose new class has run a command or stored an entry that the old contract cannot express. */
   readonly #withNewData = new Set<DerivedUpgradeOrExtension>()
   /** The calls whose arguments have already been checked. The cache saves time, because most queries repeat after each step. */
   readonly #checkedCalls = new WeakSet<CheckedCall>()
@@ -89,13 +91,15 @@ export class DerivedUpgradeOracle {
     const reference = this.#init.reference()
     const called = command && revisionOfVersion(lineage, command.version)
     const own = called === undefined ? undefined : reference.objectOf(called)
+    // The real code may store less for such a command than the called version's class does. So do not take that class's state as expected.
+    const mayStoreLess =
+      command !== undefined && (this.hasDeclaredLoss(command) || this.#isLossyHandwrittenCall(command))
     for (const step of this.#steps) {
       if (step.version > life.current) reference.stopPredicting(step.version, 1)
-      else if (declaresDataLoss(step) || this.#withNewData.has(step)) reference.stopPredicting(step.version - 1, -1)
+      else if (mayStoreLess || this.#altersOldData(step) || this.#withNewData.has(step))
+        reference.stopPredicting(step.version - 1, -1)
     }
-    // If the upgrade drops data, a handwritten method of the past simulation object may store less than the old class would. The old
-    // class's state then differs from the real one, so do not use it as the expected state.
-    const isApproximated = own && called && !reference.canPredict(called) && !this.#isLossyHandwrittenCall(command)
+    const isApproximated = own && called && !reference.canPredict(called) && !mayStoreLess
     this.#approximatedRevision = isApproximated ? called : undefined
     if (isApproximated) reference.setExpectedState(called, own)
     const entries = await loadEntries()
@@ -142,19 +146,31 @@ export class DerivedUpgradeOracle {
     }
   }
 
+  /** Returns whether the author has named the called method in `loses`, in an upgrade that can affect this call. */
+  hasDeclaredLoss({ version, method }: Pick<CheckedCall, 'version' | 'method'>): boolean {
+    const { lineage, life } = this.#init
+    const oldest = Math.min(revisionOfVersion(lineage, version), life.start)
+    for (let to = Math.max(version, life.reached); to > oldest; to--)
+      if (declaredLossesOf(lineage, to).has(method)) return true
+    return false
+  }
+
   /** Returns whether a response matches the expected one, ignoring data that the running version does not have. */
   matchesExpected(call: CheckedCall, response: CallResponse, expected: CallResponse): boolean {
-    if (areSameResponses(response, expected) || this.#isLossyHandwrittenCall(call)) return true
+    if (areSameResponses(response, expected) || this.hasDeclaredLoss(call)) return true
+    const isApproximate = this.#isCommand(call) || this.#approximatedRevision !== undefined
+    if (isApproximate && this.#isLossyHandwrittenCall(call)) return true
     const { lineage, life } = this.#init
     const steps = this.#listSteps(call.version, life.current)
     const direction = call.version > life.current ? 'down' : 'up'
     const converters: Array<(value: unknown) => unknown> = []
     let { method } = call
-    for (const step of direction === 'down' || steps.some(declaresDataLoss) ? steps : []) {
+    const isLossy = direction === 'down' || steps.some(step => this.#altersOldData(step))
+    for (const step of isLossy || isFilledIn(expected, response) ? steps : []) {
       const pair = findMethodPair(step, direction, method)
-      // This method is new and handwritten, so there is no converter that could make the two responses comparable. Accept the mismatch for
-      // a command, or if the expected state is only approximate. In all other cases, the response must match exactly (R10).
-      if (pair === undefined) return this.#isCommand(call) || this.#approximatedRevision !== undefined
+      // This method is handwritten, so there is no converter that could make the two responses comparable. Accept the mismatch for a
+      // command, or if the expected state is only approximate. In all other cases, the response must match exactly (R10).
+      if (pair === undefined) return isLossy && isApproximate
       converters.push(pair.result[direction])
       method = direction === 'up' ? pair.new : pair.old
     }
@@ -181,7 +197,8 @@ export class DerivedUpgradeOracle {
     if (this.#running === undefined || steps.at(-1)?.version !== revisionOfVersion(lineage, life.current))
       return undefined
     const queries = probes.filter(each => each.version === life.current)
-    return new FieldErasureChecker({ steps, object: this.#running, queries, moment })
+    const mayErase = (method: string): boolean => this.hasDeclaredLoss({ version, method })
+    return new FieldErasureChecker({ steps, object: this.#running, queries, moment, mayErase })
   }
 
   /** An instance of the running version's class that holds the real state, as of the last {@link refresh}. */
@@ -214,6 +231,7 @@ export class DerivedUpgradeOracle {
       if (step === undefined && !isStatePreservingVersion(lineage.versions[crossed - 1])) return
       if (step === undefined) continue
       if (step.derivation.hasOwnTransform) return
+      const { size } = entries
       try {
         entries = await (this.converters.get(step) as StateConverter).convert(entries, direction)
       } catch (error) {
@@ -227,6 +245,7 @@ export class DerivedUpgradeOracle {
           return
         throw error
       }
+      if (entries.size < size) this.#withNewData.add(step)
       isPredictable &&= !this.#withNewData.has(step)
       if (isPredictable && version <= life.high) this.#fillExpectedState(version, entries)
     }
@@ -295,6 +314,11 @@ export class DerivedUpgradeOracle {
     return false
   }
 
+  /** Whether old callers may find other data after the upgrade than before it, because the upgrade drops or fills in values. */
+  #altersOldData(step: DerivedUpgradeOrExtension): boolean {
+    return declaresDataLoss(step) || this.converters.get(step)?.hasAlteredEntry === true
+  }
+
   #isCommand({ version, method }: CheckedCall): boolean {
     return contractOfVersion(this.#init.lineage, version).methods[method]?.kind === 'command'
   }
@@ -306,6 +330,13 @@ export class DerivedUpgradeOracle {
     const steps = (from < to ? revisions : revisions.toReversed()).map(each => derived.get(each))
     return steps.slice(0, [...steps, undefined].indexOf(undefined)) as DerivedUpgradeOrExtension[]
   }
+}
+
+/** Whether `actual` differs from `expected` only in places where `expected` has no value. */
+function isFilledIn(expected: unknown, actual: unknown): boolean {
+  if (!isList(expected) && !isPlainObject(expected))
+    return expected === undefined || expected === null || areEqualValues(expected, actual)
+  return Object.entries(expected).every(([key, each]) => isFilledIn(each, valueAtPath(actual, [key])))
 }
 
 function areSameAfterConversion(

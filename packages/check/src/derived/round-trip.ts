@@ -1,10 +1,11 @@
 // Tests the author's converters on single values. A peer rejects the same conversions, but these tests also report which converter is at fault.
 
 import { messageOf } from '@instar/core'
-import { findPathOfLostArrayItem, findPathOfLostValue, formatFirstIssue } from '@instar/simulator-runtime/internal'
-import { isList, isPlainObject, type ArgumentList } from '../arguments/nested-values.js'
+import { findPathOfLostArrayItem, formatFirstIssue } from '@instar/simulator-runtime/internal'
+import type { ArgumentList } from '../arguments/nested-values.js'
 import { createViolationError, ViolationError } from '../violation.js'
 import { formatValueDifference, formatValueShort } from '../plain-values.js'
+import { assumeAdvice } from '../remedies.js'
 import type { UpgradeSide } from '../reference/specification-runner.js'
 import type { DerivedUpgradeOrExtension } from '../versions.js'
 
@@ -19,6 +20,8 @@ export interface TypeConverters extends Readonly<Record<ConverterDirection, (val
   readonly subject: string
   /** Validates a value, and returns it in the form that the class receives. @throws Error with the validator's message */
   readonly validate: (side: UpgradeSide, value: unknown) => Promise<unknown>
+  /** Returns the path of the first part of an old value that `up` and then `down` have lost. Ignores declared losses. */
+  readonly findLoss: (original: unknown, restored: unknown) => string | undefined
 }
 
 /** Finds the pair of an old method and its new counterpart. `method` is the old name for `up`, and the new name for `down`. */
@@ -35,6 +38,21 @@ export function declaresDataLoss({ derivation }: DerivedUpgradeOrExtension): boo
   return derivation.removed.length > 0 || derivation.loses.length > 0
 }
 
+/** Returns whether a converter refuses a value on purpose, by throwing `Disallowed`. */
+export function isDisallowedBy(convert: (value: unknown) => unknown, value: unknown): boolean {
+  try {
+    convert(structuredClone(value))
+    return false
+  } catch (error) {
+    return (error as { instar?: unknown } | undefined)?.instar === 'disallowed'
+  }
+}
+
+const conversionRemedies: Readonly<Record<ConverterDirection, string>> = {
+  up: `Let \`up\` return a valid value. It may throw Disallowed to refuse a call, but it must convert each stored entry. ${assumeAdvice}`,
+  down: `Let \`down\` return a valid value. If only the new version can create this value, \`down\` may throw Disallowed, and a rollback then sets the entry aside. ${assumeAdvice}`
+}
+
 /** Converts and validates a value. @throws ViolationError */
 export async function convertAndValidate(
   type: TypeConverters,
@@ -43,36 +61,44 @@ export async function convertAndValidate(
 ): Promise<unknown> {
   const converter = `\`${direction}\` of version ${type.step.version}`
   const side = direction === 'up' ? 'new' : 'old'
+  const remedy = conversionRemedies[direction]
   let converted: unknown
   try {
     converted = type[direction](structuredClone(value))
   } catch (error) {
     throw createViolationError('converter', `${converter} throws for ${type.subject}: ${messageOf(error)}`, {
-      actual: formatValueShort(value)
+      actual: formatValueShort(value),
+      remedy
     })
   }
   return type.validate(side, converted).catch((error: unknown) => {
     const text = `${converter} converts ${type.subject} to a value that the ${side} type refuses (${messageOf(error)})`
     throw createViolationError('converter', text, {
-      actual: `${formatValueShort(value)} → ${formatValueShort(converted)}`
+      actual: `${formatValueShort(value)} → ${formatValueShort(converted)}`,
+      remedy
     })
   })
 }
 
 /**
- * Converts an old value with `up`, and returns the result. Checks that `down` restores the value, except for data that the author drops on
- * purpose.
+ * Converts an old value with `up`, and converts the result back. Checks that `down` restores the value, except for data that the author
+ * drops on purpose.
  * @throws ViolationError
  */
-export async function convertUpAndBack(type: TypeConverters, value: unknown): Promise<unknown> {
-  const { version, derivation } = type.step
+export async function convertUpAndBack(
+  type: TypeConverters,
+  value: unknown
+): Promise<{ readonly converted: unknown; readonly restored: unknown }> {
   const converted = await convertAndValidate(type, 'up', value)
   const restored = await convertAndValidate(type, 'down', converted)
-  const lost = findPathOfLostValue(withoutFields(value, derivation.removed), restored)
-  if (lost === undefined || derivation.loses.length > 0) return converted
+  const lost = type.findLoss(value, restored)
+  if (lost === undefined) return { converted, restored }
   const part = lost === '' ? '' : `${lost.replace(/^\./, '')} in `
-  const text = `\`up\` and then \`down\` of version ${version} change ${part}${type.subject}. \`up\` gives ${formatValueShort(converted)}`
-  throw createViolationError('converter', text, formatValueDifference(value, restored))
+  const text = `\`up\` and then \`down\` of version ${type.step.version} change ${part}${type.subject}. \`up\` gives ${formatValueShort(converted)}`
+  throw createViolationError('converter', text, {
+    ...formatValueDifference(value, restored),
+    remedy: `Let \`down\` restore the value. If \`up\` drops data on purpose, declare it in that change: loses: 'what is lost'. ${assumeAdvice}`
+  })
 }
 
 /**
@@ -87,13 +113,7 @@ export async function convertArgumentsToNewVersion(
 ): Promise<ArgumentList | undefined> {
   const type = createArgumentConverters(step, pair)
   const valid = await type.validate('old', args)
-  try {
-    type.up(valid)
-  } catch (error) {
-    // Handle only `Disallowed` here. `convertUpAndBack` below reports every other error.
-    if ((error as { instar?: unknown } | undefined)?.instar === 'disallowed') return undefined
-  }
-  return (await convertUpAndBack(type, valid)) as ArgumentList
+  return isDisallowedBy(type.up, valid) ? undefined : ((await convertUpAndBack(type, valid)).converted as ArgumentList)
 }
 
 /** Converts the arguments of a new call to the old version. Returns `undefined` if the old contract cannot express them. */
@@ -120,6 +140,11 @@ function createArgumentConverters(step: DerivedUpgradeOrExtension, pair: MethodP
     ...pair.args,
     step,
     subject: `the arguments of ${pair.old}`,
+    findLoss(original, restored) {
+      // The authoring functions of 0.5.0 cannot say which types a declared loss covers. Assume that it covers all arguments.
+      const find = pair.args.findUndeclaredLoss ?? (declaresDataLoss(step) ? undefined : findPathOfLostArrayItem)
+      return find?.(original as ArgumentList, restored as ArgumentList)
+    },
     async validate(side, value) {
       const result = await step[side === 'old' ? 'past' : 'future'].inputs?.get(pair[side])?.validate(value)
       if (result?.issues !== undefined) throw new Error(formatFirstIssue(result.issues))
@@ -128,11 +153,4 @@ function createArgumentConverters(step: DerivedUpgradeOrExtension, pair: MethodP
       return args.slice(0, args.findLastIndex(each => each !== undefined) + 1)
     }
   }
-}
-
-function withoutFields(value: unknown, names: readonly string[]): unknown {
-  if (isList(value)) return value.map(each => withoutFields(each, names))
-  if (!isPlainObject(value)) return value
-  const kept = Object.entries(value).filter(([key]) => !names.includes(key))
-  return Object.fromEntries(kept.map(([key, each]) => [key, withoutFields(each, names)]))
 }

@@ -1,10 +1,16 @@
 import { LazyStateEntry, type ByteKey } from '@instar/simulator-runtime/internal'
 import { isPlainObject, listNestedValues } from '../arguments/nested-values.js'
 import { createViolationError } from '../violation.js'
-import { formatValueShort } from '../plain-values.js'
+import { areEqualValues, formatValueShort } from '../plain-values.js'
 import { decodeStoredValue, formatEntryKey, type StoredEntries } from '../reference/memory-state.js'
 import type { DerivedUpgradeOrExtension } from '../versions.js'
-import { convertAndValidate, convertUpAndBack, type ConverterDirection, type TypeConverters } from './round-trip.js'
+import {
+  convertAndValidate,
+  convertUpAndBack,
+  isDisallowedBy,
+  type ConverterDirection,
+  type TypeConverters
+} from './round-trip.js'
 
 const unnamedEntriesMax = 5
 
@@ -12,6 +18,8 @@ const unnamedEntriesMax = 5
 export class StateConverter {
   /** The names in the upgrade's `stored` option that have matched an entry. */
   readonly matchedNames = new Set<string>()
+  /** True once `up` and then `down` have changed an old entry in a permitted way, for example by filling in an absent value. */
+  hasAlteredEntry = false
   readonly #step: DerivedUpgradeOrExtension
   /**
    * Examples of entries that the author may have forgotten to list in the upgrade's `stored` option. These are unlisted entries that
@@ -26,7 +34,7 @@ export class StateConverter {
   }
 
   /**
-   * Converts all entries of a state.
+   * Converts all entries of a state. Leaves out an entry for which `down` throws `Disallowed`, because a rollback sets it aside.
    * @throws ViolationError if an entry cannot be converted, or if `up` and then `down` do not restore an old entry
    */
   async convert(from: StoredEntries, direction: ConverterDirection): Promise<StoredEntries> {
@@ -35,7 +43,8 @@ export class StateConverter {
     const to = new Map<ByteKey, Buffer>()
     for (const [key, bytes] of from) {
       const known = last?.from.get(key)?.equals(bytes) === true ? last.to.get(key) : undefined
-      to.set(key, known ?? (await this.#convertEntry(key, bytes, direction)))
+      const converted = known ?? (await this.#convertEntry(key, bytes, direction))
+      if (converted !== undefined) to.set(key, converted)
     }
     this.#last.set(direction, { from, to })
     return to
@@ -51,7 +60,7 @@ export class StateConverter {
     return `\`stored\` of version ${version} does not name ${entries}${misspelt}. Name each entry that holds a changed type`
   }
 
-  async #convertEntry(key: ByteKey, bytes: Buffer, direction: ConverterDirection): Promise<Buffer> {
+  async #convertEntry(key: ByteKey, bytes: Buffer, direction: ConverterDirection): Promise<Buffer | undefined> {
     const step = this.#step
     const [entry, name, value] = [new LazyStateEntry(key, bytes), formatEntryKey(key), decodeStoredValue(bytes)]
     const stored = step.derivation.findStored(entry)
@@ -75,16 +84,21 @@ export class StateConverter {
       }
     }
     try {
-      const converted = await (direction === 'up'
-        ? convertUpAndBack(type, value)
-        : convertAndValidate(type, 'down', value))
+      if (direction === 'down') return Buffer.from(JSON.stringify(await convertAndValidate(type, 'down', value)))
+      const { converted, restored } = await convertUpAndBack(type, value)
+      this.hasAlteredEntry ||= !areEqualValues(value, restored)
       return Buffer.from(JSON.stringify(converted))
     } catch (error) {
       const side = direction === 'up' ? 'old' : 'new'
       const problem = await stored.validate(side, value)
+      if (problem === undefined && direction === 'down' && isDisallowedBy(stored.down, value)) return undefined
       if (problem === undefined) throw error
       const text = `${type.subject} does not have the ${side} type of \`stored.${stored.name}\` in version ${step.version} (${problem})`
-      throw createViolationError('converter', text, { actual: formatValueShort(value) })
+      throw createViolationError('converter', text, {
+        actual: formatValueShort(value),
+        remedy:
+          'Give `stored` the type that the class stores there. If only some entries have that type, use a more specific name.'
+      })
     }
   }
 }

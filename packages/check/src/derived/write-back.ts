@@ -2,7 +2,7 @@
 //
 // An old client may also delete or change data on purpose. So a command counts as an erasure only if all these conditions hold:
 //
-// 1. Its arguments contain a record exactly as a query shows it to old clients.
+// 1. Its arguments contain a record as a query shows it to old clients. Each of the two may have fields that the other lacks.
 // 2. Afterwards, that query and the state have lost a value that old clients cannot see.
 // 3. The value would have stayed if a new client had sent the whole record.
 
@@ -10,24 +10,29 @@ import {
   isList,
   isPlainObject,
   listNestedValues,
+  replaceNestedValues,
   valueAtPath,
   withValueAtPath,
   type ArgumentList,
+  type ArgumentsPredicate,
   type NestedValue
 } from '../arguments/nested-values.js'
-import type { MethodCallPool } from '../arguments/call-pools.js'
+import { acceptsArguments, type MethodCallPool } from '../arguments/call-pools.js'
 import { createViolationError } from '../violation.js'
 import { areEqualValues, formatValueInFull, formatValueShort } from '../plain-values.js'
-import { pickRandom, type Random } from '../random.js'
+import { pickRandom, pickWeighted, type Random } from '../random.js'
 import { formatCheckedCall, type CheckedCall } from '../reference/calls.js'
 import { decodeStoredValue } from '../reference/memory-state.js'
 import { isErrorResponse, type ReferenceObject, type TestRequestContext } from '../reference/reference-object.js'
+import { adviseToDeclareLoss } from '../remedies.js'
 import type { DerivedUpgradeOrExtension } from '../versions.js'
 import { findMethodPair, type ConverterDirection } from './round-trip.js'
 
 /** A value that the running class returns, but that old clients cannot see. */
 interface HiddenValue extends NestedValue {
   readonly query: CheckedCall
+  /** The query's complete response. */
+  readonly whole: unknown
   /** The query's complete response after a conversion to the old version and back. It contains only the data that an old client can see. */
   readonly known: unknown
   /** The upgrade whose `down` converter drops this value. */
@@ -42,6 +47,8 @@ interface FieldErasureCheckerInit {
   /** Queries of the running version. */
   readonly queries: readonly CheckedCall[]
   readonly moment: TestRequestContext
+  /** Whether the author accepts that this command of the old version erases fields. */
+  readonly mayErase: (method: string) => boolean
 }
 
 const attemptsMax = 24
@@ -69,14 +76,16 @@ export class FieldErasureChecker {
     sample: (pool: MethodCallPool) => CheckedCall,
     random: Random
   ): Promise<CheckedCall | undefined> {
-    const { steps, object, moment } = this.#init
-    const pools = commands.filter(({ calls }) => calls.some(({ args }) => listRecords(args).length > 0))
+    const { steps, object, moment, mayErase } = this.#init
+    const pools = commands.filter(
+      ({ method, calls }) => !mayErase(method) && calls.some(({ args }) => listRecords(args).length > 0)
+    )
     const hiddenValues = pools.length === 0 ? [] : await this.#listHidden()
     for (let i = 0; i < attemptsMax && hiddenValues.length > 0; i++) {
       const [pool, hidden] = [pickRandom(pools, random), pickRandom(hiddenValues, random)]
       const call = sample(pool)
       const next = convertAcrossUpgrades(steps, 'up', 'args', call.method, call.args)
-      const filled = next && withRecord(next.value as ArgumentList, hidden, random)
+      const filled = next && withRecord(next.value as ArgumentList, hidden, this.#predicateOf(next.method), random)
       if (next === undefined || filled === undefined) continue
       const args = convertAcrossUpgrades(steps, 'down', 'args', next.method, filled)?.value
       if (!isList(args) || !pool.accepts(args)) continue
@@ -93,8 +102,8 @@ export class FieldErasureChecker {
    * @throws ViolationError
    */
   async assertNothingErased(call: CheckedCall, after: ReferenceObject): Promise<void> {
-    if (listRecords(call.args).length === 0) return
-    const { steps } = this.#init
+    const { steps, mayErase } = this.#init
+    if (listRecords(call.args).length === 0 || mayErase(call.method)) return
     for (const hidden of await this.#listHidden()) {
       if (!(await this.#isErasedByCall(call, hidden, after))) continue
       const { step, path, query, value } = hidden
@@ -106,15 +115,16 @@ export class FieldErasureChecker {
         call.method,
         call.args
       )?.method
-      const remedy = step.isExtension
-        ? `Let ${method} of the class keep the stored \`${field}\` if its argument has none`
-        : `Write \`past.${method}\` of version ${step.version} by hand, so that it merges the record with the stored one`
+      const correction = step.isExtension
+        ? `Let ${method} of the class keep the stored \`${field}\` if its argument has none.`
+        : `Write \`past.${method}\` of version ${step.version} by hand, so that it merges the record with the stored one.`
       throw createViolationError(
         'erasure',
-        `an old client erases the field \`${field}\` when it writes back a record with v${call.version}.${call.method}. ${remedy}`,
+        `an old client erases the field \`${field}\` when it writes back a record with v${call.version}.${call.method}`,
         {
           expected: `${formatValueShort(value)} in ${formatCheckedCall(query)}`,
-          actual: formatValueShort(await this.#queryHiddenValue(hidden, after))
+          actual: formatValueShort(await this.#queryHiddenValue(hidden, after)),
+          remedy: `${correction} ${adviseToDeclareLoss(call.method)}`
         }
       )
     }
@@ -123,15 +133,22 @@ export class FieldErasureChecker {
   async #isErasedByCall(call: CheckedCall, hidden: HiddenValue, after: ReferenceObject): Promise<boolean> {
     const { steps, object, moment } = this.#init
     const next = convertAcrossUpgrades(steps, 'up', 'args', call.method, call.args)
-    const whole = next && withHiddenValue(next.value as ArgumentList, hidden)
-    if (next === undefined || whole === undefined) return false
+    if (next === undefined) return false
+    const completed = listCompletedArguments(next.value as ArgumentList, hidden, this.#predicateOf(next.method))
+    if (completed.length === 0) return false
     if (areEqualValues(await this.#queryHiddenValue(hidden, after), hidden.value)) return false
-    const control = object.copy()
-    if (isErrorResponse(await control.call(next.method, whole, moment))) return false
-    if (!areEqualValues(await this.#queryHiddenValue(hidden, control), hidden.value)) return false
-    // Also check the stored state, because a value that is missing from the query's result may still be stored. For example, the command
-    // may have added an equal record, which now appears in the result in place of the original.
-    return countStoredCopies(after, hidden.value) < countStoredCopies(object, hidden.value)
+    for (const args of completed) {
+      const control = object.copy()
+      if (isErrorResponse(await control.call(next.method, args, moment))) continue
+      const isKept = areEqualValues(await this.#queryHiddenValue(hidden, control), hidden.value)
+      if (isKept && hasStateLost(hidden.value, object, after, control)) return true
+    }
+    return false
+  }
+
+  #predicateOf(method: string): ArgumentsPredicate {
+    const declared = this.#init.object.contract.methods[method]
+    return args => declared !== undefined && acceptsArguments(declared, args)
   }
 
   async #queryHiddenValue({ query, path }: HiddenValue, object: ReferenceObject): Promise<unknown> {
@@ -161,7 +178,7 @@ export class FieldErasureChecker {
         const step = steps.findLast(
           (_, i) => !areEqualValues(valueAtPath(knownBefore[i], part.path), part.value)
         ) as DerivedUpgradeOrExtension
-        return { ...part, query, known, step }
+        return { ...part, query, whole: response.value, known, step }
       })
   }
 }
@@ -197,55 +214,148 @@ function listLostParts(value: unknown, known: unknown, path: NestedValue['path']
   return value === undefined || areEqualValues(value, known) ? [] : [{ path, value }]
 }
 
+function isContainer(value: unknown): boolean {
+  return isPlainObject(value) || isList(value)
+}
+
 function listRecords(args: ArgumentList): readonly NestedValue[] {
   return listNestedValues(args).filter(({ value }) => isPlainObject(value) && Object.keys(value).length > 0)
 }
 
-/**
- * Lists the records that contain a value that old clients cannot see, from the outermost to the innermost. Each record is returned as an
- * old client sees it. Its `path` leads from the record to the hidden value.
- */
-function listEnclosingRecords({ known, path }: HiddenValue): readonly NestedValue[] {
-  return path
-    .map((_, depth) => ({ value: valueAtPath(known, path.slice(0, depth)), path: path.slice(depth) }))
-    .filter(({ value }) => isPlainObject(value))
+/** A record in the arguments of a command that may be the same as a record in the response of a query. */
+interface RecordMatch {
+  /** The record's path in the arguments. */
+  readonly path: NestedValue['path']
+  /** The record from the response, as an old client sees it. */
+  readonly known: unknown
+  /** The record from the response, as a new client sees it. */
+  readonly whole: unknown
 }
 
-/**
- * Inserts a value that old clients cannot see into an old client's arguments. The result is what a new client would send. Returns
- * `undefined` if the arguments do not contain the record to which the value belongs.
- */
-function withHiddenValue(args: ArgumentList, hidden: HiddenValue): ArgumentList | undefined {
-  for (const { path, value } of listRecords(args)) {
-    const fields = Object.entries(value as object)
-    const owner = listEnclosingRecords(hidden).find(each =>
-      fields.every(([key, field]) => areEqualValues(field, valueAtPath(each.value, [key])))
-    )
-    if (owner !== undefined) return withValueAtPath(args, [...path, ...owner.path], hidden.value)
-  }
-  return undefined
-}
-
-/**
- * Builds the arguments with which an old client writes back a record that it has read. The record is the one that contains the value
- * `hidden`, which old clients cannot see. Other arguments may be set to a guess of the record's id. The guesses come from the record's
- * fields, and from the arguments of the query that returned the record.
- */
-function withRecord(args: ArgumentList, hidden: HiddenValue, random: Random): ArgumentList | undefined {
-  const fitting = listRecords(args).flatMap(({ path, value }) =>
-    listEnclosingRecords(hidden)
-      .filter(owner => Object.keys(value as object).some(key => valueAtPath(owner.value, [key]) !== undefined))
-      .map(owner => ({ path, value: owner.value }))
+/** Pairs the records in some arguments with the records that enclose a hidden value. The two records of a pair share a field. */
+function listRecordMatches(args: ArgumentList, hidden: HiddenValue): readonly RecordMatch[] {
+  return listRecords(args).flatMap(({ path, value }) =>
+    hidden.path
+      .map((_, depth) => hidden.path.slice(0, depth))
+      .map(above => ({ path, known: valueAtPath(hidden.known, above), whole: valueAtPath(hidden.whole, above) }))
+      .filter(({ known }) => isPlainObject(known) && Object.keys(value as object).some(key => known[key] !== undefined))
   )
-  if (fitting.length === 0) return undefined
-  const record = pickRandom(fitting, random)
-  const ids = listNestedValues([hidden.query.args, record.value]).map(({ value }) => value)
-  let filled = args
-  for (const { path, value } of listNestedValues(args)) {
-    const id = random() < 0.6 ? valueAtPath(hidden.query.args, path) : pickRandom(ids, random)
-    if (typeof value !== 'object' && typeof id === typeof value) filled = withValueAtPath(filled, path, id)
-  }
-  return withValueAtPath(filled, record.path, record.value)
+}
+
+/** Lists what a new client would send instead of an old client's arguments. Empty if they do not write back the hidden value's record. */
+function listCompletedArguments(args: ArgumentList, hidden: HiddenValue, accepts: ArgumentsPredicate): ArgumentList[] {
+  return listRecordMatches(args, hidden)
+    .filter(({ path, known }) => isWrittenBack(args, path, known, accepts))
+    .map(({ path, known, whole }) => {
+      // Add only what the old client cannot see. It may have left out other fields on purpose.
+      const parts = listLostParts(whole, known, path).filter(part =>
+        isContainer(valueAtPath(args, part.path.slice(0, -1)))
+      )
+      const completed = parts.reduce((each, part) => withValueAtPath(each, part.path, part.value), args)
+      return accepts(completed)
+        ? completed
+        : parts.reduce((each, part) => withFieldsOf(each, part.path, part.value, accepts), args)
+    })
+}
+
+/** Whether the argument at `path` agrees with a value from a response. Ignores each field that only one of them has, or whose types differ. */
+function isWrittenBack(
+  args: ArgumentList,
+  path: NestedValue['path'],
+  read: unknown,
+  accepts: ArgumentsPredicate
+): boolean {
+  const given = valueAtPath(args, path)
+  if (given === undefined || read === undefined || areEqualValues(given, read)) return true
+  if (isList(given) && isList(read))
+    return given.length === read.length && read.every((each, i) => isWrittenBack(args, [...path, i], each, accepts))
+  if (isPlainObject(given) && isPlainObject(read))
+    return Object.entries(read).every(([key, each]) => isWrittenBack(args, [...path, key], each, accepts))
+  return !accepts(withValueAtPath(args, path, read))
+}
+
+/** Copies a value from a response into the argument at `path`. Leaves out the fields that the argument does not accept. */
+function withFieldsOf(
+  args: ArgumentList,
+  path: NestedValue['path'],
+  read: unknown,
+  accepts: ArgumentsPredicate
+): ArgumentList {
+  const given = valueAtPath(args, path)
+  const areRecords = isPlainObject(given) && isPlainObject(read)
+  const replaced = withValueAtPath(args, path, areRecords ? { ...given, ...read } : read)
+  if (accepts(replaced)) return replaced
+  if (areRecords)
+    return Object.entries(read).reduce((each, [key, field]) => withFieldsOf(each, [...path, key], field, accepts), args)
+  if (!isList(given) || !isList(read)) return args
+  const resized = withValueAtPath(
+    args,
+    path,
+    read.map((_, i) => given[i] ?? given[0])
+  )
+  if (!accepts(resized)) return args
+  return read.reduce<ArgumentList>((each, item, i) => withFieldsOf(each, [...path, i], item, accepts), resized)
+}
+
+/**
+ * Builds the arguments with which an old client writes back the record that contains a hidden value. A contract does not say which argument
+ * takes the record's id. So each string or number either stays, as a token must, or becomes a guess of that id.
+ */
+function withRecord(
+  args: ArgumentList,
+  hidden: HiddenValue,
+  accepts: ArgumentsPredicate,
+  random: Random
+): ArgumentList | undefined {
+  const matches = listRecordMatches(args, hidden)
+  if (matches.length === 0) return undefined
+  const ids = listPossibleIds(hidden)
+  const withIds = replaceNestedValues(args, accepts, ({ path, value }) => {
+    const fitting = typeof value === 'object' ? [] : ids.filter(each => typeof each.value === typeof value)
+    if (fitting.length === 0 || random() < 0.4) return []
+    const weigh = (id: NestedValue): number =>
+      id.path.at(-1) === path.at(-1) ? 6 : /^\d+$|(id|key|slug)$/i.test(String(id.path.at(-1))) ? 4 : 1
+    return [
+      pickWeighted(
+        fitting.map(id => [weigh(id), id.value] as const),
+        random
+      )
+    ]
+  })
+  const { path, known } = pickRandom(matches, random)
+  return withFieldsOf(withIds, path, known, accepts)
+}
+
+/** Lists the values that may identify a hidden value's record: the query's arguments, and the keys and fields of the enclosing values. */
+function listPossibleIds({ query, known, path }: HiddenValue): readonly NestedValue[] {
+  const nearby = path.flatMap((key, depth) => {
+    const outer = valueAtPath(known, path.slice(0, depth))
+    // A list may be a pair of a key and a record.
+    const members = isPlainObject(outer) ? Object.entries(outer) : [[0, valueAtPath(outer, [0])] as const]
+    return [{ path: [], value: key }, ...members.map(([name, value]) => ({ path: [name], value }))]
+  })
+  return [...listNestedValues(query.args), ...nearby]
+}
+
+/**
+ * Whether a command has removed a value from the state. A value that is missing from a query's result may still be stored. For example, the
+ * command may have added an equal record, which now appears in the result in place of the original.
+ *
+ * @param control the object after a new client has sent the whole record instead
+ */
+function hasStateLost(
+  value: unknown,
+  before: ReferenceObject,
+  after: ReferenceObject,
+  control: ReferenceObject
+): boolean {
+  const copies = countStoredCopies(before, value)
+  if (copies > 0) return countStoredCopies(after, value) < copies
+  // The class stores the value in another form, such as a code. So look for an entry that only the old client has overwritten in this way.
+  const [written, complete] = [after.state.entries(), control.state.entries()]
+  return [...before.state.entries()].some(([key, bytes]) =>
+    [bytes, complete.get(key)].every(each => each === undefined || written.get(key)?.equals(each) !== true)
+  )
 }
 
 /** Counts the copies of a value in a state. Quotes are ignored, because JSON stores a date as a string. */

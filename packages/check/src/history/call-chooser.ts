@@ -83,16 +83,20 @@ export class CallChooser {
    * Chooses the call to make for a test step. If `writeBack` is given, the call is often an old client's command that writes back a record
    * from an earlier read (read-modify-write).
    */
-  async choose({ call, moment, isOpening }: CallStep, writeBack?: FieldErasureChecker): Promise<CheckedCall> {
+  async choose({ call, moment, isOpening, goal }: CallStep, writeBack?: FieldErasureChecker): Promise<CheckedCall> {
     const random = createSeededRandom(moment.seed)
     const chance = random()
-    // Sometimes keep the call unchanged. Calls with no effect, such as a call with an unknown id, also reveal mistakes.
-    if (this.#history.isFixed || isOpening === true || chance < 0.25) return call
-    if (chance > 0.5 && writeBack !== undefined) {
-      const commands = this.#methods.filter(each => each.version === call.version && !this.#queries.has(each))
-      const found = await writeBack.findErasingCall(commands, pool => this.#sample(pool, random), random)
+    if (this.#history.isFixed || isOpening === true) return call
+    if (goal === 'growth') return this.#findGrowingCommand(call, moment, random)
+    if ((goal === 'writeBack' || chance > 0.5) && writeBack !== undefined) {
+      const all = this.#methods.filter(each => each.version === call.version && !this.#queries.has(each))
+      const sample = (pool: MethodCallPool): CheckedCall =>
+        random() < 0.7 ? this.#sample(pool, random) : this.#reuseEarlierValues(this.#sample(pool, random), random)
+      const found = await writeBack.findErasingCall(goal === 'writeBack' ? [this.#poolOf(call)] : all, sample, random)
       if (found !== undefined) return found
     }
+    // Sometimes keep the call unchanged. Calls with no effect, such as a call with an unknown id, also reveal mistakes.
+    if (chance < 0.25) return call
     if (chance < 0.4) return this.#reuseEarlierValues(call, random)
     const object = this.#objectOf(call.version)
     if (object === undefined) return chance < 0.7 ? this.#reuseEarlierValues(call, random) : call
@@ -103,6 +107,25 @@ export class CallChooser {
       if (!copy.state.equals(object.state)) return each
     }
     return call
+  }
+
+  /** Returns a command that enlarges the state: the planned one, or else another of the test's commands at that version. */
+  async #findGrowingCommand(planned: CheckedCall, moment: TestRequestContext, random: Random): Promise<CheckedCall> {
+    const object = this.#objectOf(planned.version)
+    if (object === undefined) return planned
+    const others = this.#history.steps.flatMap(step =>
+      'call' in step && step.call.version === planned.version && step.isOpening !== true ? step.call : []
+    )
+    const candidates = [
+      ...this.generateVariants(planned, random, 4),
+      ...Array.from({ length: attemptsPerCall }, () => pickRandom(others, random))
+    ]
+    for (const call of candidates) {
+      const copy = object.copy()
+      await copy.call(call.method, call.args, moment)
+      if (copy.state.bytes > object.state.bytes) return call
+    }
+    return planned
   }
 
   /** Yields a call, and then distinct variants of it whose arguments come from earlier calls. */

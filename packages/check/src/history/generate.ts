@@ -42,6 +42,14 @@ const historySizes = {
   // Tests with a large state have few steps, because each step is slow. Many of their steps are events, such as upgrades.
   large: { steps: [8, 12], events: [40, 50] }
 } as const
+/**
+ * Most of the first tests are tours, so that even a short check covers each phase of the newest upgrade. A tour calls the commands of both
+ * versions before and after the switch, and then rolls back.
+ */
+const isTour = (number: number): boolean => number < 20 && number % 3 !== 2
+/** The range for the number of commands in each phase of a tour. */
+const tourCommands = { min: 4, max: 12 } as const
+type HistorySize = keyof typeof historySizes | 'tour'
 /** Command counts for building large states, chosen to just exceed common page and batch sizes. */
 const largeStateCommands = [130, 130, 300, 130, 1200]
 const probesPerQuery = 6
@@ -81,6 +89,7 @@ export class HistoryGenerator {
   }
 
   async generateHistory(number: number): Promise<TestHistory> {
+    if (isTour(number)) return this.#generateOfSize(number, 'tour')
     if (number % 20 !== 14) return this.#generateOfSize(number, number % 40 === 26 ? 'long' : 'ordinary')
     const turn = Math.floor(number / 20)
     const commands = largeStateCommands[turn % largeStateCommands.length] as number
@@ -109,10 +118,10 @@ export class HistoryGenerator {
     return number % 10 === 8 ? createRealisticValueMutator((number - 8) / 10, this.#limits, random) : args => args
   }
 
-  async #generateOfSize(number: number, size: keyof typeof historySizes): Promise<TestHistory> {
+  async #generateOfSize(number: number, size: HistorySize): Promise<TestHistory> {
     const random = createSeededRandom(deriveHistorySeed(this.#seed, number))
     const clock = number % 3 === 2 ? createEdgeCaseClock(random) : createRegularUtcClock()
-    const start = size === 'large' ? 1 : pickStart(this.#lineage.versions.length, size === 'ordinary', random)
+    const start = pickStart(this.#lineage.versions.length, size, random)
     const opening = this.#pickOpening(new VersionLifecycle(this.#lineage, start), random)
     const opened = opening
       ? await runInTimeZone(clock.zone, () => opening.generateSequence(clock.firstMs, random))
@@ -159,21 +168,14 @@ interface HistoryChoices {
 function buildHistory(
   lineage: VersionsUnderTest,
   pools: readonly VersionCallPool[],
-  size: keyof typeof historySizes,
+  size: HistorySize,
   choices: HistoryChoices
 ): TestHistory {
   const { random, clock, start, opened } = choices
-  const inRange = ([min, max]: readonly [number, number]): number => pickRandomInteger(min, max, random)
-  const newest = lineage.versions.length
   const life = new VersionLifecycle(lineage, start)
-  const length = opened.steps.length + inRange(historySizes[size].steps)
-  const eventShare = inRange(historySizes[size].events) / 100
-  // Some generated tests call only one version. These tests find simulation objects that lose data written by their own callers.
-  const only = size === 'ordinary' && random() < 0.15 ? pickRandomInteger(1, newest, random) : undefined
-  // Half of the tests begin with calls, before any event. Without those calls, the author's transforms would mostly see an empty state.
-  const firstCalls = size === 'ordinary' && random() < 0.5 ? length / 3 : 0
   const steps: HistoryStep[] = []
   const take = (event: LifecycleEvent): void => {
+    if (!life.canApply(event)) return
     life.apply(event)
     steps.push(event)
   }
@@ -184,37 +186,113 @@ function buildHistory(
   }
   steps.push(...opened.steps)
   const openPools = pools.map(pool => withoutCommands(pool, opened.closingMethods))
-  while (steps.length < length) {
-    // While only one version is served, make events such as upgrades more likely, because most mistakes show only when two versions are served.
-    const share = life.high === life.low ? 3 * eventShare : eventShare
-    const versions = listServedVersions(life, only)
-    if (versions.length === 0 || (steps.length >= firstCalls && random() < share)) take(pickEvent(life, random))
-    else {
-      const moment = {
-        now: clock.next(),
-        seed: random(),
-        caller: choices.hasManyCallers ? pickRandom(testCallerNames, random) : testCallerNames[0],
-        headers: opened.headers
-      }
-      const allowed = steps.length < loggedInShare * length ? openPools : pools
-      steps.push({ ...pickStepCalls(allowed, life, versions, choices), moment })
-    }
-  }
+  const draft = { life, steps, take, pools, openPools }
+  if (size === 'tour') addTourSteps(draft, choices)
+  else addRandomSteps(draft, size, choices)
   // Tests with many steps or a large state are rare. End them with an upgrade to the newest version, so that each exercises every
   // transform.
-  while (size !== 'ordinary' && life.current < newest) advance()
+  while (size !== 'ordinary' && life.current < pools.length) advance()
   // End with a rollback if possible, to check that the old code can read what the new code wrote.
-  if (life.canApply({ event: 'rollBack' })) take({ event: 'rollBack' })
+  take({ event: 'rollBack' })
   const first = { now: clock.firstMs, seed: 0, caller: testCallerNames[0], headers: opened.headers }
   const probes = generateProbes(pools, choices)
   const { withOpeningValues } = opened
   return { start, zone: clock.zone, first, setup: [], steps, isFixed: false, probes, withOpeningValues }
 }
 
+/** The steps of a generated test so far. */
+interface HistoryDraft {
+  readonly life: VersionLifecycle
+  readonly steps: HistoryStep[]
+  /** Appends an event, if it is possible now. */
+  readonly take: (event: LifecycleEvent) => void
+  readonly pools: readonly VersionCallPool[]
+  /** The pools without the commands that end the login session. */
+  readonly openPools: readonly VersionCallPool[]
+}
+
+function addRandomSteps(
+  { life, steps, take, pools, openPools }: HistoryDraft,
+  size: keyof typeof historySizes,
+  choices: HistoryChoices
+): void {
+  const { random, opened } = choices
+  const inRange = ([min, max]: readonly [number, number]): number => pickRandomInteger(min, max, random)
+  const length = opened.steps.length + inRange(historySizes[size].steps)
+  const eventShare = inRange(historySizes[size].events) / 100
+  // Some generated tests call only one version. These tests find simulation objects that lose data written by their own callers.
+  const only = size === 'ordinary' && random() < 0.15 ? pickRandomInteger(1, pools.length, random) : undefined
+  // Half of the tests begin with calls, before any event. Without those calls, the author's transforms would mostly see an empty state.
+  const firstCalls = size === 'ordinary' && random() < 0.5 ? length / 3 : 0
+  while (steps.length < length) {
+    // While only one version is served, make events such as upgrades more likely, because most mistakes show only when two versions are served.
+    const share = life.high === life.low ? 3 * eventShare : eventShare
+    const versions = listServedVersions(life, only)
+    if (versions.length === 0 || (steps.length >= firstCalls && random() < share)) take(pickEvent(life, random))
+    else {
+      const moment = pickMoment(choices)
+      const allowed = steps.length < loggedInShare * length ? openPools : pools
+      steps.push({ ...pickStepCalls(allowed, life, versions, choices), moment })
+    }
+  }
+}
+
+function addTourSteps({ life, steps, take, openPools }: HistoryDraft, choices: HistoryChoices): void {
+  const { random } = choices
+  const [old, next] = [life.start, openPools.length]
+  const call = (pool: MethodCallPool | undefined, goal?: CallStep['goal']): void => {
+    if (pool === undefined) return
+    const calls = maybeAddConcurrentQuery(pickCall(pool, choices), openPools, life, choices)
+    steps.push({ ...calls, moment: pickMoment(choices), goal })
+  }
+  /** Lists the commands of a version in a random order. Repeats them if there are few. */
+  const listCommands = (version: number): readonly MethodCallPool[] => {
+    const commands = life.serves(version) ? (openPools[version - 1]?.commands ?? []) : []
+    const rounds = commands.length === 0 ? 0 : Math.ceil(tourCommands.min / commands.length)
+    const ranked = Array.from({ length: rounds }, () => commands.map(pool => ({ pool, rank: random() }))).flat()
+    return ranked
+      .sort((a, b) => a.rank - b.rank)
+      .slice(0, tourCommands.max)
+      .map(each => each.pool)
+  }
+  for (const pool of listCommands(old)) call(pool)
+  for (const pool of listCommands(old)) call(pool, 'growth')
+  take({ event: 'introduce' })
+  for (const pool of [...listCommands(next), ...listCommands(old)]) call(pool)
+  // Random commands often leave an empty state, on which every transform is right.
+  for (const pool of listCommands(old).slice(0, tourCommands.min)) call(pool, 'growth')
+  take({ event: 'upgrade', by: 1 })
+  const news = listCommands(next)
+  for (const pool of news) call(pool)
+  const withNewData = news.flatMap(({ newCalls: calls = [], ...pool }) =>
+    calls.length === 0 ? [] : { ...pool, calls }
+  )
+  for (const pool of listCommands(old)) {
+    // Let a new client write first, because an earlier command may have removed the data that only the new version has.
+    call(
+      withNewData.find(each => each.method === pool.method) ??
+        pickRandom(withNewData.length > 0 ? withNewData : news, random)
+    )
+    call(pool, 'writeBack')
+  }
+  take({ event: 'crash' })
+}
+
+function pickMoment({ clock, random, hasManyCallers, opened }: HistoryChoices): CallStep['moment'] {
+  return {
+    now: clock.next(),
+    seed: random(),
+    caller: hasManyCallers ? pickRandom(testCallerNames, random) : testCallerNames[0],
+    headers: opened.headers
+  }
+}
+
 /** Picks the version at which the tested object starts. The object also serves all older versions, like a peer that joins late. */
-function pickStart(newest: number, mayBeNewest: boolean, random: Random): number {
+function pickStart(newest: number, size: HistorySize, random: Random): number {
+  if (size === 'large') return 1
+  if (size === 'tour') return Math.max(newest - 1, 1)
   const chance = random()
-  if (mayBeNewest && chance < 0.12) return newest
+  if (size === 'ordinary' && chance < 0.12) return newest
   // Often start at the version before the newest, because the author mainly wants to test the last upgrade. If there are many versions, a
   // test that starts at version 1 rarely gets that far.
   return chance < 0.55 ? Math.max(newest - 1, 1) : 1
@@ -256,7 +334,17 @@ function pickStepCalls(
   const pool = pools[pickRandom(versions, random) - 1] as VersionCallPool
   const isCommand = pool.queries.length === 0 || (pool.commands.length > 0 && random() < 0.85)
   const call = pickCall(pickRandom(isCommand ? pool.commands : pool.queries, random), choices)
-  if (!isCommand || random() > 0.2) return { call }
+  return isCommand ? maybeAddConcurrentQuery(call, pools, life, choices) : { call }
+}
+
+function maybeAddConcurrentQuery(
+  call: CheckedCall,
+  pools: readonly VersionCallPool[],
+  life: VersionLifecycle,
+  choices: HistoryChoices
+): Omit<CallStep, 'moment'> {
+  const { random } = choices
+  if (random() > 0.2) return { call }
   const { queries } = pools[pickRandom(listServedVersions(life, undefined), random) - 1] as VersionCallPool
   return queries.length === 0 ? { call } : { call, beside: pickCall(pickRandom(queries, random), choices) }
 }

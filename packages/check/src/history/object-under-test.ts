@@ -231,6 +231,7 @@ async function applyEvent(step: LifecycleEvent, init: ApplyLifecycleEventInit): 
         references.now = references.before
         init.forget()
       }
+      for (let version = life.high + 1; version <= high; version++) drop(version)
       return introduceAbove(life.current)
     case 'commit':
       await object.commit()

@@ -1,5 +1,6 @@
 import type { SimulationObjectFailure } from '@instar/simulator-runtime/internal'
 import type { DerivedUpgradeOracle } from '../derived/derived-upgrade-oracle.js'
+import { adviseOnWrongResponse } from '../remedies.js'
 import { createViolationError } from '../violation.js'
 import {
   assertShadowResultsMatch,
@@ -112,7 +113,7 @@ export class ResponseVerifier {
     const kind = isSwitch ? 'identity' : 'sequence'
     const behind = loses === undefined ? '' : ` after rolling back, which loses: ${loses}`
     const text = `${formatCheckedCall(call)} does not get the result of the class of version ${call.version}${behind}`
-    throw createViolationError(kind, text, formatResponseDifference(expected, response))
+    throw createViolationError(kind, text, describeWrongResponse(call, expected, response))
   }
 
   /**
@@ -124,10 +125,11 @@ export class ResponseVerifier {
     this.#lastResponses.set(toCheckedCallKey(call), { version: call.version, answer })
     if (after === undefined || seen === undefined || areSameResponses(seen, answer)) return
     if ([seen, answer].some(each => isErrorResponse(each) && each.code === 'Disallowed')) return
+    if (this.#history.oracle.hasDeclaredLoss(call)) return
     throw createViolationError(
       'identity',
       `${formatCheckedCall(call)} returns a different result after ${after.event}`,
-      formatResponseDifference(seen, answer)
+      describeWrongResponse(call, seen, answer)
     )
   }
 
@@ -183,6 +185,10 @@ export class ResponseVerifier {
     if (revision !== current && lineage.derived.get(upgrade ?? 0)?.isExtension === true) return undefined
     return isNearer ? recorder.commandsOf(revision) : undefined
   }
+}
+
+function describeWrongResponse({ method }: CheckedCall, expected: CallResponse, actual: CallResponse) {
+  return { ...formatResponseDifference(expected, actual), remedy: adviseOnWrongResponse(method) }
 }
 
 /**

@@ -32,6 +32,11 @@ export interface CallStep {
   readonly beside?: CheckedCall
   /** Whether this is one of the author's opening calls, such as a login. Its arguments are never replaced. */
   readonly isOpening?: boolean
+  /**
+   * What the step should achieve, if the state permits it. With `growth`, another command may replace one that does not enlarge the state.
+   * With `writeBack`, the command writes back a record that its caller has read.
+   */
+  readonly goal?: 'growth' | 'writeBack' | undefined
 }
 
 export type HistoryStep = LifecycleEvent | CallStep
@@ -64,6 +69,10 @@ export class VersionLifecycle {
   current = 1
   /** The version to which the object can still roll back. `undefined` if no trial is running. */
   before: number | undefined
+  /** The version at which the object has started. */
+  readonly start: number
+  /** The newest version that the object has run, even if it has rolled back since. */
+  reached: number
 
   /** @param start the version at which the peer starts. The peer also serves all earlier versions. */
   constructor(
@@ -79,6 +88,8 @@ export class VersionLifecycle {
     this.#versions = versions
     this.high = start
     this.current = start
+    this.start = start
+    this.reached = start
     this.low = this.#findOldestServable(1, start)
   }
 
@@ -89,10 +100,7 @@ export class VersionLifecycle {
   canApply(step: LifecycleEvent): boolean {
     switch (step.event) {
       case 'introduce':
-        return (
-          canServeOtherVersion(this.#versions[this.high], 'future') &&
-          this.#canChainSimulations(this.current, this.high + 1)
-        )
+        return this.#canServeAcross(this.high + 1, 'future') && this.#canChainSimulations(this.current, this.high + 1)
       case 'withdraw':
         return this.high > this.current
       case 'upgrade':
@@ -133,12 +141,16 @@ export class VersionLifecycle {
         // The test commits a multi-version upgrade immediately, so only an upgrade by one version can be rolled back.
         this.before = step.by === 1 ? this.current : undefined
         this.current += step.by
+        this.reached = Math.max(this.reached, this.current)
         this.high = Math.max(this.high, this.current)
         this.low = this.#findOldestServable(this.low, this.current)
         break
       case 'rollBack':
-        // A peer that rolls back with a reverse transform stops serving the newer version.
-        if (findReverseTransformDefinition(this.#versions[this.current - 1]) !== undefined)
+        // A peer stops serving the newer version if it rolls back with a reverse transform, or has no future simulation object.
+        if (
+          findReverseTransformDefinition(this.#versions[this.current - 1]) !== undefined ||
+          !this.#canServeAcross(this.current, 'future')
+        )
           this.high = this.before ?? this.high
         this.current = this.before ?? this.current
         this.before = undefined
@@ -187,28 +199,25 @@ export class VersionLifecycle {
   }
 
   /**
+   * Returns whether a peer that runs one side of the upgrade to `version` can also serve the other side. It can if the upgrade has a
+   * simulation object for that role, or if the contract is unchanged. The role `past` serves the old version, and `future` the new one.
+   */
+  #canServeAcross(version: number, role: 'past' | 'future'): boolean {
+    const definition = this.#versions[version - 1]
+    if (definition?.instar !== 'upgrade') return definition !== undefined
+    return definition[role] !== undefined || this.#revisions[version - 1] !== version
+  }
+
+  /**
    * Returns the oldest version that can still be served. After an upgrade without a past simulation object, no earlier version can be
    * served.
    */
   #findOldestServable(low: number, current: number): number {
     for (let version = current; version > low; version--) {
-      if (
-        !canServeOtherVersion(this.#versions[version - 1], 'past') ||
-        !this.#canChainSimulations(current, version - 1)
-      )
-        return version
+      if (!this.#canServeAcross(version, 'past') || !this.#canChainSimulations(current, version - 1)) return version
     }
     return low
   }
-}
-
-/**
- * Returns whether a peer that runs one version of an upgrade can also serve the other version. It can if the upgrade has a simulation
- * object for that role, or if the contract is unchanged. The role `past` serves the old version, and `future` serves the new one.
- */
-function canServeOtherVersion(definition: VersionDefinitions[number] | undefined, role: 'past' | 'future'): boolean {
-  if (definition?.instar !== 'upgrade') return definition !== undefined
-  return definition[role] !== undefined || definition.from === definition.to.contract
 }
 
 export function isLifecycleEvent(step: HistoryStep): step is LifecycleEvent {

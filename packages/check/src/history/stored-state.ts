@@ -20,6 +20,7 @@ import {
   type StoredEntries
 } from '../reference/memory-state.js'
 import type { ReferenceModel } from '../reference/reference-model.js'
+import { rollbackAdvice } from '../remedies.js'
 import { revisionOfVersion, storesOwnCompleteState, type VersionsUnderTest } from '../versions.js'
 import type { VersionLifecycle } from './steps.js'
 
@@ -145,7 +146,11 @@ export class RollbackCompatibilityChecker {
   addLikelyCause(violation: CheckViolation): CheckViolation {
     return this.#firstDifference === undefined
       ? violation
-      : { ...violation, text: `${violation.text}. Before it rolled back, ${this.#firstDifference}` }
+      : {
+          ...violation,
+          text: `${violation.text}. Before it rolled back, ${this.#firstDifference}`,
+          remedy: violation.remedy ?? rollbackAdvice
+        }
   }
 }
 

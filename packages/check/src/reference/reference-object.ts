@@ -1,8 +1,9 @@
 import { CallError } from '@instar/core'
 import { decodeValue, encodeValue } from '@instar/simulator-runtime/codec'
-import type { Contract, ObjectContext, StateView } from '@instar/simulator-runtime'
+import type { Contract, Method, ObjectContext, StateView } from '@instar/simulator-runtime'
 import {
   assertHeadersOptionDeclared,
+  assertValidQueuedCall,
   authorErrorToCallError,
   type ClassMembers,
   ConfigResolver,
@@ -203,10 +204,13 @@ export class ReferenceObject {
             )
           )
         ),
-      // Ignore the calls that the object queues for other peers, because they cannot affect this object.
-      after: (_peer, contract) => createContractStub(contract, () => undefined) as never,
+      // Only validate the calls that the object queues for other peers, because they cannot affect this object.
+      after: (peer, contract) =>
+        createContractStub(contract, (name, args) =>
+          assertValidQueuedCall({ facade, peer, contract, name, method: contract.methods[name] as Method, args })
+        ) as never,
       // Timers never fire in a generated test with a single node. Instead, the test directly calls the commands that the timers would run.
-      setTimer: (name, contract) => context.after(name, contract) as never,
+      setTimer: (_name, contract) => createContractStub(contract, () => undefined) as never,
       clearTimer: () => undefined,
       self: () => ({}) as never
     }

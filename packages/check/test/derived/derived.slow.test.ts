@@ -2,6 +2,7 @@ import { describe, expect, it } from 'vitest'
 import { propertyRuns, propertyTimeout } from '../../../../test/property-budget.js'
 import { checkUpgrade, describeReport } from '../../src/index.js'
 import { correctUpgrades, faultyUpgrades, upgradeWithCoverageGaps } from './upgrades.js'
+import { erasingServices } from './write-backs.js'
 
 describe('without a specification, the check', { timeout: propertyTimeout(120_000) }, () => {
   it.each(Object.entries(correctUpgrades))('passes %s', async (_, checked) => {
@@ -15,8 +16,20 @@ describe('without a specification, the check', { timeout: propertyTimeout(120_00
 
   it.each(Object.entries(faultyUpgrades))('finds %s', async (_, { kind, message, ...checked }) => {
     const report = await checkUpgrade({ ...checked, seed: 1 })
-    expect(report.failure?.text, describeReport(report)).toMatch(message)
+    expect(`${report.failure?.text}\n${report.failure?.remedy}`, describeReport(report)).toMatch(message)
     expect(report.failure?.kind).toBe(kind)
+  })
+
+  it.each(Object.entries(erasingServices))('finds an erasure within five histories if %s', async (_, checked) => {
+    for (let seed = 1; seed <= propertyRuns(1, 20); seed++) {
+      const report = await checkUpgrade({ ...checked, seed, budget: { histories: 5 } })
+      expect(report.failure?.kind, describeReport(report)).toBe('erasure')
+    }
+  })
+
+  it('lists a declared loss among its gaps, which the signers see', async () => {
+    const report = await checkUpgrade({ ...correctUpgrades['a declared erasure']!, seed: 1, budget: { histories: 1 } })
+    expect(describeReport(report)).toMatch(/The author has declared these losses.*: save loses the rank in version 2/)
   })
 
   it('reports a stored name without entries, and a method that refuses every call', async () => {

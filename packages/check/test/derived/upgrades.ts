@@ -64,6 +64,13 @@ class Appending extends Notes {
   }
 }
 
+class KeepingHour extends Notes {
+  override async save(id: string, note: Fields): Promise<void> {
+    const due = note['due'] && { ...((await this.get(id))?.['due'] as object), ...note['due'] }
+    return super.save(id, { ...note, due })
+  }
+}
+
 const id = z.enum(['a', 'b'])
 const byId = command(z.tuple([id]), z.void())
 
@@ -162,6 +169,80 @@ const withOwnTransform = defineUpgrade({
   }
 })
 
+/** Returns an upgrade that gives `rank` a value in the notes that have none, with the converters of the build's stub. */
+function fillRank(old: z.ZodType, next: z.ZodType = z.int(), place = (note: z.ZodType) => note): UpgradeUnderTest {
+  const [Old, New] = [z.object({ size: z.int(), rank: old }), z.object({ size: z.int(), rank: next })]
+  const [OldNote, NewNote] = [place(Old), place(New)]
+  const from = createNotesClass(OldNote)
+  const fill = change(Old, New, { up: ({ size, rank }) => ({ rank: rank ?? size }), down: ({ rank }) => ({ rank }) })
+  const stored = { notes: [OldNote, NewNote] } as const
+  return { versions: [from, defineUpgrade({ from, to: createNotesClass(NewNote), changes: [fill], stored })] }
+}
+
+const [Assigned, Shared] = [z.object({ owner: z.string().nullable() }), z.object({ owner: z.array(z.string()) })]
+const assigned = createNotesClass(Assigned)
+
+const withOneLine = defineUpgrade({
+  ...fromPlain,
+  to: createNotesClass(Lines),
+  changes: [
+    change(Plain, Lines, {
+      up: ({ text }) => ({ lines: [text] }),
+      down: ({ lines: [text, ...others] }) => {
+        if (text === undefined || others.length > 0) throw new Disallowed('version 1 has exactly one line')
+        return { text }
+      }
+    })
+  ]
+})
+
+/** Returns an upgrade after which old callers get each text without its first letter. */
+const shorten = (loses: Record<string, string>) =>
+  defineUpgrade({
+    ...fromPlain,
+    to: createNotesClass(Plain),
+    changes: [],
+    loses,
+    past: { get: ([id], ctx) => ctx.delegate.get(id).then(note => note && { text: note.text.slice(1) }) }
+  })
+
+/** Returns a migration that deletes the note `b`. Its contracts are equal copies, as after an edit in place. */
+const dropNote = (loses: Record<string, string>) =>
+  defineUpgrade({
+    from: plain,
+    to: createNotesClass(Plain),
+    loses,
+    transform: {
+      async entries({ key, value }, { newState }) {
+        if (key !== 'b') await newState.sublevel('notes').put(key, value)
+      }
+    }
+  })
+
+const ranking = createClass(
+  { ...createMethods(Ranked), promote: byId, isHigh: query(z.tuple([id]), z.boolean()) },
+  class extends Notes {
+    async promote(id: string): Promise<void> {
+      const note = await this.get(id)
+      if (note !== null) await this.save(id, { ...note, rank: 'high' })
+    }
+    async isHigh(id: string): Promise<boolean> {
+      return (await this.get(id))?.['rank'] === 'high'
+    }
+  }
+)
+const dropRank = defineUpgrade({
+  from: ranking,
+  to: plain,
+  changes: [change(Ranked, Plain, { removed: { rank: 'low' } })],
+  stored: { notes: Ranked },
+  past: { promote: () => undefined, isHigh: () => false }
+})
+
+const [OldTag, NewTag] = [z.enum(['x', 'y']), z.enum(['x'])]
+const [Tagged, Lowered] = [z.object({ tag: OldTag, note: Plain }), z.object({ tag: NewTag, note: Renamed })]
+const tagged = createNotesClass(Tagged)
+
 export const correctUpgrades: Readonly<Record<string, UpgradeUnderTest>> = {
   'a new field with a past method that merges': { versions: [plain, mergeRank] },
   "changes beside the author's own transform": { versions: [plain, withOwnTransform] },
@@ -201,6 +282,24 @@ export const correctUpgrades: Readonly<Record<string, UpgradeUnderTest>> = {
       })
     ]
   },
+  'an absent value that `up` fills in': fillRank(z.int().optional()),
+  'a null that `up` fills in': fillRank(z.int().nullable()),
+  'a filled-in value in a nested list': fillRank(z.int().nullish(), z.int(), note => z.object({ all: z.array(note) })),
+  'a filled-in value that has a default': fillRank(z.int().optional(), z.int().default(7)),
+  'a `down` that refuses some entries, so that a rollback sets them aside': { versions: [plain, withOneLine] },
+  'a past method that declares its loss': { versions: [plain, shorten({ get: 'the first letter' })] },
+  'a declared erasure': { versions: [plain, defineUpgrade({ ...addRank, loses: { save: 'the rank' } })] },
+  'a migration that declares its loss': { versions: [plain, dropNote({ get: 'the note b' })] },
+  'an old client that removes a part on purpose, together with its new field': {
+    versions: [
+      createNotesClass(Plain.extend({ due: z.object({ day: z.int() }).optional() })),
+      createNotesClass(
+        Plain.extend({ due: z.object({ day: z.int(), hour: z.int().optional() }).optional() }),
+        KeepingHour
+      )
+    ]
+  },
+  'a removed field, whose method is written by hand': { versions: [ranking, dropRank] },
   'a renamed field with valibot': createValibotUpgrade(),
   'an extension with arktype, whose old validator passes on the new field': createArktypeExtension()
 }
@@ -211,7 +310,7 @@ export const faultyUpgrades: Readonly<
   'an old client that erases a new field': {
     versions: [plain, defineUpgrade(addRank)],
     kind: 'erasure',
-    message: /erases the field `rank` .* v1\.save\. Write `past\.save` of version 2 by hand/
+    message: /erases the field `rank` .* v1\.save\nWrite `past\.save` of version 2 by hand.*loses: \{ save: /
   },
   'an old client that erases the field of an extension': {
     versions: [plain, createNotesClass(Labelled)],
@@ -269,6 +368,50 @@ export const faultyUpgrades: Readonly<
     ],
     kind: 'converter',
     message: /^`down` of version 2 throws for the entry "notes\//
+  },
+  'a null that becomes an empty list, and returns as an empty text': {
+    versions: [
+      assigned,
+      defineUpgrade({
+        from: assigned,
+        to: createNotesClass(Shared),
+        changes: [
+          change(Assigned, Shared, {
+            up: ({ owner }) => ({ owner: owner === null ? [] : [owner] }),
+            down: ({ owner }) => ({ owner: owner[0] ?? '' })
+          })
+        ],
+        stored: { notes: Assigned }
+      })
+    ],
+    kind: 'converter',
+    message: /change \[1\]\.owner in the arguments of save.*declare it in that change: loses/s
+  },
+  'a loss in one type, if only another type declares one': {
+    versions: [
+      tagged,
+      defineUpgrade({
+        from: tagged,
+        to: createNotesClass(Lowered),
+        changes: [
+          change(OldTag, NewTag, { up: () => 'x' as const, down: tag => tag, loses: 'the tag y' }),
+          change(Plain, Renamed, { up: ({ text }) => ({ body: text.trim() }), down: ({ body }) => ({ text: body }) })
+        ],
+        stored: { notes: Tagged }
+      })
+    ],
+    kind: 'converter',
+    message: /change \[1\]\.note\.text in the arguments of save/
+  },
+  'a past method that loses data, if `loses` names only another method': {
+    versions: [plain, shorten({ remove: 'nothing of note' })],
+    kind: 'identity',
+    message: /^v1\.get.*loses: \{ get: /s
+  },
+  'a migration that does not declare its loss': {
+    versions: [plain, dropNote({})],
+    kind: 'identity',
+    message: /^v\d\.get\("b"\).*loses: \{ get: /s
   },
   'a future method by hand that does too little': {
     versions: [plain, clearByHand(['a'])],

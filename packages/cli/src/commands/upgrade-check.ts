@@ -109,7 +109,8 @@ const seriousGaps: ReadonlyArray<CheckGap['kind']> = [
   'neverSucceeded',
   'neverChanged',
   'neverStored',
-  'neverFinished'
+  'neverFinished',
+  'declaredLoss'
 ]
 
 async function writeCheckRecords({ report, bundles }: CheckedModules, out: string, io: Io): Promise<void> {
