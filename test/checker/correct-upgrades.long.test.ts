@@ -1,0 +1,30 @@
+// A finding stops a release, so the check must never refuse a correct upgrade. The store has its own test with 20 seeds.
+import { describe, expect, it } from 'vitest'
+import { createSeededRandom, seed as runSeed } from '../draw.js'
+import { examples } from '../../packages/examples/test/checked-examples.js'
+import { checkUpgrade, describeReport } from '../../packages/check/src/index.js'
+import { listCorrectedUpgrades } from '../../packages/check/test/corpus/table.js'
+import { correctUpgrades } from '../../packages/check/test/derived/upgrades.js'
+import { fixtures } from './fixtures.js'
+
+const corpus = listCorrectedUpgrades().map(
+  ({ of, corrected }) => [`the correction of ${of.split(',')[0]}`, corrected] as const
+)
+const upgrades = [...Object.entries({ ...examples, ...fixtures, ...correctUpgrades }), ...corpus]
+
+/**
+ * The number of histories for each of the 20 seeds. The default check of all upgrades with all seeds would take half a day. So most seeds
+ * run a short check, and one goes on to the later kinds of history, such as those with a large state.
+ */
+const historyCounts = [30, ...Array.from({ length: 19 }, () => 3)]
+
+describe(`with 20 seeds (INSTAR_SEED=${runSeed}), the check passes`, () => {
+  it.each(upgrades)('%s', async (name, upgrade) => {
+    const random = createSeededRandom(`check ${name}`)
+    for (const histories of historyCounts) {
+      const seed = Math.floor(random() * 2 ** 31)
+      const report = await checkUpgrade({ ...upgrade, seed, budget: { histories, timeMs: Infinity } })
+      expect(report.failure ?? report.unrepeated, describeReport(report)).toBeUndefined()
+    }
+  })
+})
