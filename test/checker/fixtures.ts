@@ -1,4 +1,5 @@
-// The correct class upgrades among the fixtures of other tests. Fixtures with a planted fault, and patches that change results, are left out.
+// The correct class upgrades among the fixtures of other tests. The list leaves out planted faults, patches that change results, and
+// ledger/v2-back.ts, whose reverse transform pauses on purpose in each of its many runs.
 import {
   change,
   defineClass,
@@ -17,7 +18,6 @@ import counterByName from '../fixtures/counter-by-name.js'
 import counterExtended from '../fixtures/counter-extended.js'
 import counter from '../fixtures/counter.js'
 import ledger from '../fixtures/ledger/v1.js'
-import bookWithReverse from '../fixtures/ledger/v2-back.js'
 import bookByEntries from '../fixtures/ledger/v2-entries.js'
 import bookAsTwin from '../fixtures/ledger/v2-twin.js'
 import book from '../fixtures/ledger/v2.js'
@@ -67,7 +67,6 @@ export const fixtures: Readonly<Record<string, Pick<CheckUpgradeInit, 'versions'
   'the counter with a name': { versions: [counter, counterByName] },
   'the extended counter': { versions: [counter, counterExtended] },
   'the ledger in three versions': { versions: [ledger, book, countedBook] },
-  'the ledger with a reverse transform': { versions: [ledger, bookWithReverse] },
   'the ledger entry by entry': { versions: [ledger, bookByEntries] },
   'the ledger as a twin': { versions: [ledger, bookAsTwin] },
   'the ledger that skips a version': { versions: [ledger, countedBookFromLedger] },
