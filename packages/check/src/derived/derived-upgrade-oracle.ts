@@ -95,6 +95,7 @@ export class DerivedUpgradeOracle {
     const mayStoreLess =
       command !== undefined && (this.hasDeclaredLoss(command) || this.#isLossyHandwrittenCall(command))
     for (const step of this.#steps) {
+      if (step.version <= life.current) await this.#convertExpectedState(step)
       if (step.version > life.current) reference.stopPredicting(step.version, 1)
       else if (mayStoreLess || this.#altersOldData(step) || this.#withNewData.has(step))
         reference.stopPredicting(step.version - 1, -1)
@@ -248,6 +249,18 @@ export class DerivedUpgradeOracle {
       if (entries.size < size) this.#withNewData.add(step)
       isPredictable &&= !this.#withNewData.has(step)
       if (isPredictable && version <= life.high) this.#fillExpectedState(version, entries)
+    }
+  }
+
+  /** Converts the old class's expected state, to learn whether the upgrade fills in a value that an old caller has left out after the switch. */
+  async #convertExpectedState(step: DerivedUpgradeOrExtension): Promise<void> {
+    const old = this.#init.reference().objectOf(revisionOfVersion(this.#init.lineage, step.version - 1))
+    if (old === undefined || this.#altersOldData(step)) return
+    try {
+      await this.converters.get(step)?.convert(old.state.entries(), 'up')
+    } catch (error) {
+      // Ignore a violation, because no peer converts this state.
+      if (!(error instanceof ViolationError)) throw error
     }
   }
 

@@ -27,6 +27,15 @@ describe('without a specification, the check', { timeout: propertyTimeout(120_00
     }
   })
 
+  it('accepts a value that is filled in for an old caller after the switch, and survives the rollback', async () => {
+    const report = await checkUpgrade({
+      ...correctUpgrades['a null that `up` fills in']!,
+      seed: 514_339_815,
+      path: '2'
+    })
+    expect(report.passed, describeReport(report)).toBe(true)
+  })
+
   it('lists a declared loss among its gaps, which the signers see', async () => {
     const report = await checkUpgrade({ ...correctUpgrades['a declared erasure']!, seed: 1, budget: { histories: 1 } })
     expect(describeReport(report)).toMatch(/The author has declared these losses.*: save loses the rank in version 2/)
