@@ -162,12 +162,14 @@ export class DerivedUpgradeOracle {
     const isApproximate = this.#isCommand(call) || this.#approximatedRevision !== undefined
     if (isApproximate && this.#isLossyHandwrittenCall(call)) return true
     const { lineage, life } = this.#init
-    const steps = this.#listSteps(call.version, life.current)
     const direction = call.version > life.current ? 'down' : 'up'
+    const isFilled = direction === 'up' && isFilledIn(expected, response)
+    // A value that an upgrade has filled in stays after a rollback.
+    const steps = this.#listSteps(call.version, isFilled ? life.reached : life.current)
     const converters: Array<(value: unknown) => unknown> = []
     let { method } = call
     const isLossy = direction === 'down' || steps.some(step => this.#altersOldData(step))
-    for (const step of isLossy || isFilledIn(expected, response) ? steps : []) {
+    for (const step of isLossy || isFilled ? steps : []) {
       const pair = findMethodPair(step, direction, method)
       // This method is handwritten, so there is no converter that could make the two responses comparable. Accept the mismatch for a
       // command, or if the expected state is only approximate. In all other cases, the response must match exactly (R10).

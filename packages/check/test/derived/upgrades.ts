@@ -179,6 +179,21 @@ function fillRank(old: z.ZodType, next: z.ZodType = z.int(), place = (note: z.Zo
   return { versions: [from, defineUpgrade({ from, to: createNotesClass(NewNote), changes: [fill], stored })] }
 }
 
+const [Unranked, Filled] = [z.object({ rank: z.int().optional() }), z.object({ rank: z.int() })]
+const unranked = createNotesClass(Unranked)
+const fillByHand = defineUpgrade({
+  from: unranked,
+  to: createNotesClass(Filled),
+  changes: [change(Unranked, Filled, { up: ({ rank = 0 }) => ({ rank }), down: ({ rank }) => ({ rank }) })],
+  transform: {
+    entries: ({ key, value }, { newState }) => newState.sublevel('notes').put(key, { rank: 0, ...(value as object) })
+  },
+  reverse: {
+    loses: 'nothing',
+    transform: { entries: ({ key, value }, { oldState }) => oldState.sublevel('notes').put(key, value) }
+  }
+})
+
 const [Assigned, Shared] = [z.object({ owner: z.string().nullable() }), z.object({ owner: z.array(z.string()) })]
 const assigned = createNotesClass(Assigned)
 
@@ -286,6 +301,7 @@ export const correctUpgrades: Readonly<Record<string, UpgradeUnderTest>> = {
   'a null that `up` fills in': fillRank(z.int().nullable()),
   'a filled-in value in a nested list': fillRank(z.int().nullish(), z.int(), note => z.object({ all: z.array(note) })),
   'a filled-in value that has a default': fillRank(z.int().optional(), z.int().default(7)),
+  "a value that the author's own transform fills in": { versions: [unranked, fillByHand] },
   'a `down` that refuses some entries, so that a rollback sets them aside': { versions: [plain, withOneLine] },
   'a past method that declares its loss': { versions: [plain, shorten({ get: 'the first letter' })] },
   'a declared erasure': { versions: [plain, defineUpgrade({ ...addRank, loses: { save: 'the rank' } })] },
