@@ -1,10 +1,15 @@
 // A finding stops a release, so the check must never refuse a correct upgrade. The store has its own test with 20 seeds.
+import { isStatePreservingVersion } from '@instar/simulator-runtime/internal'
+import type { TestVersions } from '@instar/simulator-runtime/testing'
 import { describe, expect, it } from 'vitest'
 import { createSeededRandom, seed as runSeed } from '../draw.js'
 import { examples } from '../../packages/examples/test/checked-examples.js'
 import { checkUpgrade, describeReport } from '../../packages/check/src/index.js'
 import { listCorrectedUpgrades } from '../../packages/check/test/corpus/table.js'
 import { correctUpgrades } from '../../packages/check/test/derived/upgrades.js'
+import { releaseHistoryCount } from '../../packages/check/src/release/check-release.js'
+import type { ReleaseTerms } from '../../packages/check/src/release/release-checker.js'
+import { judgeRelease } from '../../packages/check/test/release/verdict.js'
 import { fixtures } from './fixtures.js'
 
 const corpus = listCorrectedUpgrades().map(
@@ -28,3 +33,30 @@ describe(`with 20 seeds (INSTAR_SEED=${runSeed}), the check passes`, () => {
     }
   })
 })
+
+describe(`with 20 seeds (INSTAR_SEED=${runSeed}), the check of a release lets each step pass in`, () => {
+  it.each(upgrades)('%s', async (name, { versions, specifications = [] }) => {
+    const random = createSeededRandom(`release ${name}`)
+    const steps = versions.slice(1).map((next, i) => [versions[i]!, next] as const)
+    for (const [running, released] of steps) {
+      const names = new Set([running, released].map(each => (each.instar === 'class' ? each : each.to).contract))
+      const calls = specifications.filter(each => each?.instar === 'calls' && names.has(each.contract))
+      for (const count of historyCounts) {
+        const search = { seed: Math.floor(random() * 2 ** 31), histories: Math.min(count, releaseHistoryCount) }
+        const { fault } = await judgeRelease(running, released, toTerms(released), calls, search)
+        expect(fault, JSON.stringify(search)).toBeUndefined()
+      }
+    }
+  })
+})
+
+/** Returns the terms that `instar release` chooses by default, as far as `judgeRelease` does not assume them. */
+function toTerms(released: TestVersions[number]): Partial<ReleaseTerms> {
+  if (released.instar === 'class' || isStatePreservingVersion(released)) return { sharesState: true }
+  const { reverse, map, drops } = released
+  return {
+    rollsBackData: (reverse ?? map) !== undefined,
+    losesInRollback: reverse !== undefined && reverse.loses !== 'nothing',
+    dropsData: drops !== undefined
+  }
+}

@@ -37,21 +37,22 @@ const to = defineClass(from.contract, class {
 const changes = [change(Old, New, { up: net => ({ net }), down: ({ net }) => net })]
 export default defineUpgrade({ from, to, changes, stored: { price: [Old, New] } })`
 
-const Cents = revision(2, z.int())
+const Cents = revision(2, z.number())
 const inCents = defineContract('Shop', { put: command(z.tuple([Cents]), z.void()), get: query(z.tuple([]), Cents) })
 
 test('a repaired upgrade converts the data once at each peer, and keeps the callers of the halted version', async () => {
   const author = await AuthorWorkspace.with({
-    'dollars.js': shop('z.int()'),
-    'look-alike.js': shop('z.int()'),
-    'cents.js': shop('revision(2, z.int())'),
-    'mended.js': shop('revision(2, z.int())', 'mended() {}'),
+    'dollars.js': shop('z.number()'),
+    'look-alike.js': shop('z.number()'),
+    'cents.js': shop('revision(2, z.number())'),
+    'mended.js': shop('revision(2, z.number())', 'mended() {}'),
     'to-look-alike.js': toCents('look-alike'),
     'upgrade.js': toCents('cents'),
     'repair.js': toCents('mended'),
     'net.js': storeWithTax,
     'net-copy.js': `${storeWithTax}\nexport const copy = true`
   })
+  author.checksReleases = true
   const release = (module: string) => `release ${module} --schedule eager ${quickReleaseOptions}`
   const peers = await author.start('--class dollars.js', 2, '--http-public')
   for (const peer of peers) await fetchJson(peer, '/put', [5])

@@ -37,6 +37,12 @@ export function formatValueDifference(
   return { expected: rest(a), actual: rest(b) }
 }
 
+/** Whether two formatted values differ only in the last bits of fractions, as 57 and `0.57 * 100` do. */
+export function differOnlyByRounding({ expected, actual }: Partial<Record<'expected' | 'actual', string>>): boolean {
+  const round = (text: string) => text.replace(/\d+\.\d+/g, digits => String(Number(Number(digits).toPrecision(14))))
+  return expected !== undefined && actual !== undefined && expected !== actual && round(expected) === round(actual)
+}
+
 function truncateText(text: string): string {
   return text.length > lengthMax ? `${text.slice(0, lengthMax)}…` : text
 }

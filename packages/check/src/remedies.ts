@@ -13,6 +13,9 @@ export const assumeAdvice = 'If no real caller makes such a call, exclude it wit
 export const rollbackAdvice =
   'Let the new class write only entries that the old class can read. Or write an upgrade that converts them back, with `stored` or with `transform` and `reverse`.'
 
+/** The advice for a number that floating-point arithmetic has changed in its last bits. */
+export const roundingAdvice = 'Round the results of the converters, for example with Math.round.'
+
 /** Says how to declare that the callers of a method lose something on purpose. */
 export function adviseToDeclareLoss(method = '<method>'): string {
   return `If the loss is intended, declare it in defineUpgrade: loses: { ${method}: 'what its callers lose' }. An extension also needs \`changes: [], stored: {}\` there.`

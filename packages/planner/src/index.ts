@@ -14,6 +14,7 @@ export { draftUpgrade, type ReleaseDraft } from './draft/draft-upgrade.js'
 export { assertNoDroppedOptions } from './draft/dropped-options.js'
 export {
   generatedProgramClassName,
+  maybeLoadPublishedClass,
   migrationStepWildcard,
   stripUpgradeCode,
   type AuthorRollOutSettings,

@@ -19,12 +19,18 @@ import {
 } from '../arguments/nested-values.js'
 import { acceptsArguments, type MethodCallPool } from '../arguments/call-pools.js'
 import { createViolationError } from '../violation.js'
-import { areEqualValues, formatValueInFull, formatValueShort } from '../plain-values.js'
+import {
+  areEqualValues,
+  differOnlyByRounding,
+  formatValueDifference,
+  formatValueInFull,
+  formatValueShort
+} from '../plain-values.js'
 import { pickRandom, pickWeighted, type Random } from '../random.js'
 import { formatCheckedCall, type CheckedCall } from '../reference/calls.js'
 import { decodeStoredValue } from '../reference/memory-state.js'
 import { isErrorResponse, type ReferenceObject, type TestRequestContext } from '../reference/reference-object.js'
-import { adviseToDeclareLoss } from '../remedies.js'
+import { adviseToDeclareLoss, roundingAdvice } from '../remedies.js'
 import type { DerivedUpgradeOrExtension } from '../versions.js'
 import { findMethodPair, type ConverterDirection } from './round-trip.js'
 
@@ -108,6 +114,16 @@ export class FieldErasureChecker {
       if (!(await this.#isErasedByCall(call, hidden, after))) continue
       const { step, path, query, value } = hidden
       const field = path.findLast(key => typeof key === 'string')
+      const values = formatValueDifference(value, await this.#queryHiddenValue(hidden, after))
+      if (differOnlyByRounding(values))
+        throw createViolationError(
+          'converter',
+          `\`down\` and then \`up\` of version ${step.version} change \`${field}\``,
+          {
+            ...values,
+            remedy: roundingAdvice
+          }
+        )
       const method = convertAcrossUpgrades(
         steps.slice(0, steps.indexOf(step)),
         'up',
@@ -123,7 +139,7 @@ export class FieldErasureChecker {
         `an old client erases the field \`${field}\` when it writes back a record with v${call.version}.${call.method}`,
         {
           expected: `${formatValueShort(value)} in ${formatCheckedCall(query)}`,
-          actual: formatValueShort(await this.#queryHiddenValue(hidden, after)),
+          actual: values.actual,
           remedy: `${correction} ${adviseToDeclareLoss(call.method)}`
         }
       )

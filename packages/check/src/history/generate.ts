@@ -113,6 +113,11 @@ export class HistoryGenerator {
     return this.#generateOfSize(number, 'ordinary')
   }
 
+  /** Like {@link generateShortHistory}, but most of the first results are tours. */
+  generateTourOrShortHistory(number: number): Promise<TestHistory> {
+    return this.#generateOfSize(number, isTour(number) ? 'tour' : 'ordinary')
+  }
+
   #chooseEdgeCases(number: number, random: Random): EdgeCaseMutator {
     if (number % 2 === 1) return createEdgeCaseMutator((number - 1) / 2, this.#limits, random)
     return number % 10 === 8 ? createRealisticValueMutator((number - 8) / 10, this.#limits, random) : args => args

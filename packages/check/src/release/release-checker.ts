@@ -3,7 +3,7 @@
 //
 // - Lost data stops the release. So does a crash or a broken contract, unless the running version has it too.
 // - A changed result is only reported, and the history continues.
-// - Any other violation is only reported, and the next history begins.
+// - Any other violation is only reported, and the next history begins. That includes a rounding error in the last bits of a number.
 
 import { join } from 'node:path'
 import type { ClassDefinition, UpgradeDefinition } from '@instar/simulator-runtime'
@@ -16,6 +16,8 @@ import { runHistory } from '../history/run-history.js'
 import { shrinkHistory } from '../history/shrink.js'
 import { isLifecycleEvent, type HistoryStep, type TestHistory } from '../history/steps.js'
 import { formatCallAndResponse, formatCheckedCall, toCheckedCallKey } from '../reference/calls.js'
+import { differOnlyByRounding } from '../plain-values.js'
+import { roundingAdvice, withRemedy } from '../remedies.js'
 import {
   contractOfVersion,
   prepareVersionsUnderTest,
@@ -43,7 +45,7 @@ export interface ReleaseTerms {
 
 /** A fault that stops a release. */
 export interface ReleaseFault extends CheckViolation {
-  readonly remedy?: string
+  readonly remedy: string
   /** The calls and events that lead to the fault. */
   readonly steps: readonly string[]
 }
@@ -79,7 +81,9 @@ export function prepareRelease(
     const calls = specifications.filter(each => each?.instar === 'calls')
     return prepareVersionsUnderTest([classOf(running), classOf(released)], calls)
   }
-  const upgrade = compatible ? { ...released, from: released.to.contract } : released
+  // A derived upgrade that keeps its contract has simulation objects, but peers do not load them.
+  const { future: _future, past: _past, ...migration } = released
+  const upgrade = compatible ? { ...migration, from: released.to.contract } : released
   return prepareVersionsUnderTest([classOf(running), upgrade], specifications)
 }
 
@@ -87,6 +91,7 @@ interface ReleaseCheckerInit {
   /** Loads new copies of the versions, which share no variables with earlier copies. */
   readonly load: () => Promise<VersionsUnderTest>
   readonly terms: ReleaseTerms
+  readonly seed: number
   readonly histories: number
   /** After this many milliseconds, no further history begins. */
   readonly searchMs: number
@@ -96,8 +101,6 @@ interface ReleaseCheckerInit {
   readonly onVerdict: (verdict: ReleaseVerdict) => void
 }
 
-/** The seed is fixed, so that a release gets the same verdict each time. */
-const seed = 1
 /** The number of histories that test only the converters of a derived upgrade, in memory, before each history on a real database. */
 const inMemoryHistoriesPerHistory = 2
 const shrinkTimeoutMs = 2000
@@ -122,6 +125,10 @@ export async function runReleaseCheck(init: ReleaseCheckerInit): Promise<void> {
   await new ReleaseChecker(init, await init.load(), await init.load()).run()
 }
 
+function toFault(violation: CheckViolation, lines: HistoryResult['lines']): ReleaseFault {
+  return { ...withRemedy(violation), steps: lines.map(each => each.what) }
+}
+
 class ReleaseChecker {
   readonly #init: ReleaseCheckerInit
   readonly #lineage: VersionsUnderTest
@@ -136,7 +143,7 @@ class ReleaseChecker {
     // Without a second member, a query that asks all members can be verified too.
     this.#lineage = withoutSecondMember(lineage)
     this.#reference = withoutSecondMember(reference)
-    this.#source = new HistoryGenerator(reference, {}, seed)
+    this.#source = new HistoryGenerator(reference, {}, init.seed)
     this.#running = new RunningVersion(this.#reference, this.#source)
   }
 
@@ -150,7 +157,7 @@ class ReleaseChecker {
         const history = await this.#source.generateShortHistory(number * inMemoryCount + i)
         if (await this.#reportFault(history, each => this.#judgeConverters(each))) return
       }
-      const history = this.#withSwitches(await this.#source.generateShortHistory(number))
+      const history = this.#withSwitches(await this.#source.generateTourOrShortHistory(number))
       if (await this.#reportFault(history, each => this.#judge(each))) return
       this.#update({ histories: number + 1 })
     }
@@ -208,7 +215,7 @@ class ReleaseChecker {
     const { flaw, lines, ran } = await runInTimeZone(history.zone, () =>
       checkConvertersInMemory(this.#reference, history, this.#source.pools)
     )
-    return flaw && { fault: { ...flaw, steps: lines.map(each => each.what) }, history: ran }
+    return flaw && !this.#isRoundingError(flaw) ? { fault: toFault(flaw, lines), history: ran } : undefined
   }
 
   async #judge(history: TestHistory): Promise<FoundFault | undefined> {
@@ -223,13 +230,21 @@ class ReleaseChecker {
     const ran = { ...run.ran, probes: [...new Map(probes.map(each => [toCheckedCallKey(each), each])).values()] }
     if (flaw !== undefined && !stoppingKinds.includes(flaw.kind))
       this.#update({ remark: this.#verdict.remark ?? flaw.text })
-    else if (flaw !== undefined && !(await this.#isInherited(flaw, run)))
-      return { fault: { ...flaw, steps: lines.map(each => each.what) }, history: ran }
+    else if (flaw !== undefined && !this.#isRoundingError(flaw) && !(await this.#isInherited(flaw, run)))
+      return { fault: toFault(flaw, lines), history: ran }
     if (wrong.length === 0) return undefined
     // The first run has changed its probes from step to step, so it cannot be compared with the control run.
     const found = await this.#findLostData(history.isFixed ? run : await this.#run(ran))
     if (found === undefined) await this.#noteChange(wrong, ran)
     return found
+  }
+
+  /** Whether a violation is only a rounding error, which it then reports. Most conversions of a unit have such errors, and lose no data. */
+  #isRoundingError(violation: CheckViolation): boolean {
+    if (!differOnlyByRounding(violation)) return false
+    const { expected, actual } = violation
+    this.#update({ remark: this.#verdict.remark ?? `${expected} becomes ${actual}. ${roundingAdvice}` })
+    return true
   }
 
   /** Whether the running version has this fault too. */
@@ -303,7 +318,10 @@ class ReleaseChecker {
         samples: createSampleCallSource(this.#reference, this.#source),
         showsStates: false,
         directory: join(this.#init.folder, String(++this.#runs)),
-        onResponse: each => responses.push(each)
+        onResponse: each =>
+          responses.push(
+            each.violation && this.#isRoundingError(each.violation) ? { ...each, violation: undefined } : each
+          )
       })
     )
     return { ...result, steps: result.ran.steps, responses }

@@ -42,4 +42,5 @@ async function load() {
   return prepareRelease(versions, (await defaults(modules.specifications)) as Given[1], init.terms)
 }
 
-await runReleaseCheck({ ...init, load, onVerdict: send }).then(() => end(), fail)
+// The seed is fixed, so that a release gets the same verdict each time.
+await runReleaseCheck({ ...init, seed: 1, load, onVerdict: send }).then(() => end(), fail)

@@ -184,6 +184,23 @@ describe('the check of a release', { timeout: 120_000 }, () => {
     })
   })
 
+  it.for([
+    ['warns of', (price: number) => price * 100, { remark: expect.stringContaining('Math.round') as string }],
+    ['stops at', (price: number) => Math.floor(price) * 100, { fault: expect.anything() as object }]
+  ] as const)('%s a conversion to cents by %s', async ([, up, expected]) => {
+    const [Dollars, Cents] = [z.object({ price: z.number() }), z.object({ cents: z.number() })]
+    const toCents = change(Dollars, Cents, {
+      up: ({ price }) => ({ cents: up(price) }),
+      down: ({ cents }) => ({ price: cents / 100 })
+    })
+    const [from, to] = [defineClass(contractOf(Dollars), codeOf()), defineClass(contractOf(Cents), codeOf())]
+    const { fault, remark } = await judgeRelease(
+      from,
+      defineUpgrade({ from, to, changes: [toCents], stored: { notes: Dollars } })
+    )
+    expect(fault === undefined ? { remark } : { fault }).toEqual(expected)
+  })
+
   it.for<Case>([
     ['the repair of a crash', notes({ write: crashesAt('b') }), notes()],
     ['a crash that a patch inherits', notes({ read: crashesAt('b') }), notes({ read: crashesAt('b') })],

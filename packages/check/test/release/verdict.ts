@@ -19,7 +19,8 @@ export async function judgeRelease(
   running: Loadable,
   released: Loadable,
   given: Partial<ReleaseTerms> = {},
-  specifications: Parameters<typeof prepareRelease>[1] = []
+  specifications: Parameters<typeof prepareRelease>[1] = [],
+  { seed = 1, histories = releaseHistoryCount } = {}
 ): Promise<ReleaseVerdict> {
   const load = (each: Loadable) => (typeof each === 'function' ? each() : each)
   const next = load(released)
@@ -36,7 +37,8 @@ export async function judgeRelease(
   await runReleaseCheck({
     load: async () => prepareRelease([load(running), load(released)], specifications, terms),
     terms,
-    histories: releaseHistoryCount,
+    seed,
+    histories,
     searchMs: Infinity,
     folder,
     onVerdict: each => (verdict = each)

@@ -7,7 +7,6 @@ import type { BuiltBundle } from '@instar/bundler'
 import type { ReleaseFault, ReleaseUnderCheck, ReleaseVerdict } from '@instar/check'
 import {
   formatCount,
-  ignoreErrorCode,
   InstarError,
   mayRollbackLoseWrites,
   messageOf,
@@ -16,7 +15,7 @@ import {
   type ClassUpgrade
 } from '@instar/core'
 import { createTemporaryFolder } from '@instar/node/control'
-import type { BuiltClass, PlannerContext, ReleaseDraft } from '@instar/planner'
+import { maybeLoadPublishedClass, type BuiltClass, type PlannerContext, type ReleaseDraft } from '@instar/planner'
 import { CommandRefusedError } from '../exit-code.js'
 import type { Io } from '../io.js'
 import { withOldClassModule } from '../project/old-sources.js'
@@ -88,7 +87,7 @@ async function listCheckedUpgrades(
   for (const [i, upgrade] of descriptor.classes.entries()) {
     if (upgrade.oldClass === undefined || upgrade.program !== undefined) continue
     const from = sourceVersionOf(upgrade, descriptor.version)
-    const running = (await published.at(upgrade.oldClass, from).catch(ignoreErrorCode('BundleUnavailable')))?.built
+    const running = (await maybeLoadPublishedClass({ published }, upgrade.oldClass, from))?.built
     const key = JSON.stringify([running?.bundle ?? from, upgrade.bundle, toTerms(upgrade)])
     if (!found.has(key)) found.set(key, { upgrade, module: modules[i] as BuiltClass, running, from })
   }
@@ -185,7 +184,7 @@ function createRefusal(fault: ReleaseFault, source: string, versions: readonly [
     'These steps reproduce it, and so does this command with --dry-run:',
     ...(omitted > 0 ? [`  (${formatCount(omitted, 'earlier step')}, which --json lists)`] : []),
     ...steps.slice(-shownStepsMax).map(step => `  ${renumber(step)}`),
-    ...(remedy === undefined ? [] : [renumber(remedy)]),
+    renumber(remedy),
     'To release it anyway, add --no-check. The signers see that.'
   ]
   // oxlint-disable-next-line eslint-js/no-restricted-syntax -- a listing is printed line by line
