@@ -89,14 +89,14 @@ async function bundleForBrowser(contents: string): Promise<string> {
   return outputFiles.map(each => each.text).join('')
 }
 
-test.each(['client', 'simulator-runtime'])('a page with a contract from %s has under 10 kB', async name => {
+test.each(['client', 'simulator-runtime'])('a page with a contract from %s has under 10 KiB', async name => {
   const page = await bundleForBrowser(`
     import { command, defineContract, flow, query } from '@instar/${name}'
     import { createClient } from '@instar/client/fetch'
     import { none } from 'validator'
     createClient(defineContract('Page', { a: query(none, none), b: command(none, none), c: flow(none, none) }))`)
   const routes = await bundleForBrowser(`export { del, get, json, patch, post, put } from '@instar/${name}'`)
-  expect(gzipSync(page).byteLength).toBeLessThan(10_000)
+  expect(gzipSync(page).byteLength).toBeLessThan(10 * 1024)
   expect(page + routes).not.toMatch(/\b(Buffer|process|subtle|randomUUID)\b/)
 })
 

@@ -1,6 +1,5 @@
 // A finding stops a release, so the check must never refuse a correct upgrade. The store has its own test with 20 seeds.
-import { isStatePreservingVersion } from '@instar/simulator-runtime/internal'
-import type { TestVersions } from '@instar/simulator-runtime/testing'
+import { isStatePreservingVersion, type TestVersions } from '@instar/simulator-runtime/internal'
 import { describe, expect, it } from 'vitest'
 import { createSeededRandom, seed as runSeed } from '../draw.js'
 import { examples } from '../../packages/examples/test/checked-examples.js'

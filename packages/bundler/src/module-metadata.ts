@@ -73,6 +73,8 @@ export interface ModuleMetadata {
   readonly program?: ProgramMetadata
   /** The policy that decides whether a trial has failed (§15). */
   readonly health?: DeclaredHealthPolicy
+  /** The methods whose callers lose something on purpose, each with the author's description. */
+  readonly losses?: Readonly<Record<string, string>>
   /** The data that the transform removes on purpose. */
   readonly drops?: readonly string[]
   /**
@@ -147,6 +149,7 @@ export function extractModuleMetadata(exported: unknown): ModuleMetadata {
       simulationCalls: (future ?? past) && summarizeDeclaredCalls(calls),
       program: extractProgramMetadata(to, upgrade),
       transformHash: hashTransform(upgrade),
+      losses: upgrade.loses,
       config: listRequiredConfig(to),
       future: future && inspectSimulation(future, to.contract, from),
       past: past && inspectSimulation(past, from, to.contract)

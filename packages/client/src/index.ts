@@ -19,6 +19,7 @@ export {
   defineContract,
   flow,
   query,
+  revision,
   type ClientOf,
   type Contract,
   type StubOf,

@@ -7,6 +7,7 @@
 
 import { join } from 'node:path'
 import type { ClassDefinition, UpgradeDefinition } from '@instar/simulator-runtime'
+import { emptyTestCoverage, mergeCoverage } from '../coverage/gaps.js'
 import { createSampleCallSource } from '../history-checker.js'
 import { checkConvertersInMemory } from '../history/check-converters.js'
 import { runInTimeZone } from '../history/clock.js'
@@ -59,6 +60,8 @@ export interface ReleaseVerdict {
   readonly change?: string
   /** The first violation that neither stops the release nor is a changed result. */
   readonly remark?: string
+  /** The methods of the new contract whose calls have all failed, for example because they need a login. Absent if there are none. */
+  readonly unreached?: readonly string[] | undefined
   /** Why the check could not run, or not to its end. A verdict with an obstacle has no fault. */
   readonly obstacle?: string
 }
@@ -136,6 +139,7 @@ class ReleaseChecker {
   readonly #source: HistoryGenerator
   readonly #running: RunningVersion
   #verdict: ReleaseVerdict = { histories: 0 }
+  #coverage = emptyTestCoverage
   #runs = 0
 
   constructor(init: ReleaseCheckerInit, lineage: VersionsUnderTest, reference: VersionsUnderTest) {
@@ -159,8 +163,14 @@ class ReleaseChecker {
       }
       const history = this.#withSwitches(await this.#source.generateTourOrShortHistory(number))
       if (await this.#reportFault(history, each => this.#judge(each))) return
-      this.#update({ histories: number + 1 })
+      this.#update({ histories: number + 1, unreached: this.#listUnreachedMethods() })
     }
+  }
+
+  #listUnreachedMethods(): string[] | undefined {
+    const prefix = `v${revisionOfVersion(this.#lineage, 2)}.`
+    const gaps = this.#coverage.open.filter(each => each.kind === 'neverSucceeded' && each.subject.startsWith(prefix))
+    return gaps.length === 0 ? undefined : gaps.map(each => each.subject.slice(prefix.length))
   }
 
   #update(change: Partial<ReleaseVerdict>): void {
@@ -324,6 +334,7 @@ class ReleaseChecker {
           )
       })
     )
+    this.#coverage = mergeCoverage(this.#coverage, result.coverage)
     return { ...result, steps: result.ran.steps, responses }
   }
 }

@@ -184,6 +184,11 @@ describe('the check of a release', { timeout: 120_000 }, () => {
     })
   })
 
+  it('names a method that has never succeeded', async () => {
+    const locked = notes({ write: note => refusesB(note, 'b') })
+    expect(await judgeRelease(locked, locked, {}, [], { histories: 2 })).toEqual({ histories: 2, unreached: ['put'] })
+  })
+
   it.for([
     ['warns of', (price: number) => price * 100, { remark: expect.stringContaining('Math.round') as string }],
     ['stops at', (price: number) => Math.floor(price) * 100, { fault: expect.anything() as object }]

@@ -2,11 +2,12 @@
 // signed, so it needs no old sources.
 
 import { rm } from 'node:fs/promises'
-import { join, resolve } from 'node:path'
+import { extname, join, resolve } from 'node:path'
 import type { BuiltBundle } from '@instar/bundler'
 import type { ReleaseFault, ReleaseUnderCheck, ReleaseVerdict } from '@instar/check'
 import {
   formatCount,
+  formatNameList,
   InstarError,
   mayRollbackLoseWrites,
   messageOf,
@@ -31,6 +32,7 @@ export interface ReleaseCheckSummary {
 
 /** The check may add ten seconds to a release. The rest is for ending its processes and deleting their files. */
 const checkTimeMs = 9000
+const namesMax = 5
 const shownStepsMax = 12
 const exampleLengthMax = 200
 
@@ -63,14 +65,21 @@ export async function checkReleaseDraft(
   const outcomes = await checkUpgrades(upgrades, out, io)
   const { releaseHistoryCount: planned } = await import('@instar/check')
   for (const [i, { upgrade, module, from }] of upgrades.entries()) {
-    const { histories, fault, change, remark, obstacle, isRecorded } = outcomes[i] as Outcome
+    const { histories, fault, change, remark, unreached, obstacle, isRecorded } = outcomes[i] as Outcome
     if (fault !== undefined) throw createRefusal(fault, module.source, [from, draft.descriptor.version])
     const subject = upgrades.length === 1 ? '' : ` ${upgrade.newClass} from version ${from}`
     if (obstacle !== undefined)
       warnings.push(`The check could not run${subject && ` for${subject}`}: ${toClause(obstacle)}.`)
     else if (isRecorded)
       lines.push(`Checked${subject} before: ${histories} histories of instar upgrade check have passed.`)
-    else lines.push(`Checked${subject}: no lost data and no new crash in ${histories} of ${planned} histories.`)
+    else {
+      const cut = histories < planned ? ' Then the time ran out.' : ''
+      lines.push(`Checked${subject}: no lost data and no new crash in ${histories} of ${planned} histories.${cut}`)
+    }
+    if (unreached !== undefined)
+      lines.push(
+        `Not checked: ${formatNameList(unreached, namesMax)} never succeeded. To get past a login, give \`opening\` calls in ${toSpecificationName(module.source)}.`
+      )
     if (change !== undefined)
       warnings.push(`Results differ from version ${from}. For example, after some calls, ${toClause(change)}.`)
     if (remark !== undefined)
@@ -159,6 +168,10 @@ async function writeModules(
     specifications.push(path)
   }
   return { modules, specifications }
+}
+
+function toSpecificationName(source: string): string {
+  return `${source.slice(0, -extname(source).length)}.specification.ts`
 }
 
 /** Shortens a text from the check to one clause of a sentence. */

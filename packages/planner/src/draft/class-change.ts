@@ -60,7 +60,10 @@ export function deriveChangeFromUpgradeModule(
       state
     },
     ...omitUndefined({ reverse: facts.reverse, health: facts.health, drops: facts.drops }),
-    hints: warnOfQueuedCalls(facts, facts.refusable)
+    hints: [
+      ...Object.entries(facts.losses ?? {}).map(([method, loss]) => `Callers of ${method} lose ${loss}.`),
+      ...warnOfQueuedCalls(facts, facts.refusable)
+    ]
   }
 }
 

@@ -15,6 +15,11 @@ const withMethods = (...methods: ContractSummary['methods']) =>
 const twoQueries = withMethods({ name: 'count', kind: 'query' }, { name: 'list', kind: 'query' })
 
 describe('an upgrade', () => {
+  it('names its declared losses in the plan', () => {
+    const module = upgradeModule('a', 'b', { losses: { list: 'archived tasks' } })
+    expect(deriveChangeFromUpgradeModule(module, known).hints).toEqual(['Callers of list lose archived tasks.'])
+  })
+
   it('takes its models, its reverse transform and its health policy from the module', () => {
     const [models, own] = [
       { future: 'direct', past: 'shadowed' } as const,

@@ -71,7 +71,7 @@ interface CommonUpgradeInit<From extends Contract, To extends Contract> {
   readonly drops?: readonly string[]
   /**
    * The methods whose callers lose something on purpose, each with a description: `{ list: 'archived tasks' }`. `instar upgrade check` then
-   * accepts other results of these methods, and the fields that they erase. Signers see the descriptions in the result of the check.
+   * accepts other results of these methods, and the fields that they erase. The plan of the release shows the descriptions.
    */
   readonly loses?: Readonly<Record<string, string>>
 }

@@ -25,8 +25,8 @@ export function revision<Validator extends StandardSchemaV1>(number: number, val
   if (!Number.isSafeInteger(number) || number < 2)
     throw new TypeError('`revision` takes a whole number from 2 up, and then the validator: revision(2, z.number())')
   const original = validator as unknown as RevisedValidator
-  const library = identifyLibrary(validator)
-  if (library === 'zod') return original.clone(withRevision(original._zod.def, number), { parent: true }) as Validator
+  const library = validator['~standard'].vendor
+  if ('_zod' in validator) return original.clone(withRevision(original._zod.def, number), { parent: true }) as Validator
   if (library === 'valibot') return withRevision(validator, number)
   if (library === 'arktype') return original.configure({ [key]: number }) as Validator
   throw new TypeError('`revision` works only with zod 4, valibot and arktype: rename the field instead')
@@ -34,15 +34,8 @@ export function revision<Validator extends StandardSchemaV1>(number: number, val
 
 /** Returns the number that {@link revision} has given to a validator, or to the validator from which it was made. */
 export function revisionOfValidator(validator: StandardSchemaV1): number | undefined {
-  const revised = validator as RevisedValidator
-  const library = identifyLibrary(validator)
-  return (library === 'zod' ? revised._zod.def : library === 'arktype' ? revised.meta : revised)[key]
-}
-
-function identifyLibrary(validator: StandardSchemaV1): string {
-  if ('_zod' in validator) return 'zod'
-  const { vendor } = validator['~standard']
-  return vendor === 'zod' ? 'zod 3' : vendor
+  const revised: Partial<RevisedValidator> = validator
+  return (revised._zod?.def ?? revised.meta ?? revised)[key]
 }
 
 /** Copies getters without calling them, because a getter of a recursive type may refer to a validator that does not exist yet. */

@@ -3,7 +3,6 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { z } from 'zod'
-import { diffDerivedUpgrade } from '../../src/definition/derive/derive.js'
 import {
   change,
   command,
@@ -60,12 +59,6 @@ describe('filling in a value', () => {
 })
 
 describe('the option `loses` of an upgrade', () => {
-  it('appears in the diff of the plan', () => {
-    const { derivation } = defineUpgrade({ ...backfill, loses: { list: 'old quests' } })
-    const lines = diffDerivedUpgrade({ old: from.contract, new: to.contract }, derivation!)
-    expect(lines.map(each => each.text)).toContain('~ method list loses old quests')
-  })
-
   it.each(['old quests', ['list'], { list: true }, { list: ' ' }])('refuses %j', loses => {
     expect(() => defineUpgrade({ ...backfill, loses: loses as never })).toThrow('write loses: { <method>:')
   })

@@ -22,13 +22,12 @@ export interface DeclaredChanges {
   readonly changes?: readonly Change[]
   readonly renamed?: Readonly<Record<string, string>>
   readonly stored?: StoredTypes
-  readonly loses?: Readonly<Record<string, string>>
 }
 
 /** Returns the diff of two contracts: first the methods, and then their types. It leaves out validators that cannot be inspected. */
 export function diffContractShapes(
   contracts: OldAndNew<ContractShape>,
-  { changes, renamed = {}, stored = {}, loses = {} }: DeclaredChanges = {}
+  { changes, renamed = {}, stored = {} }: DeclaredChanges = {}
 ): ContractDiffLine[] {
   const linker = new ShapeLinker(changes)
   const lines = new Map<string, { methods: Set<string>; stored: Set<string> }>()
@@ -50,7 +49,6 @@ export function diffContractShapes(
     roots.push({ name, link: linker.link(old.output, next.output), subject: 'the result' })
   }
   for (const name of unpaired.keys()) add(`+ method ${name}`)
-  for (const [name, loss] of Object.entries(loses)) add(`~ method ${name} loses ${loss}`)
   for (const { name, link, subject } of roots)
     for (const text of describeType(link, subject)) add(text)?.methods.add(name)
   for (const { name, link } of linkStoredTypes(stored, linker, listLinksRecursively(...roots.map(each => each.link))))

@@ -117,7 +117,7 @@ type ValidatorNames = ReadonlyMap<unknown, string>
 
 /** The properties through which zod and valibot expose nested validators. */
 const nestingProperties =
-  'contract methods input output shape element entries item wrapped value items options def innerType valueType in'.split(
+  /* @__PURE__ */ 'contract methods input output shape element entries item wrapped value items options def innerType valueType in'.split(
     ' '
   )
 /** The properties that hold validators under arbitrary keys. */
