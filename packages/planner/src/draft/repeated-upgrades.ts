@@ -30,7 +30,7 @@ import { hasExplicitSourceVersion, type ModuleWithSourceVersion } from './supers
 
 type Context = PlannerContext & Pick<SourceVersionOptions, 'reads'> & { readonly place: ReleaseAncestry }
 
-/** A published upgrade with a transform, between the same contracts as a module. */
+/** A published upgrade with a transform, compared with a module. */
 interface EarlierConversion {
   readonly version: number
   readonly hasSameName: boolean
@@ -92,68 +92,105 @@ export async function hasRunUpgrade(
   if (oldContract === undefined || name === undefined) return false
   const running = await maybeLoadPublishedClass(context, name, sourceVersion)
   const difference = running && compareContracts(running.facts.contract, oldContract).difference
+  const current = classes.get(name)?.contract
+  const listMigrations = () => listEarlierConversions(module, [current, current], sourceVersion, context)
   if (hasSameContract(oldContract, contract)) {
-    if (difference === undefined) return hasRunMigration(module, sourceVersion, context)
-  } else if (running === undefined)
-    return classes.get(name)?.contract === (await findPublishedContractHash(contract, context))
+    if (difference === undefined)
+      return facts.transform !== 'none' && hasRunMigration(module, await listMigrations(), sourceVersion, context)
+  } else if (running === undefined) return current === (await findPublishedContractHash(contract, context))
   else if (hasSameContract(running.facts.contract, contract)) return true
-  if (difference === undefined) return false
+  if (difference !== undefined) await assertMayClaimContract(module, difference, sourceVersion, context)
+  if (facts.transform === 'none' || module.builtProgram !== undefined) return false
+  // The author may have changed the contract in the module of a migration, and left its transform there.
+  const similar = findSimilarConversion(module, await listMigrations())
+  if (similar === undefined) return false
+  throw createBadInputError(
+    `${describeRepeat(module, similar)} Remove that conversion. ${suggestFurtherConversion(module, similar, sourceVersion)}`
+  )
+}
+
+/**
+ * Refuses an upgrade whose old contract differs from that of its source version, unless the author has named that version with `--from`.
+ * @throws InstarError BadInput
+ */
+async function assertMayClaimContract(
+  module: ModuleWithSourceVersion,
+  difference: string,
+  sourceVersion: number,
+  context: Context
+): Promise<void> {
+  const { facts, source } = module
   const mismatch = `${source} does not start from the contract of version ${sourceVersion}: ${difference}.`
   if (!hasExplicitSourceVersion(module))
     throw createBadInputError(
       `${mismatch} Correct its \`from\`, write a new upgrade with instar upgrade draft, or add --from ${sourceVersion}=<module> with an upgrade from version ${sourceVersion}.`
     )
-  const [earlier] = await listEarlierConversions(module, sourceVersion, context)
-  if (earlier === undefined) return false
-  throw createBadInputError(
-    `${mismatch} Version ${earlier.version} has already run this upgrade: write a new one with instar upgrade draft.`
-  )
+  const from = await findPublishedContractHash(facts.oldContract ?? facts.contract, context)
+  const to = await findPublishedContractHash(facts.contract, context)
+  const [earlier] = await listEarlierConversions(module, [from, to], sourceVersion, context)
+  if (earlier !== undefined)
+    throw createBadInputError(
+      `${mismatch} Version ${earlier.version} has already run this upgrade: write a new one with instar upgrade draft.`
+    )
 }
 
-/** Like {@link hasRunUpgrade}, for an upgrade whose two contracts are equal. */
-async function hasRunMigration(
+/** Like {@link hasRunUpgrade}, for an upgrade with a transform whose two contracts are equal. */
+function hasRunMigration(
   module: ModuleWithSourceVersion,
+  earlier: readonly EarlierConversion[],
   sourceVersion: number,
-  context: Context
-): Promise<boolean> {
+  { reads = [], place }: Context
+): boolean {
   const { facts, source } = module
-  if (facts.transform === 'none') return false
-  const earlier = await listEarlierConversions(module, sourceVersion, context)
   if (earlier.some(each => each.hasSameName && each.hasSameCode && each.isAhead)) return true
   const isExplicit = hasExplicitSourceVersion(module)
-  const similar = earlier.find(each =>
-    isExplicit ? each.hasSameCode && (each.hasSameName || each.isAhead) : each.hasSameCode || each.hasSameName
-  )
-  if (!isExplicit && context.reads?.includes(sourceVersion) === true) {
+  const similar = findSimilarConversion(module, earlier)
+  if (!isExplicit && reads.includes(sourceVersion)) {
     if (similar !== undefined || earlier.some(each => each.isAhead)) return true
-    if (!facts.compatible || listReleaseParents(context.place).includes(sourceVersion)) return false
+    if (!facts.compatible || listReleaseParents(place).includes(sourceVersion)) return false
     throw createBadInputError(
       `${source} has a transform, and --reads does not say whether it runs on the data of version ${sourceVersion}: write --from ${sourceVersion}=<module> instead.`
     )
   }
   if (similar === undefined) return false
-  const repeat = `${source} has the ${similar.hasSameCode ? 'transform' : 'file name'} of the upgrade to version ${similar.version}, and would convert the data a second time.`
+  const repeat = describeRepeat(module, similar)
   if (isExplicit)
     throw createBadInputError(
       `${repeat} To install only its class, release it without --from, and add --reads ${sourceVersion}.`
     )
-  const further = similar.hasSameCode
-    ? `A further conversion needs another file name, and --from ${sourceVersion}=<module>.`
-    : `If it is a further conversion, write --from ${sourceVersion}=${source} instead.`
-  const text = `${repeat} Should peers at version ${sourceVersion} install only its class, and keep their data as it is? ${further}`
+  const text = `${repeat} Should peers at version ${sourceVersion} install only its class, and keep their data as it is? ${suggestFurtherConversion(module, similar, sourceVersion)}`
   throw new UnansweredQuestionsError([{ text, answer: { reads: [sourceVersion] } }])
 }
 
-/** Lists the upgrades with a transform and the two contracts of the module that peers at `sourceVersion` may have run, newest first. */
+/** Returns the conversion that a module seems to repeat. With `--from`, the author denies that, so the evidence must be stronger. */
+function findSimilarConversion(
+  module: ModuleWithSourceVersion,
+  earlier: readonly EarlierConversion[]
+): EarlierConversion | undefined {
+  return earlier.find(({ hasSameCode, hasSameName, isAhead }) =>
+    hasExplicitSourceVersion(module) ? hasSameCode && (hasSameName || isAhead) : hasSameCode || hasSameName
+  )
+}
+
+function describeRepeat({ source }: BuiltClass, { version, hasSameCode }: EarlierConversion): string {
+  return `${source} has the ${hasSameCode ? 'transform' : 'file name'} of the upgrade to version ${version}, and would convert the data a second time.`
+}
+
+function suggestFurtherConversion({ source }: BuiltClass, { hasSameCode }: EarlierConversion, version: number): string {
+  return hasSameCode
+    ? `A further conversion needs another file name, and --from ${version}=<module>.`
+    : `If it is a further conversion, write --from ${version}=${source} instead.`
+}
+
+/** Lists the transforms between the contracts with these two hashes that peers at `sourceVersion` may have run, newest first. */
 async function listEarlierConversions(
   { facts, built }: BuiltClass,
+  [from, to]: readonly [string | undefined, string | undefined],
   sourceVersion: number,
   context: Context
 ): Promise<EarlierConversion[]> {
   const { log, place } = context
-  const { newClass, oldContract, contract, transformHash } = facts
-  const from = await findPublishedContractHash(oldContract ?? contract, context)
-  const to = await findPublishedContractHash(contract, context)
+  const { newClass, transformHash } = facts
   const converts = (version: number): boolean =>
     versionEntryOf(log, version).descriptor.classes.some(
       each =>

@@ -121,6 +121,14 @@ describe.for<[string, VersionSpec, Partial<ModuleMetadata>]>([
     await expect(release([cents, { code: 'copy' }], module('copy', 'other'))).rejects.toThrow('a second time')
   })
 
+  it.for([module('cents', 'other'), module('copy')])(
+    'does not run again from $source with a changed contract',
+    async again => {
+      const revised = { ...again, facts: { ...again.facts, compatible: false, contract: contractWith('b') } }
+      await expect(release([cents], revised)).rejects.toThrow('a second time. Remove that conversion.')
+    }
+  )
+
   it('does not run again with --from', async () => {
     await expect(release([cents], { ...module('cents'), from: 2 })).rejects.toThrow('release it without --from')
     await expect(release([cents], { ...module('copy'), from: 2 }, halted)).rejects.toThrow('a second time')
