@@ -65,7 +65,7 @@ test('a revert needs no declaration', async () => {
 test('after a lower limit, the peer serves both contracts, and refuses long values of old callers', async () => {
   await writeClass('zod', 'z.string().max(3)')
   expect(await instar(release, 2)).toMatch(/say\(0\) has a lower maximum.* add --narrows say $/)
-  await instar(`${release} --narrows say`)
+  expect(await instar(`${release} --narrows say`)).toContain('Checked: no lost data')
   for (const version of [1, 5]) expect(await instar(`call say abc --at-version ${version}`)).toContain('abc')
   expect(await instar('call say abcd --at-version 1', 4)).toContain('Disallowed')
 })

@@ -31,8 +31,7 @@ export function formatValueDifference(
   actual: unknown
 ): { readonly expected: string; readonly actual: string } {
   const [a, b] = [formatValueInFull(expected), formatValueInFull(actual)]
-  let same = 0
-  while (same < a.length && a[same] === b[same]) same++
+  const same = countCommonPrefix(a, b)
   const rest = (text: string): string => truncateText(same < lengthMax - 40 ? text : `…${text.slice(same - 80)}`)
   return { expected: rest(a), actual: rest(b) }
 }
@@ -41,6 +40,20 @@ export function formatValueDifference(
 export function differOnlyByRounding({ expected, actual }: Partial<Record<'expected' | 'actual', string>>): boolean {
   const round = (text: string) => text.replace(/\d+\.\d+/g, digits => String(Number(Number(digits).toPrecision(14))))
   return expected !== undefined && actual !== undefined && expected !== actual && round(expected) === round(actual)
+}
+
+/** Cuts two formatted values down to the part around their first difference, so that both fit into one sentence. */
+export function abbreviateDifference(a: string, b: string): readonly [string, string] {
+  const start = Math.max(0, countCommonPrefix(a, b) - 25)
+  const cut = (text: string) =>
+    `${start > 0 ? '…' : ''}${text.slice(start, start + 60)}${text.length > start + 60 ? '…' : ''}`
+  return [cut(a), cut(b)]
+}
+
+function countCommonPrefix(a: string, b: string): number {
+  let same = 0
+  while (same < a.length && a[same] === b[same]) same++
+  return same
 }
 
 function truncateText(text: string): string {

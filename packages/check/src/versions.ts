@@ -59,10 +59,15 @@ export interface VersionsUnderTest {
  */
 export const secondMemberId = 'sibling'
 
-/** Prepares versions and specifications for a check. @throws TypeError if a specification belongs to no upgrade */
+/**
+ * Prepares versions and specifications for a check.
+ * @param areContractsCompared whether the build has already accepted the contracts, which may then differ in a declared narrowing
+ * @throws TypeError if a specification belongs to no upgrade
+ */
 export function prepareVersionsUnderTest(
   versions: VersionDefinitions,
-  given: ReadonlyArray<Specification | NetworkSpecification | CallsSpecification | undefined>
+  given: ReadonlyArray<Specification | NetworkSpecification | CallsSpecification | undefined>,
+  areContractsCompared = false
 ): VersionsUnderTest {
   const revisions = computeContractRevisions(versions)
   const network = given
@@ -80,7 +85,8 @@ export function prepareVersionsUnderTest(
       throw new TypeError(
         `${contract.name} is a program, and the check starts no programs. Test its translators with createTestObject, and its migration on a test network.`
       )
-    if (i > 0 && definition.instar === 'class') assertNoChangedTypes(contractOfVersion({ versions }, i), contract)
+    if (i > 0 && definition.instar === 'class' && !areContractsCompared)
+      assertNoChangedTypes(contractOfVersion({ versions }, i), contract)
     if (revisions[i] === i + 1) classes.set(i + 1, { ...code, members, exampleConfig: mergeExampleConfigs(versions) })
   }
   const specifications = new Map<number, Specification>()

@@ -365,13 +365,13 @@ function hasStateLost(
   after: ReferenceObject,
   control: ReferenceObject
 ): boolean {
-  const copies = countStoredCopies(before, value)
-  if (copies > 0) return countStoredCopies(after, value) < copies
-  // The class stores the value in another form, such as a code. So look for an entry that only the old client has overwritten in this way.
   const [written, complete] = [after.state.entries(), control.state.entries()]
-  return [...before.state.entries()].some(([key, bytes]) =>
+  const hasOverwritten = [...before.state.entries()].some(([key, bytes]) =>
     [bytes, complete.get(key)].every(each => each === undefined || written.get(key)?.equals(each) !== true)
   )
+  // The state has no copy if the class stores the value in another form, such as a code. A counter can also be a copy by chance.
+  const copies = countStoredCopies(before, value)
+  return hasOverwritten && (copies === 0 || countStoredCopies(after, value) < copies)
 }
 
 /** Counts the copies of a value in a state. Quotes are ignored, because JSON stores a date as a string. */

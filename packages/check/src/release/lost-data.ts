@@ -2,6 +2,7 @@
 // a control run, which upgrades before the first call, and never rolls back. There the new class reads only its own data. A bug fix changes
 // the results of the control run too, but a change of the stored form does not.
 
+import { isList, isPlainObject, valueAtPath } from '../arguments/nested-values.js'
 import type { ObservedResponse } from '../history/result.js'
 import { isLifecycleEvent, type HistoryStep, type TestHistory } from '../history/steps.js'
 import { areSameResponses, toCheckedCallKey } from '../reference/calls.js'
@@ -25,12 +26,19 @@ export function toControlHistory(history: TestHistory): TestHistory {
   return { ...history, steps: [{ event: 'upgrade', by: 1 }, ...calls] }
 }
 
-/**
- * Returns the first response of a run that shows lost data. Both runs must have the same probes after each step.
- *
- * @param isPredicted whether the old class has predicted each result in both runs
- */
-export function findLostData(run: ObservedRun, control: ObservedRun, isPredicted: boolean): LostData | undefined {
+interface LostDataRules {
+  /** Whether the old class has predicted each result in both runs. */
+  readonly isPredicted: boolean
+  /** Whether the transform may give values a new meaning, as a migration that corrects prices does. Only missing data is then a loss. */
+  readonly mayChangeValues: boolean
+}
+
+/** Returns the first response of a run that shows lost data. Both runs must have the same probes after each step. */
+export function findLostData(
+  run: ObservedRun,
+  control: ObservedRun,
+  { isPredicted, mayChangeValues }: LostDataRules
+): LostData | undefined {
   const [ownResponses, controlResponses] = [run, control].map(each => Map.groupBy(each.responses, keyOf))
   const behavesAlike = isPredicted && control.responses.every(each => each.violation === undefined)
   for (const observed of run.responses.filter(each => isWrongResult(each.violation))) {
@@ -41,6 +49,7 @@ export function findLostData(run: ObservedRun, control: ObservedRun, isPredicted
     const controlAfter = (calls: number) => others.findLast(each => countCalls(control, each) === calls)
     const fresh = controlAfter(countCalls(run, observed))
     if (lastSwitch === undefined || fresh === undefined || isSame(fresh, observed)) continue
+    if (mayChangeValues && !lacksPart(observed.response, fresh.response)) continue
     const lost = { observed, at: lastSwitch.event === 'upgrade' ? 'upgrade' : 'rollBack' } as const
     // If the classes differ in behaviour, a state that both have written can give any result. Then only the switch itself can be judged.
     if (behavesAlike) return lost
@@ -55,6 +64,18 @@ export function findLostData(run: ObservedRun, control: ObservedRun, isPredicted
     if (isBlank(observed) && !isBlank(before) && !isBlank(fresh)) return lost
   }
   return undefined
+}
+
+/** Whether the new version runs after these steps. */
+export function hasUpgraded(steps: readonly HistoryStep[]): boolean {
+  return steps.findLast(isSwitch)?.event === 'upgrade'
+}
+
+/** Whether a value lacks a field or an item of the complete value, or has an empty value or another type in its place. */
+function lacksPart(value: unknown, complete: unknown): boolean {
+  if (isList(complete) || isPlainObject(complete))
+    return Object.entries(complete).some(([key, each]) => lacksPart(valueAtPath(value, [key]), each))
+  return Boolean(complete) && (typeof value !== typeof complete || !value)
 }
 
 const keyOf = ({ call }: ObservedResponse): string => toCheckedCallKey(call)

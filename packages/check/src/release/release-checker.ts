@@ -17,8 +17,8 @@ import { runHistory } from '../history/run-history.js'
 import { shrinkHistory } from '../history/shrink.js'
 import { isLifecycleEvent, type HistoryStep, type TestHistory } from '../history/steps.js'
 import { formatCallAndResponse, formatCheckedCall, toCheckedCallKey } from '../reference/calls.js'
-import { differOnlyByRounding } from '../plain-values.js'
-import { roundingAdvice, withRemedy } from '../remedies.js'
+import { abbreviateDifference, differOnlyByRounding } from '../plain-values.js'
+import { adviseToDeclareLoss, roundingAdvice, withRemedy } from '../remedies.js'
 import {
   contractOfVersion,
   prepareVersionsUnderTest,
@@ -27,7 +27,7 @@ import {
   type VersionsUnderTest
 } from '../versions.js'
 import { isWrongResult, type CheckViolation, type FlawKind } from '../violation.js'
-import { findLostData, toControlHistory, type LostData, type ObservedRun } from './lost-data.js'
+import { findLostData, hasUpgraded, toControlHistory, type LostData, type ObservedRun } from './lost-data.js'
 import { RunningVersion } from './running-version.js'
 
 /** What the descriptor says about the upgrade of a class. Peers follow it, whatever else the module contains. */
@@ -82,7 +82,7 @@ export function prepareRelease(
   const classOf = (definition: Definition) => (definition.instar === 'class' ? definition : definition.to)
   if (sharesState || released.instar === 'class') {
     const calls = specifications.filter(each => each?.instar === 'calls')
-    return prepareVersionsUnderTest([classOf(running), classOf(released)], calls)
+    return prepareVersionsUnderTest([classOf(running), classOf(released)], calls, true)
   }
   // A derived upgrade that keeps its contract has simulation objects, but peers do not load them.
   const { future: _future, past: _past, ...migration } = released
@@ -245,7 +245,7 @@ class ReleaseChecker {
     if (wrong.length === 0) return undefined
     // The first run has changed its probes from step to step, so it cannot be compared with the control run.
     const found = await this.#findLostData(history.isFixed ? run : await this.#run(ran))
-    if (found === undefined) await this.#noteChange(wrong, ran)
+    if (found === undefined) await this.#noteChange(wrong, run.steps, ran)
     return found
   }
 
@@ -267,12 +267,13 @@ class ReleaseChecker {
   }
 
   async #findLostData(run: JudgedRun): Promise<FoundFault | undefined> {
-    const { dropsData, losesInRollback } = this.#init.terms
+    const { dropsData, losesInRollback, compatible, sharesState } = this.#init.terms
     if (dropsData) return undefined
     const isPredicted = run.steps.every(
       step => isLifecycleEvent(step) || revisionOfVersion(this.#lineage, step.call.version) === 1
     )
-    const lost = findLostData(run, await this.#run(toControlHistory(run.ran)), isPredicted)
+    const control = await this.#run(toControlHistory(run.ran))
+    const lost = findLostData(run, control, { isPredicted, mayChangeValues: compatible && !sharesState })
     // The oracle knows what the rollback of a derived upgrade loses. A handwritten reverse transform declares that only in words.
     const derived = this.#lineage.derived.get(2)
     const isHandwritten = derived === undefined || derived.derivation.hasOwnTransform === true
@@ -286,14 +287,14 @@ class ReleaseChecker {
     }
   }
 
-  #describeLoss({ at }: LostData): Pick<ReleaseFault, 'text' | 'remedy'> {
+  #describeLoss({ at, observed }: LostData): Pick<ReleaseFault, 'text' | 'remedy'> {
     const { sharesState } = this.#init.terms
     if (at === 'upgrade')
       return {
         text: 'after the upgrade, data that the old code has stored is lost or reads wrong',
         remedy: sharesState
           ? 'Read the old form of the data too, or convert it with instar upgrade draft. Declare an intended loss with --drops.'
-          : 'Convert that data in `stored` or in the transform. Declare an intended loss with --drops.'
+          : `Convert that data in \`stored\` or in the transform. ${adviseToDeclareLoss(observed.call.method)}`
       }
     return {
       text: 'after a rollback, data that the new code has stored is lost or reads wrong',
@@ -303,11 +304,18 @@ class ReleaseChecker {
     }
   }
 
-  async #noteChange(wrong: readonly ObservedResponse[], history: TestHistory): Promise<void> {
-    const examples = wrong.map(
-      ({ call, violation }) =>
-        `${formatCheckedCall(call).replace(/^v\d\./, '')} returns ${violation?.actual} instead of ${violation?.expected}`
-    )
+  async #noteChange(
+    wrong: readonly ObservedResponse[],
+    steps: readonly HistoryStep[],
+    history: TestHistory
+  ): Promise<void> {
+    const examples = wrong.map(({ call, violation, stepCount }) => {
+      const values = abbreviateDifference(violation?.expected ?? '', violation?.actual ?? '')
+      // Before the switch, the old class computes the response to a new call, and the new class predicts it.
+      const isReversed = revisionOfVersion(this.#lineage, call.version) === 2 && !hasUpgraded(steps.slice(0, stepCount))
+      const [old, next] = isReversed ? values.toReversed() : values
+      return `${formatCheckedCall(call).replace(/^v\d\./, '')} returns ${next} instead of ${old}`
+    })
     const [shortest = ''] = examples.toSorted((a, b) => a.length - b.length)
     const isShorter = shortest.length < (this.#verdict.change?.length ?? Infinity)
     if (isShorter && (await this.#running.isDeterministic(history))) this.#update({ change: shortest })

@@ -75,13 +75,13 @@ const rename = (behaviour?: Behaviour, stored: Record<string, typeof Note> = { n
     changes: [change(Note, Renamed, { renamed: { tag: 'label' } })],
     stored
   })
-const migration = (keeps: (id: string) => boolean) =>
+const migration = (keeps: (id: string) => boolean, convert = same) =>
   defineUpgrade({
     from: contractOf(Note),
     to: notes({ sublevel: 'moved' }),
     transform: async ({ oldState, newState }) => {
-      for await (const [id, note] of oldState.sublevel('notes').iterator())
-        if (keeps(id)) await newState.sublevel('moved').put(id, note)
+      for await (const [id, note] of oldState.sublevel<string, Stored>('notes').iterator())
+        if (keeps(id)) await newState.sublevel('moved').put(id, convert(note))
     }
   })
 const asMigration = { compatible: true, rollsBackData: false }
@@ -142,6 +142,22 @@ describe('the check of a release', { timeout: 120_000 }, () => {
     [/no room for b/, 'a new crash in a derived upgrade', notes(), rename({ write: crashesAt('b') })],
     [lostInUpgrade, 'a transform that omits an entry', notes(), migration(id => id !== 'b'), asMigration],
     [
+      lostInUpgrade,
+      'a transform that omits a field',
+      notes(),
+      migration(
+        () => true,
+        ({ text }) => ({ text })
+      ),
+      asMigration
+    ],
+    [
+      /Too big/,
+      'a lower limit that stored values exceed',
+      notes(),
+      defineClass(contractOf(Note.extend({ text: z.string().max(0) })), codeOf())
+    ],
+    [
       /erases the field `colour`/,
       'an extension whose old callers erase a field, beside a changed result',
       notes(),
@@ -171,6 +187,7 @@ describe('the check of a release', { timeout: 120_000 }, () => {
     ],
     ['a new refusal', notes(), notes({ write: refusesB })],
     ['a changed query in a derived upgrade', notes(), rename({ read: shouts })],
+    ['a migration that corrects the values', notes(), migration(() => true, shouts), asMigration],
     ['a declared loss', notes(), migration(id => id !== 'b'), { ...asMigration, dropsData: true }],
     [
       'a repair that lets a call reach an old crash',
@@ -182,6 +199,34 @@ describe('the check of a release', { timeout: 120_000 }, () => {
       histories: releaseHistoryCount,
       change: expect.stringMatching(/^(get|put|build)\(.* returns .* instead of /) as string
     })
+  })
+
+  it('takes no new record for an overwritten one, even if a counter has the hidden value', async () => {
+    const shop = (Price: z.ZodInt) =>
+      defineClass(
+        defineContract('Shop', {
+          add: command(z.tuple([z.object({ title: z.string(), price: Price })]), z.void()),
+          list: query(z.tuple([]), z.array(z.object({ title: z.string(), price: Price })))
+        }),
+        class {
+          constructor(readonly ctx: ObjectContext) {}
+          async add(item: object) {
+            const count = ((await this.ctx.state.get<string, number>('count')) ?? 0) + 1
+            await this.ctx.state.put('count', count)
+            await this.ctx.state.sublevel('items').put(String(999 - count), item)
+          }
+          list() {
+            return this.ctx.state.sublevel<string, never>('items').values().all()
+          }
+        }
+      )
+    const [Dollars, Cents] = [z.int().min(0).max(9), z.int().min(0).max(900)]
+    const [from, to] = [shop(Dollars), shop(Cents)]
+    const changes = [change(Dollars, Cents, { up: price => price * 100, down: price => Math.round(price / 100) })]
+    const stored = {
+      items: [from.contract.methods.list.output.element, to.contract.methods.list.output.element]
+    } as const
+    expect((await judgeRelease(from, defineUpgrade({ from, to, changes, stored }))).fault).toBeUndefined()
   })
 
   it('names a method that has never succeeded', async () => {

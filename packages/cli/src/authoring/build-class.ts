@@ -88,8 +88,11 @@ export class PublishedClassLoader {
    *
    * @throws InstarError `BundleUnavailable`, `BundleInvalid`, or `BadInput` if the version has no such class
    */
-  async at(className: string, version: number): Promise<BuiltClass> {
-    const found = classesAtVersion(this.#log, version).get(className)
+  async at(
+    className: string,
+    version: number,
+    found = classesAtVersion(this.#log, version).get(className)
+  ): Promise<BuiltClass> {
     if (found === undefined)
       throw new InstarError('BadInput', `The network has no class ${className} at version ${version}.`)
     const { bundle, program, calls, uses } = found

@@ -74,7 +74,8 @@ export async function checkReleaseDraft(
       lines.push(`Checked${subject} before: ${histories} histories of instar upgrade check have passed.`)
     else {
       const cut = histories < planned ? ' Then the time ran out.' : ''
-      lines.push(`Checked${subject}: no lost data and no new crash in ${histories} of ${planned} histories.${cut}`)
+      const found = upgrade.drops === undefined ? 'no lost data and no new crash' : 'no new crash'
+      lines.push(`Checked${subject}: ${found} in ${histories} of ${planned} histories.${cut}`)
     }
     if (unreached !== undefined)
       lines.push(

@@ -1,7 +1,7 @@
 // The service. A class consists of a contract and the code that implements it.
 //
-// Edit this file in place, and run `instar release src/app.ts`. A fix, a new method or a new optional field needs no upgrade code. For any
-// other change of a type, `instar upgrade draft src/app.ts` writes the upgrade.
+// Edit this file in place, and run `instar release src/app.ts`. A fix, a new method or a new optional argument needs no upgrade code. For
+// any other change of a type, `instar upgrade draft src/app.ts` writes the upgrade.
 import { command, defineClass, defineContract, query, type ObjectContext } from '@instar/simulator-runtime'
 import * as z from 'zod'
 

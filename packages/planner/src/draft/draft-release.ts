@@ -56,6 +56,7 @@ import {
 import { assertClientsCanTellContractsApart } from './look-alike-contracts.js'
 import { flattenProgramSettings } from './program-settings.js'
 import { assertNoUnansweredQuestions, draftOrThrowAllQuestions, type QuestionForAuthor } from './questions.js'
+import { assertConvertersAreReplaced } from './repeated-upgrades.js'
 import { canPeerSkipVersion } from '../roll-out/predictions.js'
 import { listAuthorQuestionsAboutMigrationSteps } from './steps.js'
 
@@ -109,6 +110,7 @@ export function draftRelease(
     const draft = await draftUpgrade({ ...choices, ...context, ...basis, had, modules, place, base })
     assertNoTransformOutsideStableChannel(draft.log)
     await assertClientsCanTellContractsApart(draft, context)
+    await assertConvertersAreReplaced(draft, context)
     await assertNoDroppedOptions(draft, context.published)
     const transformQuestions = findSkippedOrRepeatedTransforms(draft.log, bases, decided).map(
       ({ sourceVersion, cause }) => ({

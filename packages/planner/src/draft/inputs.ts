@@ -109,8 +109,11 @@ export interface PlannerContext {
   readonly log: VersionLog
   readonly status: PeerStatus
   readonly published: {
-    /** Returns the class that runs at a version, without the upgrade code that was released with it. */
-    at(className: string, version: number): Promise<BuiltClass>
+    /**
+     * Returns the class that runs at a version, without the upgrade code that was released with it.
+     * @param upgrade selects one of the version's class upgrades. By default, it is the one from the version's base
+     */
+    at(className: string, version: number, upgrade?: ClassUpgrade): Promise<BuiltClass>
   }
   /** Gives sample values to the real validators of two bundles. Without it, a draft compares only their normal forms. */
   readonly compareValidators?: (bundles: ComparedBundles) => Promise<ValidatorComparison>
@@ -119,10 +122,9 @@ export interface PlannerContext {
 /** Returns the class that runs at a version, or undefined if no connected peer has its code any more. */
 export function maybeLoadPublishedClass(
   { published }: Pick<PlannerContext, 'published'>,
-  className: string,
-  version: number
+  ...which: Parameters<PlannerContext['published']['at']>
 ): Promise<BuiltClass | undefined> {
-  return published.at(className, version).catch(ignoreErrorCode('BundleUnavailable'))
+  return published.at(...which).catch(ignoreErrorCode('BundleUnavailable'))
 }
 
 /** The author's settings for a version, such as its title and schedule. */

@@ -2,20 +2,27 @@
 // again: to repair its class, or by mistake. Peers that have run the upgrade then get the module as a patch.
 //
 // If an upgrade changes the contract, the contract of a version shows whether the upgrade has run there. A migration keeps its contract.
-// So the only evidence is the name of its file and the code of its transform. Neither is proof: an author can edit a file in place, and a
+// So the only evidence is the name of its file, the code of its transform, and its old sources. None is proof: an author can edit a file in place, and a
 // transform can call a function that has changed. So the author decides, unless the evidence is complete.
 
 import type { ContractSummary } from '@instar/bundler'
 import { compareContracts } from '@instar/bundler/contracts'
 import {
+  classAtVersion,
   classesAtVersion,
+  findClassLineage,
   findStateLayoutVersion,
   listUpgradePathToVersion,
+  shortenCommit,
   sourceVersionOf,
+  splitReleaseNotes,
   versionEntryOf,
-  type ClassUpgrade
+  type ClassUpgrade,
+  type VersionLog
 } from '@instar/core'
 import { listServiceMembers } from '../roll-out/roll-out.js'
+import { findLowestServedVersion } from './affected-callers.js'
+import type { ReleaseDraft } from './draft-upgrade.js'
 import {
   createBadInputError,
   maybeLoadPublishedClass,
@@ -35,6 +42,8 @@ interface EarlierConversion {
   readonly version: number
   readonly hasSameName: boolean
   readonly hasSameCode: boolean
+  /** True if the module was drafted for the sources of an older version, whose data this upgrade has converted since. */
+  readonly isNewerThanSources: boolean
   /** True if the version on which the release builds has not run this upgrade, for example because the release supersedes it. */
   readonly isAhead: boolean
 }
@@ -85,7 +94,7 @@ export async function hasRunUpgrade(
   sourceVersion: number,
   context: Context
 ): Promise<boolean> {
-  const { facts, source } = module
+  const { facts } = module
   const { oldContract, contract } = facts
   const classes = classesAtVersion(context.log, sourceVersion)
   const name = [oldContract?.name, contract.name].find(each => classes.has(each ?? ''))
@@ -167,13 +176,20 @@ function findSimilarConversion(
   module: ModuleWithSourceVersion,
   earlier: readonly EarlierConversion[]
 ): EarlierConversion | undefined {
-  return earlier.find(({ hasSameCode, hasSameName, isAhead }) =>
-    hasExplicitSourceVersion(module) ? hasSameCode && (hasSameName || isAhead) : hasSameCode || hasSameName
+  return earlier.find(({ hasSameCode, hasSameName, isNewerThanSources, isAhead }) =>
+    hasExplicitSourceVersion(module)
+      ? hasSameCode && (hasSameName || isAhead)
+      : hasSameCode || hasSameName || isNewerThanSources
   )
 }
 
-function describeRepeat({ source }: BuiltClass, { version, hasSameCode }: EarlierConversion): string {
-  return `${source} has the ${hasSameCode ? 'transform' : 'file name'} of the upgrade to version ${version}, and would convert the data a second time.`
+function describeRepeat({ source }: BuiltClass, { version, hasSameCode, hasSameName }: EarlierConversion): string {
+  const evidence = hasSameCode
+    ? 'has the transform of'
+    : hasSameName
+      ? 'has the file name of'
+      : 'starts from the sources before'
+  return `${source} ${evidence} the upgrade to version ${version}, and would convert the data a second time.`
 }
 
 function suggestFurtherConversion({ source }: BuiltClass, { hasSameCode }: EarlierConversion, version: number): string {
@@ -184,39 +200,87 @@ function suggestFurtherConversion({ source }: BuiltClass, { hasSameCode }: Earli
 
 /** Lists the transforms between the contracts with these two hashes that peers at `sourceVersion` may have run, newest first. */
 async function listEarlierConversions(
-  { facts, built }: BuiltClass,
+  module: BuiltClass,
   [from, to]: readonly [string | undefined, string | undefined],
   sourceVersion: number,
   context: Context
 ): Promise<EarlierConversion[]> {
   const { log, place } = context
-  const { newClass, transformHash } = facts
-  const converts = (version: number): boolean =>
-    versionEntryOf(log, version).descriptor.classes.some(
-      each =>
-        each.transform !== 'none' &&
-        each.contract === to &&
-        classesAtVersion(log, sourceVersionOf(each, version)).get(each.oldClass ?? '')?.contract === from
-    )
-  // Some peers have run a superseded conversion in place of its repair.
-  const listRun = (last: number): number[] =>
-    listUpgradePathToVersion(log, { since: 1, className: '' }, last)
-      .toReversed()
-      .flatMap(each => [each, ...(converts(each) ? versionEntryOf(log, each).descriptor.supersedes : [])])
-  const settled = listRun(place.mainBase)
+  const { built } = module
+  const { newClass, transformHash } = module.facts
+  const converts = (upgrade: ClassUpgrade, version: number): boolean =>
+    upgrade.transform !== 'none' &&
+    classesAtVersion(log, sourceVersionOf(upgrade, version)).get(upgrade.oldClass ?? '')?.contract === from
+  const settled = listVersionsThatShapedData(log, place.mainBase)
   const found: EarlierConversion[] = []
-  for (const version of listRun(sourceVersion)) {
-    const upgrades = versionEntryOf(log, version).descriptor.classes.filter(each => each.contract === to)
-    const hasSameName = upgrades.some(each => each.entry === built.entry)
-    // A patch counts too if its module is an upgrade that had already run. Loading a module is slow, so only likely patches are loaded.
-    if (!converts(version) && !hasSameName && !(version === sourceVersion && upgrades.length > 0)) continue
-    const published = (await maybeLoadPublishedClass(context, newClass, version))?.facts.transformHash
-    if (!converts(version) && published === undefined) continue
-    const hasSameCode =
-      upgrades.some(each => each.bundle === built.bundle) || (published !== undefined && published === transformHash)
-    found.push({ version, hasSameName, hasSameCode, isAhead: converts(version) && !settled.includes(version) })
-  }
+  for (const version of listVersionsThatShapedData(log, sourceVersion))
+    for (const upgrade of versionEntryOf(log, version).descriptor.classes.filter(each => each.contract === to)) {
+      const [hasConverted, hasSameName] = [converts(upgrade, version), upgrade.entry === built.entry]
+      // A patch counts too if its module is an upgrade that had already run. Loading a module is slow, so only likely patches are loaded.
+      if (!hasConverted && !hasSameName && version !== sourceVersion) continue
+      const published = (await maybeLoadPublishedClass(context, newClass, version, upgrade))?.facts.transformHash
+      if (!hasConverted && published === undefined) continue
+      found.push({
+        version,
+        hasSameName,
+        hasSameCode: upgrade.bundle === built.bundle || (published !== undefined && published === transformHash),
+        isNewerThanSources: hasConverted && version > findVersionOfOldSources(module, log),
+        isAhead: hasConverted && !settled.includes(version)
+      })
+    }
   return found
+}
+
+/** Lists the versions on the way to `last`, newest first. It includes the superseded versions whose data a repair has taken over. */
+function listVersionsThatShapedData(log: VersionLog, last: number): number[] {
+  const found = new Set<number>()
+  function visit(end: number): void {
+    for (const version of listUpgradePathToVersion(log, { since: 1, className: '' }, end)) {
+      if (found.has(version)) continue
+      found.add(version)
+      for (const each of versionEntryOf(log, version).descriptor.classes) visit(sourceVersionOf(each, version))
+    }
+  }
+  visit(last)
+  return [...found].sort((a, b) => b - a)
+}
+
+/** Returns the newest version whose commit a module imports as its old sources, or `Infinity` if that is unknown. */
+function findVersionOfOldSources({ oldSources = [] }: BuiltClass, log: VersionLog): number {
+  const versions = oldSources.map(
+    folder =>
+      log.findLast(({ descriptor }) => {
+        const { source } = splitReleaseNotes(descriptor.notes)
+        return source !== undefined && folder.endsWith(shortenCommit(source.commit))
+      })?.version ?? Infinity
+  )
+  return versions.length === 0 ? Infinity : Math.max(...versions)
+}
+
+/**
+ * Refuses a repair that corrects the data of some peers with a migration, but leaves them the wrong converters for old callers.
+ * @throws InstarError BadInput
+ */
+export async function assertConvertersAreReplaced(
+  { descriptor, log, modules }: ReleaseDraft,
+  context: PlannerContext
+): Promise<void> {
+  for (const [i, upgrade] of descriptor.classes.entries()) {
+    const { newClass, compatible, simulations = [] } = upgrade
+    const repair = modules.find(({ facts }) => facts.newClass === newClass && facts.past !== undefined)
+    const lineage = findClassLineage(log, newClass)
+    if (repair === undefined || !compatible || lineage === undefined || repair === modules[i]) continue
+    const from = sourceVersionOf(upgrade, descriptor.version)
+    const { revision } = classAtVersion(log, lineage, from)
+    const isServed = findLowestServedVersion(log, newClass, listServiceMembers(context.status)) < revision
+    if (!descriptor.supersedes.includes(revision) || !isServed || simulations.some(each => each.version === revision))
+      continue
+    const before = await maybeLoadPublishedClass(context, newClass, revision)
+    if (repair.facts.transformHash === before?.facts.transformHash || repair.facts.stored === undefined) continue
+    throw createBadInputError(
+      `Peers at version ${from} would keep the converters of version ${revision} for old callers, although ${repair.source} corrects them. In ${modules[i]?.source}, import that upgrade, and give the class the option simulations: [upgrade].`
+    )
+  }
 }
 
 /** Returns the plan's sentence for the peers that get an upgrade's module as a patch. */

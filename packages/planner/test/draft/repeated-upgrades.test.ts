@@ -1,5 +1,5 @@
 import type { ModuleMetadata } from '@instar/bundler'
-import { InstarError, sourceVersionOf } from '@instar/core'
+import { InstarError, sourceVersionOf, type ClassUpgrade } from '@instar/core'
 import { describe, expect, it } from 'vitest'
 import { draftRelease, type ReleaseChoices } from '../../src/draft/draft-release.js'
 import type { BuiltClass } from '../../src/draft/inputs.js'
@@ -21,19 +21,24 @@ import {
   type VersionSpec
 } from '../builders.js'
 
-type Options = Partial<ReleaseChoices> & StatusOptions & { readonly isCodeGone?: true }
+type Options = Partial<ReleaseChoices> &
+  StatusOptions & { readonly isCodeGone?: true; readonly also?: ReadonlyArray<BuiltClass & { from: number }> }
 
 /** Releases a module. The transform in the module of version 2, and in a module `copy`, has the hash `cents`. */
 async function release(versions: VersionSpec[], module: BuiltClass & { from?: number }, options: Options = {}) {
   const context = createPlannerContext([firstVersion, ...versions], options)
-  async function at(name: string, version: number): Promise<BuiltClass> {
+  async function at(name: string, version: number, upgrade?: ClassUpgrade): Promise<BuiltClass> {
     if (options.isCodeGone && version === 2) throw new InstarError('BundleUnavailable', 'No code.')
     const code = await context.published.at(name, version)
-    const isUpgrade = version === 2 || code.built.entry === 'copy.mjs'
+    const isUpgrade = version === 2 || (upgrade ?? code.built).entry === 'copy.mjs'
     return isUpgrade ? { ...code, facts: { ...code.facts, transformHash: 'cents' } } : code
   }
   const { descriptor, hints } = await draftRelease(
-    [{ entry: module.source, from: module.from, readModule: async () => module }],
+    [module, ...(options.also ?? [])].map(each => ({
+      entry: each.source,
+      from: each.from,
+      readModule: async () => each
+    })),
     { ...releaseSettings, ...options },
     { ...context, published: { at } }
   )
@@ -59,6 +64,13 @@ describe('the repair of an upgrade that changes the contract', () => {
     const { transforms, hints } = await release([direct('b')], derived, { ...halted, peers: [silent(peerAt(2))] })
     expect(transforms).toEqual(['2 none', '1 whole'])
     expect(hints.join()).toMatch(/The conversion has changed, but their committed data stays as it is.* --from 2=/)
+  })
+
+  it('corrects committed data only together with the converters for old callers', async () => {
+    const correct = (facts?: Partial<ModuleMetadata>) =>
+      release([direct('b')], derived, { ...halted, also: [{ ...upgradeModule('b', 'b', facts), from: 2 }] })
+    await expect(correct()).rejects.toThrow('give the class the option simulations: [upgrade]')
+    expect((await correct({ simulations: [derived.facts] })).transforms).toEqual(['2 whole', '1 whole'])
   })
 
   it('has no patch for a changed `up` if all peers have rolled back', async () => {
@@ -146,6 +158,27 @@ describe('a further migration', () => {
     { ...module('again', 'cents'), from: 2 }
   ])('runs from $source', async further => {
     expect((await release([cents], further)).transforms).toEqual(['2 whole'])
+  })
+
+  it('must not start from the sources before an earlier one', async () => {
+    const notes = (digit: string) => `Source-Commit: ${digit.repeat(40)}`
+    const draftedAt = (digit: string) => ({
+      ...module('further', 'other'),
+      oldSources: [`.instar-sources/${digit.repeat(12)}`]
+    })
+    const versions = [{ notes: notes('a') }, { ...cents, notes: notes('b') }]
+    await expect(release(versions, draftedAt('a'))).rejects.toThrow(
+      'starts from the sources before the upgrade to version 3'
+    )
+    expect((await release(versions, draftedAt('b'))).transforms).toEqual(['3 whole'])
+  })
+
+  it('does not repeat one that only some peers have got with --from', async () => {
+    const context = [direct('b'), { supersedes: [2], classes: [{ ...transform, contract: 'b', code: 'copy' }] }]
+    const again = { ...classModule('copy', { ...upgradeModule('b', 'b').facts, transformHash: 'cents' }), from: 3 }
+    await expect(release(context, { ...again, built: { ...again.built, bundle: 'e'.repeat(64) } })).rejects.toThrow(
+      'a second time'
+    )
   })
 
   it('can repeat one that was reverted', async () => {
