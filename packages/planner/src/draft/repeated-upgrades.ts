@@ -292,9 +292,13 @@ export async function describeUpgradeAsPatch(
   const patch = `Peers at version ${sourceVersion} have already run this upgrade, so they get ${source} as a patch.`
   if (facts.transform === 'none') return patch
   const converted = findStateLayoutVersion(context.log, facts.newClass, sourceVersion) ?? sourceVersion
-  const before = (await maybeLoadPublishedClass(context, facts.newClass, converted))?.facts.transformHash
+  const hashes = await Promise.all(
+    versionEntryOf(context.log, converted)
+      .descriptor.classes.filter(each => each.newClass === facts.newClass)
+      .map(async each => (await maybeLoadPublishedClass(context, facts.newClass, converted, each))?.facts.transformHash)
+  )
   const remedy = `add --from ${sourceVersion}=<module> with a transform that corrects it`
-  return before === undefined || facts.transformHash === undefined || before === facts.transformHash
+  return facts.transformHash === undefined || hashes.some(each => each === undefined || each === facts.transformHash)
     ? `${patch} Their data stays as it is. If the conversion was wrong, ${remedy}.`
     : `${patch} The conversion has changed, but their committed data stays as it is. To change that data, ${remedy}.`
 }
