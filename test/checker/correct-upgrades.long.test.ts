@@ -34,8 +34,11 @@ describe(`with 20 seeds (INSTAR_SEED=${runSeed}), the check passes`, () => {
 })
 
 describe(`with 20 seeds (INSTAR_SEED=${runSeed}), the check of a release lets each step pass in`, () => {
-  it.each(upgrades)('%s', async (name, { versions, specifications = [] }) => {
+  it.each(upgrades)('%s', async (name, upgrade) => {
     const random = createSeededRandom(`release ${name}`)
+    // These lists hold definitions, and no paths of modules.
+    const versions = upgrade.versions as TestVersions
+    const specifications = (upgrade.specifications ?? []) as NonNullable<Parameters<typeof judgeRelease>[3]>
     const steps = versions.slice(1).map((next, i) => [versions[i]!, next] as const)
     for (const [running, released] of steps) {
       const names = new Set([running, released].map(each => (each.instar === 'class' ? each : each.to).contract))
