@@ -100,11 +100,13 @@ class Chain {
         return writeModule(this.folder, `v${version}-from-${newest - i}`, `upgradeOf(${args})`)
       })
     )
-    const repair = fromOlder === undefined ? {} : { supersedes: newest, from: { [newest - 1]: fromOlder } }
+    // One function creates all transforms, so each looks like a repetition unless `--from` names its version.
+    const from = { [newest]: module!, ...(fromOlder !== undefined && { [newest - 1]: fromOlder }) }
+    const repair = isRepair ? { supersedes: newest } : {}
     // The build would supersede a version that was rolled back, but these modules are written to follow it.
     for (const { version: failed, phase } of pendingOf(await this.peer.status()))
       if (phase === 'rolledBack' && !(isRepair && failed === newest)) await this.peer.control.resume(failed)
-    await this.network.upgrade(this.peer, { modules: [module!], ...options, ...repair })
+    await this.network.upgrade(this.peer, { modules: [module!], ...options, ...repair, from })
     this.#shapes.push(after)
     if (isRepair) this.#repairs.add(version)
   }

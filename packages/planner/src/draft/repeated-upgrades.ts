@@ -171,15 +171,16 @@ function hasRunMigration(
   throw new UnansweredQuestionsError([{ text, answer: { reads: [sourceVersion] } }])
 }
 
-/** Returns the conversion that a module seems to repeat. With `--from`, the author denies that, so the evidence must be stronger. */
+/**
+ * Returns the conversion that a module seems to repeat. With `--from`, the author denies that, so the evidence must be stronger. Equal code
+ * alone is not enough then, because one function can create the transforms of several migrations.
+ */
 function findSimilarConversion(
   module: ModuleWithSourceVersion,
   earlier: readonly EarlierConversion[]
 ): EarlierConversion | undefined {
-  return earlier.find(({ hasSameCode, hasSameName, isNewerThanSources, isAhead }) =>
-    hasExplicitSourceVersion(module)
-      ? hasSameCode && (hasSameName || isAhead)
-      : hasSameCode || hasSameName || isNewerThanSources
+  return earlier.find(({ hasSameCode, hasSameName, isNewerThanSources }) =>
+    hasExplicitSourceVersion(module) ? hasSameCode && hasSameName : hasSameCode || hasSameName || isNewerThanSources
   )
 }
 
@@ -217,7 +218,8 @@ async function listEarlierConversions(
     for (const upgrade of versionEntryOf(log, version).descriptor.classes.filter(each => each.contract === to)) {
       const [hasConverted, hasSameName] = [converts(upgrade, version), upgrade.entry === built.entry]
       // A patch counts too if its module is an upgrade that had already run. Loading a module is slow, so only likely patches are loaded.
-      if (!hasConverted && !hasSameName && version !== sourceVersion) continue
+      const isLikelyPatch = upgrade.transform === 'none' && (hasSameName || version === sourceVersion)
+      if (!hasConverted && !isLikelyPatch) continue
       const published = (await maybeLoadPublishedClass(context, newClass, version, upgrade))?.facts.transformHash
       if (!hasConverted && published === undefined) continue
       found.push({

@@ -143,7 +143,6 @@ describe.for<[string, VersionSpec, Partial<ModuleMetadata>]>([
 
   it('does not run again with --from', async () => {
     await expect(release([cents], { ...module('cents'), from: 2 })).rejects.toThrow('release it without --from')
-    await expect(release([cents], { ...module('copy'), from: 2 }, halted)).rejects.toThrow('a second time')
   })
 })
 
@@ -179,6 +178,11 @@ describe('a further migration', () => {
     await expect(release(context, { ...again, built: { ...again.built, bundle: 'e'.repeat(64) } })).rejects.toThrow(
       'a second time'
     )
+  })
+
+  it('may share its code with an upgrade that has changed the contract', async () => {
+    const next = upgradeModule('b', 'b', { transformHash: 'cents' })
+    expect((await release([direct('b')], next)).transforms).toEqual(['2 whole'])
   })
 
   it('can repeat one that was reverted', async () => {
