@@ -1,3 +1,5 @@
+import { cp } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
 import { createLocalNetwork, type LocalPeer } from '@instar/local-network'
 import { fixturePath } from '../fixture.js'
 import { store } from '../fixtures/store.js'
@@ -53,11 +55,15 @@ async function measureCatchUp(
     // Approve the upgrades in advance. The only other member is stopped, and a peer that reaches no other member upgrades only with its
     // operator's approval.
     await ahead.control.changePolicy({ set: { approve: true } })
+    const fixtures = join(network.directory, 'fixtures')
+    await cp(dirname(fixturePath('store')), fixtures, { recursive: true })
     const last = count + 1
     for (let version = 2; version <= last; version++) {
       signal.throwIfAborted()
       progress(`publishing version ${version} of ${last}`)
-      const module = fixturePath(`store-${shape}`)
+      // Instar runs a transform again only if it comes in a file with another name.
+      const module = join(fixtures, `version-${version}.js`)
+      await cp(fixturePath(`store-${shape}`), module)
       const from = { [version - 1]: module }
       await network.upgrade(ahead, { modules: [module], from, probation: '0s', stable: '0s', retireAfter: '0s' })
       await ahead.until(`has committed version ${version}`, ({ floor }) => floor === version, waitTimeoutMs)
