@@ -1,5 +1,6 @@
 // The replay of a class's queries, with real host processes and without a peer.
 
+import { isBlockingFinding } from '@instar/core'
 import { mkdirSync, readdirSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -63,8 +64,8 @@ async function replay({ running = good, next = good, past = '', stateBytes = 0 }
   if (!result.ok) throw result.error
   expect(JSON.stringify([reached, result])).not.toContain('hunter2')
   expect(readdirSync(join(folder, 'scratch'))).toEqual([])
-  const { skipped, differences = [] } = result.report.replay ?? { skipped: 'no replay' }
-  return skipped ?? differences.map(each => `${each.isCaught ? 'caught' : 'named'}: ${each.words}`).join()
+  const { skipped, findings = [] } = result.report.replay ?? { skipped: 'no replay' }
+  return skipped ?? findings.map(each => `${isBlockingFinding(each) ? 'caught' : 'named'}: ${each.result}`).join()
 }
 
 const crash = 'console.error(secret); process.exit(1)'

@@ -38,7 +38,10 @@ export default defineProgram(defineContract('Notes', { look: get('/', json<strin
   await author.succeed('service config --set database.db --file url')
   await peer.until('serves', ({ served }) => served !== undefined)
   await author.succeed(`release two.ts --back exact ${quickReleaseOptions}`)
-  expect((await loadLastRehearsal(peer)).roundTrip!.failures[0]!.match(/old\+*"/g)!.sort()).toEqual(['old"', 'old+"'])
+  expect((await loadLastRehearsal(peer)).roundTrip!.findings[0]!.result.match(/old\+*"/g)!.sort()).toEqual([
+    'old"',
+    'old+"'
+  ])
 })
 
 test(

@@ -1,5 +1,6 @@
 // Samples real requests, and replays them at two real servers. Only the time limits are shorter than in a peer.
 
+import { isBlockingFinding } from '@instar/core'
 import { once } from 'node:events'
 import { createServer, type IncomingHttpHeaders } from 'node:http'
 import { connect, type AddressInfo } from 'node:net'
@@ -82,7 +83,7 @@ async function differences(
     async work => work(await serve({ ...old, ...later })),
     pace
   )
-  return confirmed.differences.map(each => `${each.route} ${each.kind}${each.isCaught ? '!' : ''}`)
+  return confirmed.findings.map(each => `${each.subject} ${each.check}${isBlockingFinding(each) ? '!' : ''}`)
 }
 
 const long = 'x'.repeat(1000)

@@ -33,13 +33,13 @@ test('old reads pass through the past translator, whose mistakes are caught', ne
   expect(await author.fail(1, `release app/throws.ts ${quickReleaseOptions}`)).toMatch(/list answers with status 5\d\d/)
   expect((await author.succeed('why')) + (await author.succeed('log'))).not.toContain('a private note')
   await author.succeed(`release app/v2.ts ${quickReleaseOptions}`)
-  expect((await peer.status()).replay).toEqual({ version: 4, reads: 1, sampled: 1, differences: [] })
+  expect((await peer.status()).replay).toEqual({ version: 4, reads: 1, sampled: 1, findings: [], differences: [] })
 
   // From now on, the read needs the translator at both releases.
   await cp(author.path('app/v2'), author.path('patch'), { recursive: true })
   await writeFile(author.path('patch/changed'), '')
   await author.succeed(`release patch ${quickReleaseOptions}`)
-  expect((await peer.status()).replay).toEqual({ version: 5, reads: 1, sampled: 1, differences: [] })
+  expect((await peer.status()).replay).toEqual({ version: 5, reads: 1, sampled: 1, findings: [], differences: [] })
 })
 
 test('gRPC queries are replayed, directly and through a translator', needs('bubblewrap', "Python's gRPC"), async () => {
@@ -68,5 +68,5 @@ test('gRPC queries are replayed, directly and through a translator', needs('bubb
     'Prices_Get has lost the field f1'
   )
   await author.succeed(`release app/v2.ts ${quickReleaseOptions}`)
-  expect((await peer.status()).replay).toEqual({ version: 4, reads: 1, sampled: 1, differences: [] })
+  expect((await peer.status()).replay).toEqual({ version: 4, reads: 1, sampled: 1, findings: [], differences: [] })
 })

@@ -55,6 +55,7 @@ test('large data is counted through its overlay, also after a replay', options, 
   expect((await peer.control.rehearse(3)).count).toEqual({
     counted: { tables: 3, rows: 1305, files: 20 },
     gaps: [],
+    findings: [],
     losses: []
   })
 })

@@ -90,7 +90,7 @@ describe('the replay', options, () => {
     const { author, peer } = await usedShop()
     keepShopping(peer)
     expect(await author.succeed('release new-look --yes --stable 3s')).not.toContain('differently')
-    expect((await peer.status()).replay).toEqual({ version: 2, reads: 3, sampled: 3, differences: [] })
+    expect((await peer.status()).replay).toEqual({ version: 2, reads: 3, sampled: 3, findings: [], differences: [] })
     await author.succeed('revert --on current --yes --stable 0s')
     expect(await author.succeed('status')).toContain('nothing was replayed, because a revert waits for no replay')
   })

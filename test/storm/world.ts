@@ -31,7 +31,7 @@ export const minuteMs = 60_000
  */
 export const codeDefects = ['load', 'start', 'crash', 'errors', 'refusals', 'poison', 'route', 'step'] as const
 
-const rareRead = { kind: 'error', route: 'GET /private', words: 'answers with status 500', isCaught: true } as const
+const rareRead = { check: 'error', subject: 'GET /private', result: 'answers with status 500' } as const
 
 /** The simulated code of a release: its contract, its steps and its defect. */
 export interface ReleaseCode {
@@ -316,7 +316,7 @@ export class World {
         const { flaw, flawAt = index } = this.codes.get(program?.files['any'] ?? bundle)!
         return flaw === 'load' && flawAt === index ? 'it throws' : undefined
       },
-      untested: peer => (this.machineOf(peer).catches ? { replay: { reads: 1, differences: [rareRead] } } : undefined),
+      untested: peer => (this.machineOf(peer).catches ? { replay: { reads: 1, findings: [rareRead] } } : undefined),
       switch: (plan, _, peer) => this.#start(peer, plan)
     }
   }
@@ -377,7 +377,7 @@ export class World {
       version,
       round,
       answered: accepted,
-      failingRoutes: flaw === 'route' ? [rareRead.route] : [],
+      failingRoutes: flaw === 'route' ? [rareRead.subject] : [],
       figures: { calls: count, errors },
       before: { calls: 100, errors: 0 },
       answers,

@@ -32,7 +32,12 @@ it('holds a patch whose readEntry refuses a stored entry, until that entry is go
   await expect(peer!.control.rehearse(2)).rejects.toThrow(evidence)
 
   await peer!.control.call({ method: 'delete', args: [13], version: 1, timeoutMs: 20_000 })
-  expect((await peer!.control.rehearse(2)).replay).toEqual({ isOfEntries: true, reads: 2, differences: [] })
+  expect((await peer!.control.rehearse(2)).replay).toEqual({
+    isOfEntries: true,
+    reads: 2,
+    findings: [],
+    differences: []
+  })
   await untilPhase(peer!, 'committed')
 })
 

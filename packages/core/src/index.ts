@@ -410,25 +410,39 @@ export {
   findVersionAwaitingHealthVerdict
 } from './hosting/monitored-version.js'
 export {
-  dataLossKinds,
+  createLossFinding,
   describeCountedData,
-  describeDataLoss,
   isDeclaredLoss,
-  listUnacceptedLosses,
+  listUndeclaredLosses,
   nameSuggestsTemporaryData,
   validateDeclaredLosses,
   type DataCount,
   type DataCountRequest,
   type DataLoss
 } from './health/data-count.js'
-export { findLastDataCount, listDeclaredDataLosses } from './state/data-counts.js'
+export {
+  acceptances,
+  checkNames,
+  describeFinding,
+  isBlockingFinding,
+  ruleOf,
+  sortFindings,
+  type Check,
+  type Finding
+} from './health/findings.js'
+export {
+  fromStoredTestResults,
+  legacyDifferenceKinds,
+  legacyLossKinds,
+  toStoredCount,
+  toStoredReplay,
+  toStoredTestResults,
+  type StoredTestResults
+} from './health/legacy-findings.js'
+export { findLastDataCount, listDeclaredDataLosses } from './state/rehearsal-findings.js'
 export {
   describeOmittedRoutes,
-  findReplayBlocker,
-  replayDifferenceKinds,
   routeOmissionCauses,
-  type ReplayDifference,
-  type ReplayDifferenceKind,
   type ReplayResult,
   type RouteOmissionCause
 } from './health/replay.js'

@@ -6,7 +6,7 @@ import {
   rehearsalCoverageSchema
 } from '../src/health/coverage.js'
 
-const nothing = { reads: 0, differences: [] }
+const nothing = { reads: 0, findings: [] }
 
 it('has the names and numbers of a rehearsal, but announces only letters', () => {
   const coverage = buildRehearsalCoverage(2, {
@@ -15,7 +15,7 @@ it('has the names and numbers of a rehearsal, but announces only letters', () =>
     count: {
       counted: { tables: 2 },
       gaps: ['old.db is damaged'],
-      losses: [{ kind: 'rows', name: 'drafts', before: 12, after: 0, acceptedBy: 'authors' }]
+      findings: [{ check: 'rows', subject: 'drafts', result: '12 rows before, 0 after', acceptedBy: 'declaration' }]
     }
   })
   expect(coverage.details).toEqual({

@@ -9,7 +9,8 @@ import { Simulation, type SimulatedPeer } from './simulation.js'
 const minute = 60_000
 
 function replayed(isCaught: boolean) {
-  return { replay: { reads: 1, differences: [{ kind: 'error', route: 'GET /a', words: 'fails', isCaught }] } } as const
+  const finding = { check: isCaught ? 'error' : 'refused', subject: 'GET /a', result: 'fails' } as const
+  return { replay: { reads: 1, findings: [finding] } }
 }
 
 /** One peer at version 1, and what its next rehearsals and upgrades will find. */
@@ -141,7 +142,7 @@ const caught = [rehearsals('catches'), release()]
 const rehearsesWell =
   (route: string): Event =>
   ({ peer }) => {
-    const replay = { reads: 1, routes: [route], differences: [] }
+    const replay = { reads: 1, routes: [route], findings: [] }
     const rehearsed = { ...peer.state.versions.get(2)!.rehearsal.passed!, replay }
     peer.input({ fact: 'stateRehearsed', version: 2, outcome: { of: 'rehearseState', ok: true, rehearsed } })
   }

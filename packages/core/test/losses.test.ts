@@ -3,6 +3,7 @@
 import { describe, expect, it } from 'vitest'
 import {
   type ClassUpgrade,
+  createLossFinding,
   type DataCount,
   type DataLoss,
   type Descriptor,
@@ -17,7 +18,11 @@ import { Simulation, type SimulatedPeer } from './simulation.js'
 
 const comments: DataLoss = { kind: 'rows', name: 'comments', before: 1204, after: 600 }
 const uploads: DataLoss = { kind: 'files', name: 'data/uploads', before: 9, after: 0 }
-const counting = (...losses: DataLoss[]): DataCount => ({ counted: { tables: 2 }, gaps: [], losses })
+const counting = (...losses: DataLoss[]): DataCount => ({
+  counted: { tables: 2 },
+  gaps: [],
+  findings: losses.map(createLossFinding)
+})
 const resume = { fact: 'resume', version: 2, order: '2026-02-01T00:00:00.000Z' } as const
 
 const announced = (peer: SimulatedPeer) => peer.state.announced?.versions.find(each => each.version === 2)
@@ -62,7 +67,9 @@ describe('a loss (R28)', () => {
     expect([settle(), losesData(peer)]).toEqual([1, true])
     approve()
     expect(settle()).toBe(2)
-    expect(findLastDataCount(peer.state)?.losses).toEqual([{ ...comments, acceptedBy: 'operator' }])
+    expect(findLastDataCount(peer.state)?.findings).toEqual([
+      { ...createLossFinding(comments), acceptedBy: 'approval' }
+    ])
   })
 
   it('shows its name and numbers only with the output', () => {

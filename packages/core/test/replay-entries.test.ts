@@ -14,10 +14,10 @@ import { asPatch, classUpgrade, createVersionLog, repairDescriptor } from './des
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 
-const passing: ReplayResult = { isOfEntries: true, reads: 3, differences: [] }
+const passing: ReplayResult = { isOfEntries: true, reads: 3, findings: [] }
 const refusing: ReplayResult = {
   ...passing,
-  differences: [{ kind: 'error', route: 'the new readEntry', words: 'refuses the entry "ada"', isCaught: true }]
+  findings: [{ check: 'storedEntry', subject: 'the new readEntry', result: 'refuses the entry "ada"' }]
 }
 const logWith = (shape: Partial<ClassUpgrade>, length = 2) =>
   createVersionLog(length, version => ({ classes: [classUpgrade(version, version === 1 ? {} : shape)] }))
@@ -109,7 +109,7 @@ it.each<[string, Partial<ClassUpgrade>, number[]]>([
   ['unless the authors have waived that', { ...asPatch, health: { replay: false } }, []]
 ])('replays the queries of a class without readEntry %s', (_, shape, replayed) => {
   const { simulation, peer, world, release } = start({ hasReadEntry: false })
-  world.replay = { reads: 1, differences: [] }
+  world.replay = { reads: 1, findings: [] }
   peer.input({ fact: 'querySampled' })
   release(shape)
   simulation.run(() => peer.isSettledAt(2))
@@ -153,7 +153,11 @@ it.each<[string, Partial<ClassUpgrade>, number[], number]>([
 ])('a peer that has missed two transforms %s', (_, shape, replayed, running) => {
   const { simulation, peer, world } = start({ peers: 4 })
   world.replay = passing
-  world.count = { counted: {}, gaps: [], losses: [{ kind: 'entries', name: 'entries', before: 10, after: 7 }] }
+  world.count = {
+    counted: {},
+    gaps: [],
+    findings: [{ check: 'entries', subject: 'entries', result: '10 entries before, 7 after' }]
+  }
   peer.kill()
   for (const { descriptor } of logWith({ ...asPatch, transform: 'entries', back: 'copy', ...shape }, 3).slice(1))
     simulation.publish(descriptor)
@@ -161,5 +165,5 @@ it.each<[string, Partial<ClassUpgrade>, number[], number]>([
   peer.boot()
   simulation.run(() => isCaught(peer) || phaseOf(peer, 3) === 'committed')
   expect({ replayed: world.replayed, running: peer.state.running }).toEqual({ replayed, running })
-  expect(findLastDataCount(peer.state)?.losses).toMatchObject([{ before: 10, after: 7 }])
+  expect(findLastDataCount(peer.state)?.findings).toMatchObject([{ result: '10 entries before, 7 after' }])
 })

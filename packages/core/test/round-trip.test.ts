@@ -48,7 +48,11 @@ it('ignores a round trip that ends after the upgrade has begun', () => {
   simulation.run(() => phaseOf(peer, 2) === 'preparing')
   const rehearsed = {
     ...peer.state.versions.get(2)!.rehearsal.passed!,
-    roundTrip: { calls: 1, unchecked: [], failures: ['late'] }
+    roundTrip: {
+      calls: 1,
+      unchecked: [],
+      findings: [{ check: 'roundTrip', subject: 'list()', result: 'fails' } as const]
+    }
   }
   peer.input({ fact: 'stateRehearsed', version: 2, outcome: { of: 'rehearseState', ok: true, rehearsed } })
   simulation.run(() => phaseOf(peer, 2) === 'trial' && peer.state.host.switching === undefined)

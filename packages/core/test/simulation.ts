@@ -505,8 +505,9 @@ export class SimulatedPeer {
         const stateVersion = this.disk.meta?.current ?? 0
         const fault = simulation.options.faults?.rehearseState?.(effect.plan, effect.back)
         const failures = simulation.options.faults?.roundTrip?.() ?? []
-        const untested = simulation.options.faults?.untested?.(this)
-        const tested = effect.roundTrip && { roundTrip: { calls: 1, unchecked: [], failures } }
+        const findings = failures.map(result => ({ check: 'roundTrip', subject: '', result }) as const)
+        const { count, ...untested } = simulation.options.faults?.untested?.(this) ?? {}
+        const tested = effect.roundTrip && { roundTrip: { calls: 1, unchecked: [], findings } }
         return simulation.later(this, 50, () =>
           this.done(effect.id, {
             of: 'rehearseState',
@@ -518,6 +519,7 @@ export class SimulatedPeer {
                     ...(effect.isSample && rehearsalSummaryWithoutMeasurements),
                     ...tested,
                     ...untested,
+                    ...(effect.counts && count && { count }),
                     stateVersion,
                     atMs: simulation.nowMs
                   }

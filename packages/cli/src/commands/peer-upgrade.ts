@@ -1,5 +1,13 @@
 import { setTimeout as pause } from 'node:timers/promises'
-import { formatDuration, formatSize, InstarError, isLocalBlockerCode, omitUndefined } from '@instar/core'
+import {
+  formatDuration,
+  formatSize,
+  fromStoredTestResults,
+  InstarError,
+  isLocalBlockerCode,
+  omitUndefined,
+  type RollbackTestResult
+} from '@instar/core'
 import type { RehearsalReport } from '@instar/node/control'
 import type { Io } from '../io.js'
 import type { CliCommand } from '../command.js'
@@ -11,7 +19,7 @@ import { addDryRunOption, type DryRunOptions, type PeerCommandOptions } from '..
 import { parseVersion } from '../options/values.js'
 import type { OutputLines } from '../output/lines.js'
 import { confirm, type ConfirmOptions } from '../options/confirm.js'
-import { formatDataCountResult, formatReplayResult } from '../output/rehearsal-text.js'
+import { formatDataCountResult, formatFindings, formatReplayResult } from '../output/rehearsal-text.js'
 import { formatApprovalRequest } from '../output/status-text.js'
 
 export function addPeerUpgradeCommands(peer: CliCommand): void {
@@ -134,14 +142,14 @@ function formatRollbackTest({ pauseMs, entries, differs }: NonNullable<Rehearsal
   return `  rolling back        about ${formatDuration(Math.max(1, pauseMs))}, tested on the copy: ${entries} entries, ${same}`
 }
 
-function formatRoundTrip({ calls, unchecked, failures }: NonNullable<RehearsalReport['roundTrip']>): string[] {
+function formatRoundTrip({ calls, unchecked, findings }: RollbackTestResult): string[] {
   const verdict =
-    failures.length === 0
+    findings.length === 0
       ? `exact: old → new → old on the copy changed no response (calls compared: ${calls})`
       : 'by copy, which sets the writes of the trial aside, because old → new → old on the copy failed:'
   return [
     `  rolling back        ${verdict}`,
-    ...failures.map(each => `                      ${each}`),
+    ...formatFindings(findings).map(each => `                      ${each}`),
     ...(unchecked.length === 0
       ? []
       : [`  not compared        ${unchecked.join(', ')}: no call returned persistent data`])
@@ -165,6 +173,7 @@ function formatRehearsalReport(report: RehearsalReport): OutputLines {
       ...formatExpectedPause(report),
       `  needed on disk      ${formatSize(diskBytes)} in addition`
     ]
+  const { roundTrip, replay, count } = fromStoredTestResults(report)
   const filesWords = files === 0 ? '' : ` and ${files} files`
   return [
     `The upgrade to v${version} works on a copy of the state of v${report.stateVersion}.`,
@@ -173,9 +182,9 @@ function formatRehearsalReport(report: RehearsalReport): OutputLines {
     `  state               ${entries} entries${filesWords}, ${formatSize(bytesBefore)}; afterwards ${report.entriesAfter} entries, ${formatSize(bytesAfter)}`,
     `  needed on disk      ${formatSize(diskBytes)} in addition`,
     ...(report.back === undefined ? [] : [formatRollbackTest(report.back)]),
-    ...(report.roundTrip === undefined ? [] : formatRoundTrip(report.roundTrip)),
-    ...(report.replay === undefined ? [] : formatReplayResult('  replay              ', report.replay)),
-    ...(report.count === undefined ? [] : formatDataCountResult('  count               ', report.count)),
+    ...(roundTrip === undefined ? [] : formatRoundTrip(roundTrip)),
+    ...(replay === undefined ? [] : formatReplayResult('  replay              ', replay)),
+    ...(count === undefined ? [] : formatDataCountResult('  count               ', count)),
     `  took                ${formatDuration(elapsedMs)}`,
     ...(unread.length === 0 ? [] : [`  not checked         ${unread.join(', ')}: the class has no readEntry for it`])
   ]

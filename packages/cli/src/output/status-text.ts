@@ -4,6 +4,7 @@ import {
   formatCount,
   formatDuration,
   formatSize,
+  fromStoredTestResults,
   hasService,
   isDirectEndpoint,
   mainEndpointName,
@@ -95,6 +96,7 @@ function truncateHistory(entries: readonly string[], countMax: number, indent = 
 
 function formatPeerSummary(status: PeerStatus, output: CommandOutput, historyMax: number): OutputLines {
   const { trust, host } = status
+  const { replay, count } = fromStoredTestResults(status)
   const source = status.versions.find(each => each.version === (status.runs ?? status.running.version))?.source
   const freshness = trust.fresh
     ? `fresh until ${trust.freshUntil ?? 'further notice'}`
@@ -115,8 +117,8 @@ function formatPeerSummary(status: PeerStatus, output: CommandOutput, historyMax
       ? []
       : [`channel  ${channelOf(status)}${status.channelWait === undefined ? '' : `: ${status.channelWait}`}`]),
     ...(status.untested === undefined ? [] : [`untested v${status.untested}: ${untestedVersionText}`]),
-    ...(status.replay === undefined ? [] : formatReplayResult(`replay   v${status.replay.version}: `, status.replay)),
-    ...(status.count === undefined ? [] : formatDataCountResult(`count    v${status.count.version}: `, status.count)),
+    ...(replay === undefined ? [] : formatReplayResult(`replay   v${status.replay?.version}: `, replay)),
+    ...(count === undefined ? [] : formatDataCountResult(`count    v${status.count?.version}: `, count)),
     ...(hasService(status)
       ? [
           `host     ${host.pid === undefined ? (host.isIdle ? 'none (the program runs)' : output.style('red', 'not running')) : `pid ${host.pid}, up ${formatDuration(host.uptimeMs)}`}, plan ${host.plan}, ${host.restarts} restarts, ${host.heldCalls} calls queued${host.stateBytes ? `, state ${formatSize(host.stateBytes)}` : ''}`,

@@ -4,7 +4,8 @@
 
 import * as z from 'zod'
 import { formatCount } from '../format.js'
-import { describeCountedData, describeDataLoss, type DataCount } from './data-count.js'
+import { describeCountedData, type DataCount } from './data-count.js'
+import { describeFinding, ruleOf } from './findings.js'
 import { describeOmittedRoutes, type ReplayResult } from './replay.js'
 
 /** The reasons for skipping a replay. Only reasons that are safe to announce to all peers are listed. */
@@ -43,7 +44,8 @@ export const coverageStatements = [
   { kind: 'leftOut', letter: 'l', result: 'untested', words: 'left out some routes' },
   { kind: 'uncounted', letter: 'o', result: 'untested', words: 'counted no data' },
   { kind: 'gaps', letter: 'g', result: 'untested', words: 'did not count all data' },
-  { kind: 'losses', letter: 'a', result: 'accepted', words: 'dropped data on purpose' }
+  { kind: 'losses', letter: 'a', result: 'accepted', words: 'dropped data on purpose' },
+  { kind: 'warnings', letter: 'm', result: 'accepted', words: 'saw changes in the data that stop no release' }
 ] as const
 
 /** The id of a statement in {@link coverageStatements}. */
@@ -108,13 +110,17 @@ function describeReplay(replay: ReplayResult): Details {
 }
 
 function describeCount(count: DataCount): Details {
-  const { counted, gaps, losses } = count
+  const { counted, gaps, findings } = count
   const details: Details = {}
   if (Object.values(counted).some(Boolean)) {
     details.counted = `counted ${describeCountedData(count)}`
     if (gaps.length > 0) details.gaps = `did not count all data: ${joinTruncated(gaps)}`
   } else if (gaps.length > 0) details.uncounted = `counted no data: ${joinTruncated(gaps)}`
-  if (losses.length > 0) details.losses = `dropped data on purpose (${joinTruncated(losses.map(describeDataLoss))})`
+  const list = (stops: boolean) => findings.filter(each => ruleOf(each).stops === stops).map(describeFinding)
+  const [losses, warnings] = [list(true), list(false)]
+  if (losses.length > 0) details.losses = `dropped data on purpose (${joinTruncated(losses)})`
+  if (warnings.length > 0)
+    details.warnings = `saw changes in the data that stop no release (${joinTruncated(warnings)})`
   return details
 }
 

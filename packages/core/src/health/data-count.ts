@@ -1,40 +1,18 @@
 // A rehearsal counts the data in its copy of the state, before and after the migration (docs/concepts/health.md#the-count). This file
-// defines the result. Table names, file names and counts reveal what a peer stores. So its announcement names only the kind of a loss,
-// such as "rows are missing".
+// defines the request and the result.
 
 import * as z from 'zod'
-import type { Reason } from '../reason.js'
 import { formatSize } from '../format.js'
+import { acceptFindings, isBlockingFinding, type Finding } from './findings.js'
 
-/** The ways in which a release can lose data, the worst first. Each kind maps to the text that other peers see. */
-const lossTexts = {
-  database: 'an image leaves a database behind',
-  entries: 'entries are missing',
-  rows: 'rows are missing',
-  files: 'files are missing',
-  cells: 'a column has lost values',
-  variety: 'a column is reset to one value'
-} as const
-
-/** The kind of data that a release loses, such as rows or files. */
-export type DataLossKind = keyof typeof lossTexts
-
-/** All kinds of losses, the worst first. */
-export const dataLossKinds = Object.keys(lossTexts) as DataLossKind[]
-
-/**
- * Data that a test migration has lost: it existed in the copy of the state before the migration, and is missing afterwards. This record
- * contains only names and counts, and no stored values.
- */
+/** Data that existed in the copy of the state before the migration, and is missing afterwards. */
 export interface DataLoss {
-  readonly kind: DataLossKind
+  readonly kind: 'database' | 'entries' | 'rows' | 'files' | 'cells' | 'variety'
   /** The name under which the authors can declare the loss, such as `comments`, `users.email` or `data/uploads`. */
   readonly name: string
-  /** The amount of data before the migration: a number of entries, rows, files or non-empty cells. If a whole database is lost, its size in bytes. */
+  /** The number of entries, rows, files or filled cells before the migration. If a whole database is lost, its size in bytes. */
   readonly before: number
   readonly after: number
-  /** Set if the loss does not stop the release: the authors have declared it, or the operator has approved it. */
-  readonly acceptedBy?: 'authors' | 'operator' | undefined
 }
 
 /** The result of counting the data before and after a migration. */
@@ -43,7 +21,7 @@ export interface DataCount {
   readonly counted: Readonly<Partial<Record<'tables' | 'rows' | 'files' | 'entries', number | undefined>>>
   /** One text for each part of the data that could not be counted. Each text gives the cause, and may name tables or files. */
   readonly gaps: readonly string[]
-  readonly losses: readonly DataLoss[]
+  readonly findings: readonly Finding[]
 }
 
 /** A request to count the data in a rehearsal. */
@@ -78,35 +56,21 @@ export function isDeclaredLoss(declared: readonly string[], name: string): boole
   )
 }
 
-/** Marks the losses that the authors have declared. */
-export function markDeclaredLosses(count: DataCount, declared: readonly string[]): DataCount {
-  const mark = (loss: DataLoss): DataLoss =>
-    isDeclaredLoss(declared, loss.name) ? { ...loss, acceptedBy: 'authors' } : loss
-  return { ...count, losses: count.losses.map(mark) }
+/** Lists the findings of a count that stop the release, because the authors have not declared them. */
+export function listUndeclaredLosses(count: DataCount | undefined, request: DataCountRequest | undefined): Finding[] {
+  const isDeclared = ({ subject }: Finding): boolean => isDeclaredLoss(request?.declared ?? [], subject)
+  return acceptFindings(count?.findings ?? [], 'declaration', isDeclared).filter(isBlockingFinding)
 }
 
-/** Lists the losses that stop the release. */
-export function listUnacceptedLosses(count: DataCount | undefined): DataLoss[] {
-  return count?.losses.filter(each => each.acceptedBy === undefined) ?? []
-}
-
-const shownMax = 3
-
-/** Describes data losses in one clause. Returns undefined if there are none. */
-export function describeDataLosses(losses: readonly DataLoss[]): Reason | undefined {
-  if (losses.length === 0) return undefined
-  const kinds = new Set(losses.map(each => lossTexts[each.kind]))
-  const more = losses.length > shownMax ? [`and ${losses.length - shownMax} more`] : []
-  const details = [...losses.slice(0, shownMax).map(describeDataLoss), ...more]
-  const lead = 'it loses data on a copy'
-  return { code: 'loss', words: `${lead} (${[...kinds].join('; ')})`, withOutput: `${lead} (${details.join('; ')})` }
-}
-
-/** Returns a text such as `comments: 1,204 rows before, 0 after`. */
-export function describeDataLoss({ kind, name, before, after }: DataLoss): string {
-  if (kind === 'database') return `${name}: a database of ${formatSize(before)} stays behind with the old image`
-  if (kind === 'variety') return `${name}: ${describeAmount(before, 'cells')} varied before, and are all equal after`
-  return `${name}: ${describeAmount(before, kind)} before, ${groupDigits(after)} after`
+/** Converts a loss to a finding, whose result is a text such as `1,204 rows before, 0 after`. */
+export function createLossFinding({ kind, name, before, after }: DataLoss): Finding {
+  const result =
+    kind === 'database'
+      ? `a database of ${formatSize(before)} stays behind with the old image`
+      : kind === 'variety'
+        ? `${describeAmount(before, 'cells')} varied before, and are all equal after`
+        : `${describeAmount(before, kind)} before, ${groupDigits(after)} after`
+  return { check: kind, subject: name, result, amounts: { before, after } }
 }
 
 /** Returns a text such as `3 tables, 1,204 rows, 12 files`, or `nothing`. */

@@ -464,5 +464,5 @@ export function effectiveRollbackMode(
   if (skipsEarlierVersion(state, version)) return 'copy'
   const passed = state.versions.get(version)?.rehearsal.passed
   const before = classAtVersion(state.log, state.lineage, rollbackTargetOf(state, version))
-  return passed?.stateVersion === before.codeVersion && passed.roundTrip?.failures.length === 0 ? 'exact' : 'copy'
+  return passed?.stateVersion === before.codeVersion && passed.roundTrip?.findings.length === 0 ? 'exact' : 'copy'
 }

@@ -9,7 +9,7 @@ import {
 } from '../state/state.js'
 import { classAtVersion } from '../version-log/version-log.js'
 import { describeInconclusiveTrial } from '../health/inconclusive.js'
-import { explainDataLossOrReplayFailure } from '../state/rehearsal-summary.js'
+import { explainBlockingFindings } from '../state/rehearsal-summary.js'
 
 /**
  * Returns the committed version whose calls this peer still monitors. The monitoring lasts as long as this peer runs that version's code,
@@ -65,8 +65,7 @@ export function findFailureAfterCommit(state: Readonly<PeerState>): { version: n
  */
 export function findInconclusiveReason(progress: VersionProgress): ReasonOrText | undefined {
   const { phase, trial, rehearsal } = progress
-  if (phase === 'introduced' || phase === 'waiting')
-    return explainDataLossOrReplayFailure(rehearsal.passed) ?? rehearsal.doubt
+  if (phase === 'introduced' || phase === 'waiting') return explainBlockingFindings(rehearsal.passed) ?? rehearsal.doubt
   return phase === 'trial' && trial?.failure === undefined && !isCheckWaivedByOperator(progress, 'health')
     ? trial?.doubt && describeInconclusiveTrial(trial.doubt)
     : undefined

@@ -43,7 +43,7 @@ import {
   isVersionOfOtherChannel
 } from '../state/upgrade-path.js'
 import { createSkipReason } from '../state/skips.js'
-import { explainDataLossOrReplayFailure } from '../state/rehearsal-summary.js'
+import { explainBlockingFindings } from '../state/rehearsal-summary.js'
 
 type Versions = Announcement['versions']
 
@@ -221,7 +221,7 @@ function buildPastFailuresField(state: PeerState): Pick<AnnouncementContent, 'pa
       return pastFailure === undefined || isVersionOfOtherChannel(state, version) ? [] : [{ version, ...pastFailure }]
     // This peer has skipped the version, but other peers may still install it. So if the version or its rehearsal had failed here, keep
     // announcing that failure. The other peers then pause until the version is resumed.
-    const phase = pastFailure?.phase ?? (explainDataLossOrReplayFailure(rehearsal.passed) && 'failed')
+    const phase = pastFailure?.phase ?? (explainBlockingFindings(rehearsal.passed) && 'failed')
     return phase === undefined ? [] : [{ version, phase, ...buildAnnouncementFieldsAboutResume(state, version) }]
   })
   if (failures.length === 0) return {}

@@ -44,8 +44,7 @@ import {
   type StepContext
 } from '../state/step-context.js'
 import { omitUndefined } from '../primitives/defined.js'
-import { approveDataLosses } from '../state/data-counts.js'
-import { acceptReplayDifferences } from '../state/replays.js'
+import { acceptRehearsalFindings } from '../state/rehearsal-findings.js'
 import { findInstallationProgress, isNotYetInstalled } from '../state/roll-out-settings.js'
 import { ensureUpdateProgress, resumeUpdate, toUpdateEntry } from './progress/update-progress.js'
 import { areVersionSkipsFrozen, createSkipReason, planVersionSkips } from '../state/skips.js'
@@ -208,7 +207,7 @@ function recordResume(context: StepContext, version: number, order?: string): vo
   progress.waited = createPeerWaitTimes()
   if (order !== undefined) {
     markInconclusiveTrialNonBlocking(context, progress)
-    acceptReplayDifferences(context, progress)
+    acceptRehearsalFindings(context, progress, 'resume')
   }
   if (findFailureAfterCommit(state)?.version === version || progress.trial?.failure !== undefined)
     restartTrialChecks(context, progress)
@@ -380,10 +379,8 @@ function executeCommand(
   // approve a problem that appears later.
   const isApproval = word === 'approve' || word === 'goNow'
   const isInconclusive = isApproval && findInconclusiveReason(progress) !== undefined
-  if (isInconclusive && hasRehearsalFoundRegression(progress)) {
-    acceptReplayDifferences(context, progress)
-    approveDataLosses(context, progress)
-  } else if (isInconclusive && isNotYetInstalled(state, progress)) applyOperatorCommand(context, 'passDoubt', version)
+  if (isInconclusive && hasRehearsalFoundRegression(progress)) acceptRehearsalFindings(context, progress, 'approval')
+  else if (isInconclusive && isNotYetInstalled(state, progress)) applyOperatorCommand(context, 'passDoubt', version)
   if (isApproval && isRollOutPaused(state, progress, context.now)) applyOperatorCommand(context, 'passPause', version)
   const endsOnlyHold =
     wasHeld && isNotYetInstalled(state, progress) && !isFailurePhase(progress.pastFailure?.phase ?? phase)

@@ -1,4 +1,5 @@
 import type { JournalEntry } from '../state/journal-entries.js'
+import { fromStoredTestResults, toStoredTestResults } from '../health/legacy-findings.js'
 import {
   chainIdPrefixOf,
   classAtVersion,
@@ -165,7 +166,7 @@ function applyJournalEntry(
     case 'rehearsed': {
       const progress = state.versions.get(entry.version) ?? createVersionProgress(entry.version, 'known', wallMs)
       const { type: _, version: _version, chainId: _chainId, ...passed } = entry
-      progress.rehearsal.passed = passed
+      progress.rehearsal.passed = fromStoredTestResults(passed)
       state.versions.set(entry.version, progress)
       break
     }
@@ -326,7 +327,8 @@ export function buildCompactedJournal(state: Readonly<PeerState>, now: Now): rea
       ...omitUndefined({ pastFailure: progress.pastFailure, skippedFor: progress.skippedFor })
     })
     const of = { version, chainId: chainId(version) }
-    if (rehearsal.passed !== undefined) entries.push({ type: 'rehearsed', ...of, ...rehearsal.passed })
+    if (rehearsal.passed !== undefined)
+      entries.push({ type: 'rehearsed', ...of, ...toStoredTestResults(rehearsal.passed) })
     if (progress.trial !== undefined)
       entries.push({ type: 'trial', ...of, ...toCompactTrialEntry(progress.trial, now, progress) })
     if (progress.firstStart !== undefined || progress.interruptions > 0)

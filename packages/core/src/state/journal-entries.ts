@@ -1,5 +1,6 @@
 import type { CallStats } from '../health/evaluate-health.js'
 import type { PastFailure, Phase } from '../phase.js'
+import type { StoredTestResults } from '../health/legacy-findings.js'
 import type { StateRehearsalSummary } from './rehearsal-summary.js'
 import type { PolicyOverrides } from '../config.js'
 import type { ClassLineage } from '../version-log/version-log.js'
@@ -49,7 +50,11 @@ export type JournalEntry =
    * A dry run of the upgrade's transform succeeded on a copy of the state. The result is valid as long as the state is still at version
    * `stateVersion`.
    */
-  | ({ readonly type: 'rehearsed'; readonly version: number; readonly chainId: string } & StateRehearsalSummary)
+  | ({ readonly type: 'rehearsed'; readonly version: number; readonly chainId: string } & Omit<
+      StateRehearsalSummary,
+      keyof StoredTestResults
+    > &
+      StoredTestResults)
   /**
    * The data needed to continue a trial after a restart (§15). An entry with `beganAtMs` begins a new trial. Any other entry updates only
    * the fields that it contains. `lastedMs` is the peer's uptime during the trial, stored as a duration so that clock jumps cannot affect

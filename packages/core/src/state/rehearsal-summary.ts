@@ -1,16 +1,29 @@
 import type { HostPlan } from '../host-plan/host-plan.js'
-import { describeDataLosses, listUnacceptedLosses, type DataCount } from '../health/data-count.js'
+import type { DataCount } from '../health/data-count.js'
+import { describeFindings, isBlockingFinding, type Finding } from '../health/findings.js'
 import type { InconclusiveRehearsalKind } from '../health/inconclusive.js'
-import { findReplayBlocker, type ReplayResult } from '../health/replay.js'
-import { fullTextOf, type Reason } from '../reason.js'
+import type { ReplayResult } from '../health/replay.js'
+import type { Reason } from '../reason.js'
 
 /** The optional features of the new code, as detected by a rehearsal on an empty state. */
 export interface DetectedCodeFeatures {
   readonly hasReadEntry?: true
 }
 
+/** The results of the tests that a rehearsal has run. */
+export interface RehearsalTestResults {
+  /**
+   * The amount of data before and after the migration. Absent if the core did not request a count, or if a class keeps its state unchanged.
+   * A skipped rehearsal can still set this field, to report a database that the new container image would no longer use.
+   */
+  readonly count?: DataCount
+  /** The result of replaying recent reads. Absent if the core did not request a replay, or if the rehearsal was skipped. */
+  readonly replay?: ReplayResult
+  readonly roundTrip?: RollbackTestResult
+}
+
 /** The result of running a transform on a copy of the state. */
-export interface StateRehearsalSummary {
+export interface StateRehearsalSummary extends RehearsalTestResults {
   /** The version of the copied state. The result does not apply to the state of another version. */
   readonly stateVersion: number
   readonly atMs: number
@@ -43,14 +56,6 @@ export interface StateRehearsalSummary {
    * may continue.
    */
   readonly doubt?: InconclusiveRehearsalKind
-  readonly roundTrip?: RollbackTestResult
-  /** The result of replaying recent reads. Absent if the core did not request a replay, or if the rehearsal was skipped. */
-  readonly replay?: ReplayResult
-  /**
-   * The amount of data before and after the migration. Absent if the core did not request a count, or if a class keeps its state unchanged.
-   * A skipped rehearsal can still set this field, to report a database that the new container image would no longer use.
-   */
-  readonly count?: DataCount
   /** Set if the new release will start beside the running one. `pauseMs` is then 0. */
   readonly overlaps?: true
   /** Why the new release will not start beside the running one, although the authors allow an overlap. */
@@ -62,20 +67,14 @@ export interface StateRehearsalSummary {
   readonly isSample?: true
 }
 
-/**
- * Returns why a rehearsal blocks the upgrade: it has found lost data or much worse responses, and no person has accepted that result. If
- * the rehearsal has found both problems, the reason describes both, and has the code for data loss.
- */
-export function explainDataLossOrReplayFailure(
-  rehearsed: Pick<StateRehearsalSummary, 'count' | 'replay'> | undefined
-): Reason | undefined {
-  const [loss, difference] = [
-    describeDataLosses(listUnacceptedLosses(rehearsed?.count)),
-    findReplayBlocker(rehearsed?.replay)
-  ]
-  if (loss === undefined || difference === undefined) return loss ?? difference
-  const withOutput = `${fullTextOf(loss)}; ${fullTextOf(difference)}`
-  return { ...loss, words: `${loss.words}; ${difference.words}`, withOutput }
+/** Lists the findings of all tests of a rehearsal. Losses come first. */
+export function listFindings({ count, replay, roundTrip }: RehearsalTestResults = {}): Finding[] {
+  return [count, replay, roundTrip].flatMap(each => each?.findings ?? [])
+}
+
+/** Returns why the findings of a rehearsal stop the upgrade, or undefined if they do not. If data is lost, the code is `loss`. */
+export function explainBlockingFindings(rehearsed: RehearsalTestResults | undefined): Reason | undefined {
+  return rehearsed && describeFindings(listFindings(rehearsed).filter(isBlockingFinding))
 }
 
 /**
@@ -103,7 +102,7 @@ export interface RollbackTestResult {
   /** The queries that returned no data to compare. */
   readonly unchecked: readonly string[]
   /** Why the old version cannot use the files after the new version has opened them. Empty if the test has passed. */
-  readonly failures: readonly string[]
+  readonly findings: readonly Finding[]
 }
 
 /** The host plans for testing a rollback, in order: the old version, the new version, and the old version again. */

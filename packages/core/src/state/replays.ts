@@ -1,12 +1,11 @@
 import { reasonsForSkippingReplay } from '../health/coverage.js'
-import { describeReplayDifferences, findReplayBlocker, type ReplayResult } from '../health/replay.js'
+import { describeFindings } from '../health/findings.js'
+import type { ReplayResult } from '../health/replay.js'
 import type { Reason } from '../reason.js'
 import { serviceTraitsOf } from '../service-traits.js'
-import { chainIdPrefixOf, classAtVersion, findClassUpgrade, versionEntryOf } from '../version-log/version-log.js'
+import { classAtVersion, findClassUpgrade, versionEntryOf } from '../version-log/version-log.js'
 import { resolveTrialHealthPolicy } from './policy.js'
-import type { StateRehearsalSummary } from './rehearsal-summary.js'
-import type { PeerState, VersionProgress } from './state.js'
-import type { StepContext } from './step-context.js'
+import type { PeerState } from './state.js'
 
 /** Returns why the rehearsal of a version must not replay recent reads, or undefined if it may replay them. */
 export function findReasonToSkipReplay(state: Readonly<PeerState>, version: number): string | undefined {
@@ -38,31 +37,6 @@ export function buildSampleReplayRequest(
   return readsEntries ? { isSample: true } : state.hasSampledQuery && { isSample: true, skipsEntries: true }
 }
 
-/**
- * Stores the result of a rehearsal, and writes it to the journal. The result must survive a restart, because the sampled requests do not.
- * Without them, a repeated rehearsal might miss a problem that this rehearsal has found.
- */
-export function recordRehearsalResult(
-  context: StepContext,
-  { version, rehearsal }: VersionProgress,
-  rehearsed: StateRehearsalSummary
-): void {
-  rehearsal.passed = rehearsed
-  context.entries.push({
-    type: 'rehearsed',
-    version,
-    chainId: chainIdPrefixOf(context.state.log, version) ?? '',
-    ...rehearsed
-  })
-}
-
-/** Marks the differences that the replay of a version has found as accepted, so that they no longer stop the upgrade. */
-export function acceptReplayDifferences(context: StepContext, progress: VersionProgress): void {
-  const { passed } = progress.rehearsal
-  if (passed?.replay !== undefined && findReplayBlocker(passed.replay) !== undefined)
-    recordRehearsalResult(context, progress, { ...passed, replay: { ...passed.replay, isAccepted: true } })
-}
-
 /** Returns the version that this peer has rehearsed or installed last. Undefined before any upgrade. */
 export function findLastRehearsedOrInstalledVersion({
   log,
@@ -92,13 +66,13 @@ export function findLastReplay(
   const { upgrade } = classAtVersion(log, lineage, running)
   const { replay, skipped } = versions.get(version)?.rehearsal.passed ?? {}
   if (skipped !== undefined)
-    return { version, reads: 0, differences: [], skipped: `the rehearsal was skipped: ${skipped}` }
+    return { version, reads: 0, findings: [], skipped: `the rehearsal was skipped: ${skipped}` }
   if (replay !== undefined) return { version, ...replay }
   if (!serviceTraitsOf(upgrade).hasOwnRelease) return undefined
   return {
     version,
     reads: 0,
-    differences: [],
+    findings: [],
     skipped: findReasonToSkipReplay(state, version) ?? 'the rehearsal was skipped'
   }
 }
@@ -107,7 +81,7 @@ export function findLastReplay(
 export function describeLastReplayDifferences(
   state: Readonly<PeerState>
 ): { version: number; reason: Reason } | undefined {
-  const { version = 0, differences = [], isOfEntries } = findLastReplay(state) ?? {}
-  const reason = isOfEntries ? undefined : describeReplayDifferences(differences)
+  const { version = 0, findings = [], isOfEntries } = findLastReplay(state) ?? {}
+  const reason = isOfEntries ? undefined : describeFindings(findings)
   return reason && { version, reason }
 }

@@ -1,6 +1,6 @@
 import { buildRehearsalCoverage, reasonsForSkippingReplay, type RehearsalCoverage } from '../health/coverage.js'
 import { classAtVersion } from '../version-log/version-log.js'
-import { findLastDataCount } from './data-counts.js'
+import { findLastDataCount } from './rehearsal-findings.js'
 import { findLastReplay, findReasonToSkipReplay } from './replays.js'
 import type { PeerState } from './state.js'
 
@@ -14,7 +14,7 @@ export function findTestCoverageOfRunningVersion(state: Readonly<PeerState>): Re
   if (classAtVersion(log, lineage, running).codeVersion !== running) return undefined
   const replay = findLastReplay(state, running) ?? {
     reads: 0,
-    differences: [],
+    findings: [],
     skipped: findReasonToSkipReplay(state, running) ?? reasonsForSkippingReplay.noQuery
   }
   const skipped = versions.get(running)?.rehearsal.passed?.skipped

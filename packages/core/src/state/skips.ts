@@ -5,7 +5,7 @@
 // step, until the switch to the later version begins.
 
 import { canApplyAfterSkippedVersions, canSkipBadUpgrade } from '../descriptor/descriptor.js'
-import { explainDataLossOrReplayFailure } from './rehearsal-summary.js'
+import { explainBlockingFindings } from './rehearsal-summary.js'
 import { isFailurePhase, isSwitchingPhase } from '../phase.js'
 import type { Reason } from '../reason.js'
 import { findClassUpgrade } from '../version-log/version-log.js'
@@ -83,6 +83,6 @@ function needsOperatorToSkip(
   isUnfit: boolean
 ): boolean {
   const scope = findOperatorRestrictionOnService(state, version)?.scope
-  const isInconclusive = (explainDataLossOrReplayFailure(rehearsal.passed) ?? rehearsal.doubt) !== undefined
+  const isInconclusive = (explainBlockingFindings(rehearsal.passed) ?? rehearsal.doubt) !== undefined
   return scope === 'version' || (!isUnfit && (scope === 'unapproved' || isInconclusive))
 }

@@ -1,4 +1,4 @@
-import { explainDataLossOrReplayFailure } from './rehearsal-summary.js'
+import { explainBlockingFindings } from './rehearsal-summary.js'
 import type { AnnouncedWaitReason } from '../announcement/announcement.js'
 import { invariant } from '../errors.js'
 import type { JournalEntry } from './journal-entries.js'
@@ -121,7 +121,7 @@ function createRehearsalState(): VersionRehearsalState {
  */
 export function resetRehearsal(progress: VersionProgress): void {
   const { effect, passed } = progress.rehearsal
-  progress.rehearsal = { ...createRehearsalState(), effect, passed: explainDataLossOrReplayFailure(passed) && passed }
+  progress.rehearsal = { ...createRehearsalState(), effect, passed: explainBlockingFindings(passed) && passed }
   progress.approval.delete('passDoubt')
 }
 

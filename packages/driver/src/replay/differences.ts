@@ -1,13 +1,7 @@
 // The rules of a replay (docs/concepts/health.md#the-replay). Good releases often drop a route or a field, or end all sessions. So those
 // differences are only reported. A release fails the replay (is caught) only for differences that no author intends, such as server errors.
 
-import {
-  formatDuration,
-  isServerErrorStatus,
-  replayDifferenceKinds,
-  type ReplayDifference,
-  type ReplayDifferenceKind
-} from '@instar/core'
+import { formatDuration, isServerErrorStatus, sortFindings, type Check, type Finding } from '@instar/core'
 import { hasSuccessStatus, type ResponseSummary, type SampledRead } from './response-summary.js'
 
 /** A sampled request to which the running release has responded successfully twice, with those responses. */
@@ -30,35 +24,22 @@ export interface ComparedReadRequest extends ReadRequestBaseline {
   readonly isExposed?: boolean
 }
 
-type Finding = readonly [kind: ReplayDifferenceKind, words: string]
+type Difference = readonly [check: Check, result: string]
 
 const slowMsMin = 250
 const differencesMax = 50
-const caughtKinds = new Set<ReplayDifferenceKind>([
-  'exposed',
-  'error',
-  'lockOut',
-  'missingAsset',
-  'emptyList',
-  'shrunk',
-  'slow',
-  'mostRoutesGone'
-])
 
 /**
  * Lists the differences between the two releases' responses in a replay, the worst first.
  * @param hasNewContract if true, the release also fails the replay if a field is missing or has another type in a response that was
  *   translated to the old contract (R10)
  */
-export function listReplayDifferences(
-  all: readonly ComparedReadRequest[],
-  hasNewContract: boolean
-): ReplayDifference[] {
+export function listReplayDifferences(all: readonly ComparedReadRequest[], hasNewContract: boolean): Finding[] {
   const loggedOut = all.filter(each => isLoggedOut(each, all))
-  const found = new Map<string, ReplayDifference>()
-  const add = ({ read: { route }, next }: ComparedReadRequest, [kind, words]: Finding): void => {
-    const isCaught = caughtKinds.has(kind) || (kind === 'field' && hasNewContract && next.isTranslated === true)
-    found.set(`${kind} ${route}`, { kind, route, words, isCaught })
+  const found = new Map<string, Finding>()
+  const add = ({ read: { route }, next }: ComparedReadRequest, [kind, result]: Difference): void => {
+    const check = kind === 'field' && hasNewContract && next.isTranslated === true ? 'translatedField' : kind
+    found.set(`${check} ${route}`, { check, subject: route, result })
   }
   for (const each of all) if (each.isExposed === true) add(each, ['exposed', 'shows private content without a login'])
   const lockedOut = findLockedOut(all, loggedOut)
@@ -74,24 +55,17 @@ export function listReplayDifferences(
   if (gone[0]?.[0] !== undefined && 2 * gone.length > routes.length)
     add(gone[0][0], ['mostRoutesGone', `is not found (routes gone: ${gone.length} of ${routes.length})`])
   for (const each of others) {
-    const finding = findWorstDifference(each.old, each.next)
-    if (finding !== undefined) add(each, finding)
+    const difference = findWorstDifference(each.old, each.next)
+    if (difference !== undefined) add(each, difference)
   }
-  return sortDifferences([...found.values()]).slice(0, differencesMax)
-}
-
-/** Returns the differences with the worst first. */
-export function sortDifferences(differences: readonly ReplayDifference[]): ReplayDifference[] {
-  const rank = ({ kind, isCaught }: ReplayDifference): number =>
-    replayDifferenceKinds.indexOf(kind) - (isCaught ? 100 : 0)
-  return differences.toSorted((a, b) => rank(a) - rank(b))
+  return sortFindings([...found.values()]).slice(0, differencesMax)
 }
 
 /**
  * Returns the most serious difference between the response `next` and the successful `old` responses. A difference is reported only if
  * `next` differs from all the `old` responses.
  */
-export function findWorstDifference(old: readonly ResponseSummary[], next: ResponseSummary): Finding | undefined {
+export function findWorstDifference(old: readonly ResponseSummary[], next: ResponseSummary): Difference | undefined {
   const { status, missingAsset, elapsedMs } = next
   if (status === 0) return ['error', 'gets no answer']
   if (!hasSuccessStatus(next))
@@ -121,7 +95,7 @@ function isNotFound({ status }: ResponseSummary): boolean {
   return status === 404 || status === 410
 }
 
-function findLostContent(old: readonly ResponseSummary[], next: ResponseSummary): Finding | undefined {
+function findLostContent(old: readonly ResponseSummary[], next: ResponseSummary): Difference | undefined {
   // Look for a list that has become empty, but ignore lists nested in the items of another list. Null counts as empty, because Go encodes
   // an empty list that way.
   const emptied = commonPaths(old)
@@ -133,7 +107,7 @@ function findLostContent(old: readonly ResponseSummary[], next: ResponseSummary)
   return 10 * next.bytes < bytes ? ['shrunk', `answers with ${next.bytes} bytes instead of ${bytes}`] : undefined
 }
 
-function findChangedField(old: readonly ResponseSummary[], { fields }: ResponseSummary): Finding | undefined {
+function findChangedField(old: readonly ResponseSummary[], { fields }: ResponseSummary): Difference | undefined {
   for (const path of commonPaths(old)) {
     const before = old.flatMap(each => knownTypes(each.fields.get(path)))
     const after = knownTypes(fields.get(path))

@@ -9,7 +9,7 @@
 // Each pass has a time limit, so that all passes together take about a minute. A request that does not fit into a pass is ignored.
 
 import { setTimeout as delay } from 'node:timers/promises'
-import type { ReplayResult, RouteOmissionCause } from '@instar/core'
+import { sortFindings, type ReplayResult, type RouteOmissionCause } from '@instar/core'
 import {
   hasSuccessStatus,
   sendAndSummarise,
@@ -24,7 +24,6 @@ import {
   isAuthErrorOrRedirect,
   isPrivateReadRequest,
   listReplayDifferences,
-  sortDifferences,
   type ComparedReadRequest,
   type ReadRequestBaseline
 } from './differences.js'
@@ -179,7 +178,7 @@ export async function replayReads(
     served
   )
   const judged = compared.map(each => ({ ...each, isExposed: exposed.includes(each.read) }))
-  return { reads: compared.length, routes, differences: listReplayDifferences(judged, hasNewContract) }
+  return { reads: compared.length, routes, findings: listReplayDifferences(judged, hasNewContract) }
 }
 
 /**
@@ -213,10 +212,10 @@ export async function reclassifyLockOutIfTokensExpired(
   withRunning: WithRunningRelease,
   pace: ReplayTiming
 ): Promise<ReplayResult> {
-  const lockOut = replay.differences.find(each => each.kind === 'lockOut')
+  const lockOut = replay.findings.find(each => each.check === 'lockOut')
   if (lockOut === undefined) return replay
   const refused = baselines.filter(
-    each => each.isAuthorized === true && (isPrivateReadRequest(each) || each.read.route === lockOut.route)
+    each => each.isAuthorized === true && (isPrivateReadRequest(each) || each.read.route === lockOut.subject)
   )
   const served = new Set<string>()
   const responses = await withRunning(
@@ -229,13 +228,8 @@ export async function reclassifyLockOutIfTokensExpired(
   const answered = [...responses].filter(([, { status }]) => status > 0 && status < 500)
   if (answered.length === 0 || answered.some(([baseline, response]) => areCredentialsStillAccepted(baseline, response)))
     return replay
-  const logout = {
-    ...lockOut,
-    kind: 'logout',
-    words: 'has credentials that expired during the rehearsal',
-    isCaught: false
-  } as const
-  return { ...replay, differences: sortDifferences(replay.differences.map(each => (each === lockOut ? logout : each))) }
+  const logout = { ...lockOut, check: 'logout', result: 'has credentials that expired during the rehearsal' } as const
+  return { ...replay, findings: sortFindings(replay.findings.map(each => (each === lockOut ? logout : each))) }
 }
 
 /**
@@ -257,7 +251,7 @@ export function addOmittedRoutesToResult(
 
 /** Creates the result of a replay that was skipped. `skipped` is the reason. */
 export function createSkippedReplay(skipped: string): ReplayResult {
-  return { reads: 0, differences: [], skipped }
+  return { reads: 0, findings: [], skipped }
 }
 
 /** Runs `ask` for each item in order, and returns the results that arrive within the time limit of one pass. @throws the reason of the signal */

@@ -40,13 +40,13 @@ async function replay(running: Page, next: Page, credential = 'cookie') {
   sample.add({ ...header, caller: 'member' }, encodeValue([]), before.facades)
   const pace = { ...defaultReplayTiming, settleMs: 0, signal: new AbortController().signal }
   const baselines = await recordReplayBaselines(sample.reads(), work => work(toTarget(before)), pace)
-  return (await replayReads(baselines, toTarget(after), pace, false)).differences
+  return (await replayReads(baselines, toTarget(after), pace, false)).findings
 }
 
 it.each(strangerPages)(
   'catches a leak after a release that %s strangers, and no other way to refuse them',
   async (_, page) => {
-    expect(await replay(guarded(page), () => notes)).toMatchObject([{ kind: 'exposed', isCaught: true }])
+    expect(await replay(guarded(page), () => notes)).toMatchObject([{ check: 'exposed' }])
     for (const [, other] of strangerPages) expect(await replay(guarded(page), guarded(other))).toEqual([])
   }
 )
@@ -62,6 +62,6 @@ it('passes a public page that a logged-in user has read', async () => {
 
 it('only names ended sessions, and catches a lock-out of callers with Authorization', async () => {
   const pages = [guarded(refuse), guarded(refuse, 'other')] as const
-  expect(await replay(...pages)).toMatchObject([{ kind: 'logout', isCaught: false }])
-  expect(await replay(...pages, 'authorization')).toMatchObject([{ kind: 'lockOut', isCaught: true }])
+  expect(await replay(...pages)).toMatchObject([{ check: 'logout' }])
+  expect(await replay(...pages, 'authorization')).toMatchObject([{ check: 'lockOut' }])
 })

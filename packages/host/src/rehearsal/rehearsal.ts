@@ -140,7 +140,7 @@ export function rehearseOnStateCopy(init: StateRehearsalInit): Promise<StateRehe
       host.rehearse({ signal, onStage: (_, { transform }) => report(transform?.done) }, init.counts)
     )
     const { entries: entriesAfter, bytes: bytesAfter, replayed, ...run } = result
-    const replay = replayed !== undefined && replayed.readCount > 0 ? toReplay(replayed, init) : undefined
+    const replay = replayed !== undefined && replayed.readCount > 0 ? toReplay(replayed) : undefined
     const diskBytes = Math.max(0, (await measureFolderBytes(folder)) - before)
     const sizes = { entries: copied.entries, files: 0, bytesBefore: copied.bytes, entriesAfter, bytesAfter, diskBytes }
     return { stateVersion: copied.meta.current, ...sizes, ...run, ...omitUndefined({ replay }), copyMs }
@@ -165,17 +165,13 @@ export function replaySampledEntries(init: StateRehearsalInit): Promise<StateReh
     const copyMs = now() - begun
     onProgress({ stage: 'rehearsing' })
     const replay = await withHostOnStateCopy({ ...init, signal }, folder, async host =>
-      toReplay(await host.replayEntries(sampleLimits.durationMsMax, signal), init)
+      toReplay(await host.replayEntries(sampleLimits.durationMsMax, signal))
     ).catch((thrown: unknown): ReplayResult => {
       if (!isUpgradeAtFault(thrown, signal)) throw thrown
       // The hang or the crash may be the fault of the version that runs now. So the new version is only stopped, and not marked as failed.
       // It can still be accepted with `instar resume`.
-      const words = `did not finish: ${stripFullStop(messageOf(thrown))}`
-      return {
-        isOfEntries: true,
-        reads: 0,
-        differences: [{ kind: 'error', route: 'readEntry', words, isCaught: true }]
-      }
+      const result = `did not finish: ${stripFullStop(messageOf(thrown))}`
+      return { isOfEntries: true, reads: 0, findings: [{ check: 'storedEntry', subject: 'readEntry', result }] }
     })
     return {
       ...rehearsalSummaryWithoutMeasurements,
@@ -189,12 +185,12 @@ export function replaySampledEntries(init: StateRehearsalInit): Promise<StateReh
   })
 }
 
-function toReplay({ readCount, refused }: EntryReplayResult, { replays }: StateRehearsalRequest): ReplayResult {
-  const replay = { isOfEntries: true, reads: readCount, differences: [] } as const
+function toReplay({ readCount, refused }: EntryReplayResult): ReplayResult {
+  const replay = { isOfEntries: true, reads: readCount, findings: [] } as const
   if (refused === undefined) return replay
   const more = refused.count > 1 ? ` and ${refused.count - 1} more` : ''
-  const words = `refuses the entry ${messageOf(refused.key, 100)}${more}: ${stripFullStop(messageOf(refused.error, 300))}`
-  return { ...replay, differences: [{ kind: 'error', route: 'the new readEntry', words, isCaught: replays === true }] }
+  const result = `refuses the entry ${messageOf(refused.key, 100)}${more}: ${stripFullStop(messageOf(refused.error, 300))}`
+  return { ...replay, findings: [{ check: 'storedEntry', subject: 'the new readEntry', result }] }
 }
 
 /** Makes the serving host copy its state into `folder`. @throws RehearsalNotRunError */

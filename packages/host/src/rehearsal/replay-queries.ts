@@ -7,7 +7,7 @@
 
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { findReplayBlocker, type HostPlan, type ReplayResult, type RouteOmissionCause } from '@instar/core'
+import { isBlockingFinding, type HostPlan, type ReplayResult, type RouteOmissionCause } from '@instar/core'
 import { measureFolderBytes } from '@instar/disk'
 import {
   addOmittedRoutesToResult,
@@ -68,7 +68,7 @@ export async function replayQueriesAndExtendReport(
   report: StateRehearsalReport
 ): Promise<StateRehearsalResult> {
   const { scratch, stateDirectory, log, queries } = init
-  if (queries.length === 0 || findReplayBlocker(report.replay) !== undefined) return { ok: true, report }
+  if (queries.length === 0 || report.replay?.findings.some(isBlockingFinding) === true) return { ok: true, report }
   const withReplay = (replay: ReplayResult): StateRehearsalReport => ({
     ...report,
     replay: { ...replay, sampled: queries.length, ...(report.replay && { entries: report.replay.reads }) }

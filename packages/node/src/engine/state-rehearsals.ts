@@ -7,6 +7,8 @@ import {
   InstarError,
   nextUpgradeVersion,
   omitUndefined,
+  type StoredTestResults,
+  toStoredTestResults,
   type PeerState,
   type RehearsalHostPlans,
   type RehearsalOutcome
@@ -154,10 +156,14 @@ export async function runManualRehearsal(
   const inconclusiveReason = progress && describeInconclusiveVersion(engine.state, progress)
   if (inconclusiveReason !== undefined)
     throw new InstarError('TransformFailed', `Version ${version} is ${fullTextOf(inconclusiveReason)}.`)
-  // `count` compares the amount of data before and after the migration. Both the rehearsal's report and the core's state contain it. Prefer
-  // the core's value, because only that value records which data losses are accepted.
-  const count = result.report.count && (progress?.rehearsal.passed?.count ?? result.report.count)
-  return { version, ...result.report, ...omitUndefined({ count }) }
+  // Show the findings that the core has stored, because only they say what is accepted.
+  const { report } = result
+  const { count = report.count, replay } = progress?.rehearsal.passed ?? {}
+  const marked = {
+    count: report.count && count,
+    replay: report.replay && { ...report.replay, ...(replay && { findings: replay.findings }) }
+  }
+  return { version, ...toStoredTestResults({ ...report, ...omitUndefined(marked) }) }
 }
 
 /** Whether this peer is forbidden to run a version's code, for example because the version is halted (§4, R20). */
@@ -194,4 +200,5 @@ function createTransientFailure(sentence: string): StateRehearsalResult {
 }
 
 /** The result of a rehearsal. */
-export type RehearsalReport = Omit<StateRehearsalReport, 'isSample'> & { readonly version: number }
+export type RehearsalReport = Omit<StateRehearsalReport, 'isSample' | keyof StoredTestResults> &
+  StoredTestResults & { readonly version: number }

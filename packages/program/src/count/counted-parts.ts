@@ -3,6 +3,7 @@
 
 import { existsSync } from 'node:fs'
 import {
+  createLossFinding,
   listFolderVolumes,
   listProgramProcesses,
   nameSuggestsTemporaryData,
@@ -70,7 +71,7 @@ export async function isLargeEnoughToDetectLoss({ folder, overlay, only }: Count
  */
 export async function findAbandonedDatabases(
   upgrade: UpgradeCountContext
-): Promise<Pick<DataCount, 'losses' | 'gaps'>> {
+): Promise<Pick<DataCount, 'findings' | 'gaps'>> {
   const [losses, gaps] = [new Array<DataLoss>(), new Array<string>()]
   for (const { name, root, databases } of await listRootsWithDatabases(upgrade, upgrade.old)) {
     if (databases === undefined) gaps.push(`${name} was not counted, because its files cannot be read`)
@@ -78,7 +79,7 @@ export async function findAbandonedDatabases(
       if (!isVisibleInRoot(upgrade.next, root, path))
         losses.push({ kind: 'database', name: toPrintableName(name + path).slice(0, 200), before: bytes, after: 0 })
   }
-  return { losses, gaps }
+  return { findings: losses.map(createLossFinding), gaps }
 }
 
 /** Lists the volumes that a program can see. An image sees only the volumes that it mounts, or names in a placeholder. */

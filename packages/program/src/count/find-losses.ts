@@ -9,7 +9,8 @@
 
 import { posix } from 'node:path'
 import {
-  dataLossKinds,
+  checkNames,
+  createLossFinding,
   isDeclaredLoss,
   nameSuggestsTemporaryData,
   toOneLine,
@@ -54,13 +55,14 @@ export function compareInventories(
   })
   const ofTables = findLostRows(tables, listTables(after, gaps), isDeclared, mayHaveMovedToUncounted(before, after))
   const rank = (loss: DataLoss): number =>
-    dataLossKinds.indexOf(loss.kind) + (isDeclared(loss.name) ? dataLossKinds.length : 0)
+    checkNames.indexOf(loss.kind) + (isDeclared(loss.name) ? checkNames.length : 0)
   return {
     counted: { tables: tables.length, rows: sumRows(tables), files: sum(folders.map(([, files]) => files)) },
     gaps: describeGaps(gaps),
-    losses: mergeByName([...ofTables, ...ofFolders])
+    findings: mergeByName([...ofTables, ...ofFolders])
       .sort((a, b) => rank(a) - rank(b) || b.before - a.before)
       .slice(0, limits.losses)
+      .map(createLossFinding)
   }
 }
 

@@ -2,7 +2,13 @@
 // Database servers are queried while the release still runs. The files are counted after it has stopped.
 
 import { setTimeout as delay } from 'node:timers/promises'
-import { formatDuration, isDeclaredLoss, type DataCount, type DataCountRequest } from '@instar/core'
+import {
+  formatDuration,
+  isDeclaredLoss,
+  listUndeclaredLosses,
+  type DataCount,
+  type DataCountRequest
+} from '@instar/core'
 import {
   findAbandonedDatabases,
   isLargeEnoughToDetectLoss,
@@ -122,24 +128,23 @@ export async function completeDataCount(
 ): Promise<DataCount | undefined> {
   if (init.counts === undefined) return undefined
   const upgrade = toCountedUpgrade(init)
-  const [{ losses: all, gaps }, { declared }] = [await findAbandonedDatabases(upgrade), init.counts]
+  const [{ findings: all, gaps }, { declared }] = [await findAbandonedDatabases(upgrade), init.counts]
   // List the losses that the authors have not declared first. If the list is too long, the declared losses are then the ones that are cut off.
   const losses = [false, true]
-    .flatMap(side => all.filter(each => isDeclaredLoss(declared, each.name) === side))
+    .flatMap(side => all.filter(each => isDeclaredLoss(declared, each.subject) === side))
     .slice(0, abandonedDatabasesMax)
-  if (skipped !== undefined) return losses.length === 0 ? undefined : { counted: {}, gaps, losses }
+  if (skipped !== undefined) return losses.length === 0 ? undefined : { counted: {}, gaps, findings: losses }
   const rest = count ?? (await listOnlyGaps(upgrade, init.counts))
   return {
     ...rest,
     gaps: [...new Set([...gaps, ...rest.gaps, ...(isEarly ? [earlyGap] : [])])],
-    losses: [...losses, ...rest.losses]
+    findings: [...losses, ...rest.findings]
   }
 }
 
 /** Whether a rehearsal's data count shows a loss that the authors have not declared, and that a second run of the migration might not reproduce. */
 export function hasUnconfirmedDataLoss(count: DataCount | undefined, order: DataCountRequest | undefined): boolean {
-  const declared = order?.declared ?? []
-  return count?.losses.some(each => each.kind !== 'database' && !isDeclaredLoss(declared, each.name)) === true
+  return listUndeclaredLosses(count, order).some(each => each.check !== 'database')
 }
 
 /**

@@ -7,6 +7,7 @@ import { join } from 'node:path'
 import {
   defaultModuleBundleId,
   errorCodeOf,
+  isBlockingFinding,
   listPlanPrograms,
   listRequiredGrants,
   messageOf,
@@ -69,7 +70,7 @@ import {
 } from './rehearsal-count.js'
 import { measureCopiedDataBytes, measureCopyDiskUsage } from './rehearsal-files.js'
 import { withReplayTarget } from './replay-target.js'
-import { nothingComparedMessage, type RunWithProgram, testExactRollback } from './round-trip.js'
+import { createUntestedRollback, nothingComparedMessage, type RunWithProgram, testExactRollback } from './round-trip.js'
 
 /**
  * A partial report of a rehearsal. `isEarly` means that the data was counted during the new release's first start, when a process may still
@@ -150,7 +151,7 @@ function isResultFinal(result: StateRehearsalResult, { counts }: ProgramRehearsa
   const { doubt, replay, count, pauseMs, portWaitMs = 0, skipped } = result.report
   if (skipped === undefined && pauseMs - portWaitMs > overlayPauseMsMax) return false
   if (hasUnconfirmedDataLoss(count, counts)) return false
-  return doubt === undefined && replay?.differences.some(each => each.isCaught) !== true
+  return doubt === undefined && replay?.findings.some(isBlockingFinding) !== true
 }
 
 async function rehearseOnce(
@@ -202,7 +203,7 @@ async function runRehearsal(init: RehearsalContext): Promise<Omit<StateRehearsal
     init.roundTrip &&
     (skipped === undefined
       ? await testRoundTripOnCopy(init, init.roundTrip, learned.baselines)
-      : { calls: 0, unchecked: [], failures: [skipped] })
+      : createUntestedRollback(skipped))
   const overlap = decideOverlap(init.plan, init.runner.running?.job, createVersionJob(init, init.plan.object))
   return {
     ...emptyMeasurements,
@@ -364,10 +365,10 @@ async function testRoundTripOnCopy(
   const { signal } = init
   const reads = baselines.map(each => each.read)
   const hasQueries = plans.before.object.bundle !== defaultModuleBundleId || hasTranslators(plans.before)
-  if (!hasQueries && reads.length === 0) return { calls: 0, unchecked: [], failures: [nothingComparedMessage] }
+  if (!hasQueries && reads.length === 0) return createUntestedRollback(nothingComparedMessage)
   // Make a fresh copy of the data, because the new version has already run on the first copy.
   const blocker = await recreateRehearsalCopy(init)
-  if (blocker !== undefined) return { calls: 0, unchecked: [], failures: [blocker] }
+  if (blocker !== undefined) return createUntestedRollback(blocker)
   init.onProgress({ stage: 'rehearsing old → new → old' })
   const withProgram: RunWithProgram = async (plan, work) => {
     const runner = createRehearsalRunner(init)

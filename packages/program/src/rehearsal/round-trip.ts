@@ -9,9 +9,11 @@
 import { hash } from 'node:crypto'
 import {
   CallError,
+  describeFinding,
   effectiveRollbackMode,
   type ErrorCode,
   findClassUpgrade,
+  type Finding,
   type HostPlan,
   InstarError,
   messageOf,
@@ -76,15 +78,27 @@ export async function testExactRollback(
     const newOutcomes = await withProgram(upgraded, repeatAll)
     failure = `version ${before.object.version} does not start again after version ${upgraded.object.version}`
     const result = evaluateRoundTrip(queries, samples, controls, await withProgram(back, repeatAll), reads.length > 0)
-    const isDamaged = result.failures.length > 0 && result.unchecked.length < queries.length
-    if (!isDamaged || evaluateRoundTrip(queries, samples, controls, newOutcomes).failures.length === 0) return result
-    const warning = `version ${upgraded.object.version} also answers differently, so the upgrade itself may lose data`
-    return { ...result, failures: [...result.failures, warning] }
+    const isDamaged = result.findings.length > 0 && result.unchecked.length < queries.length
+    if (!isDamaged || evaluateRoundTrip(queries, samples, controls, newOutcomes).findings.length === 0) return result
+    const warning = createFinding(
+      `version ${upgraded.object.version}`,
+      'also answers differently, so the upgrade itself may lose data'
+    )
+    return { ...result, findings: [...result.findings, warning] }
   } catch (thrown) {
     signal.throwIfAborted()
     if (thrown instanceof InstarError && machineErrors.has(thrown.code)) throw thrown
-    return { calls: 0, unchecked: [], failures: [`${failure}: ${messageOf(thrown, 400).replace(/\.$/, '')}`] }
+    return createUntestedRollback(`${failure}: ${messageOf(thrown, 400).replace(/\.$/, '')}`)
   }
+}
+
+/** Returns the result of a rollback test that has compared nothing. `cause` is a whole clause, so the finding has no subject. */
+export function createUntestedRollback(cause: string): RollbackTestResult {
+  return { calls: 0, unchecked: [], findings: [createFinding('', cause)] }
+}
+
+function createFinding(subject: string, result: string): Finding {
+  return { check: 'roundTrip', subject, result }
 }
 
 /**
@@ -145,7 +159,7 @@ function evaluateRoundTrip(
   isPrivate = true
 ): RollbackTestResult {
   const unchecked = new Set(queries)
-  const failures = new Map<string, string>()
+  const failures = new Map<string, Finding>()
   for (const [i, sample] of samples.entries()) {
     const [control, after] = [controls[i], afters[i]]
     if (control === undefined || after === undefined) continue
@@ -161,10 +175,12 @@ function evaluateRoundTrip(
     const description = mayQuote
       ? difference
       : ` ${'error' in after ? 'fails' : 'answers differently'} after the rollback`
-    failures.set(sample.method, (isQuery ? formatCall(sample) : sample.method) + description)
+    // A description begins with the path of the differing value, such as `.items[0]`, which may be empty.
+    const [path = '', ...words] = description.split(' ')
+    failures.set(sample.method, createFinding((isQuery ? formatCall(sample) : sample.method) + path, words.join(' ')))
   }
-  const found = unchecked.size === queries.length ? [nothingComparedMessage] : [...failures.values()]
-  return { calls: samples.length, unchecked: [...unchecked], failures: found.slice(0, failuresMax) }
+  const found = unchecked.size === queries.length ? [createFinding('', nothingComparedMessage)] : [...failures.values()]
+  return { calls: samples.length, unchecked: [...unchecked], findings: found.slice(0, failuresMax) }
 }
 
 function formatCall({ method, args }: QueryCall): string {
@@ -282,7 +298,7 @@ export function explainRollbackFallback(state: Readonly<PeerState>, progress: Ve
     return undefined
   if (skipsEarlierVersion(state, version)) return 'this peer skips the version before it'
   if (rehearsal.passed === undefined && phase !== 'trial') return undefined
-  const failures = rehearsal.passed?.roundTrip?.failures ?? []
+  const failures = rehearsal.passed?.roundTrip?.findings.map(describeFinding) ?? []
   return failures.length === 0
     ? 'the exact rollback was not tested here'
     : `the test of the exact rollback failed: ${failures.join('; ')}`

@@ -135,7 +135,7 @@ it('reports a database that it cannot read, even if only the new release marks i
   const [before, after] = [count(writeFiles(blocks)), count(writeFiles(`${blocks} chunks_head/1`))]
   expect(compareInventories(before, after, { declared: [] })).toMatchObject({
     gaps: ['data was not counted, because the peer cannot read this kind of database'],
-    losses: []
+    findings: []
   })
 })
 

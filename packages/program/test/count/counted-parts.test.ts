@@ -41,14 +41,14 @@ it.for<[string, Files, string?]>([
   ['unless the system owns it', { 'etc/postfix/virtual.db': 'x', 'var/lib/rpm/rpmdb.sqlite': sqlite() }]
 ])('finds an abandoned database %s', async ([, files, name]) => {
   expect(await findAbandonedDatabases(createUpgrade(replaced, files))).toMatchObject({
-    losses: name === undefined ? [] : [{ kind: 'database', name, after: 0 }],
+    findings: name === undefined ? [] : [{ check: 'database', subject: name }],
     gaps: []
   })
 })
 
 it('keeps a database with its image, unless a new mount hides it', async () => {
   const find = async (next: ProgramPlan) =>
-    (await findAbandonedDatabases(createUpgrade(next, { 'app/notes': sqlite() }))).losses
+    (await findAbandonedDatabases(createUpgrade(next, { 'app/notes': sqlite() }))).findings
   expect(await find(old)).toEqual([])
   expect(await find({ ...old, image: { ...minimalImage, mounts: { '/app': { volume: 'data' } } } })).toHaveLength(1)
 })

@@ -1,4 +1,4 @@
-import { describeDataLoss, nameSuggestsTemporaryData } from '@instar/core'
+import { describeFinding, nameSuggestsTemporaryData } from '@instar/core'
 import { describe, expect, it } from 'vitest'
 import { compareInventories } from '../../src/count/find-losses.js'
 import type { DataInventory, TableInventory } from '../../src/count/inventory.js'
@@ -27,7 +27,7 @@ const child = (rows: number, parent = 'posts') => ({ rows, parents: [parent] })
 const shards = (files: number) => Object.fromEntries([1, 2, 3, 4, 5, 6].map(each => [`data/uploads/${each}`, files]))
 
 function listLosses(before: DataInventory, after: DataInventory, ...declared: string[]): string[] {
-  return compareInventories(before, after, { declared }).losses.map(describeDataLoss)
+  return compareInventories(before, after, { declared }).findings.map(describeFinding)
 }
 
 describe('the count (R28)', () => {
@@ -168,7 +168,7 @@ describe('the count (R28)', () => {
     expect(compareInventories(before, databases({ a: { posts: 5 } }, 'b', 'c'), { declared: [] })).toEqual({
       counted: { tables: 1, rows: 5, files: 0 },
       gaps: ['c was not counted, because the time ran out', 'b was not counted, because the time ran out'],
-      losses: []
+      findings: []
     })
   })
 

@@ -1,3 +1,4 @@
+import { describeFinding } from '@instar/core'
 import type { RollbackTestPlans } from '@instar/core'
 import type { IsolatedHost, SampledRead } from '@instar/driver'
 import { encodeValue } from '@instar/simulator-runtime/codec'
@@ -18,7 +19,9 @@ it.for([
     return work({ connect: () => undefined, host: { plan, facades, call } as unknown as IsolatedHost })
   }
   const run = async (reads: unknown[]) =>
-    (await testExactRollback(plans, reads as SampledRead[], withProgram, new AbortController().signal)).failures.join()
+    (await testExactRollback(plans, reads as SampledRead[], withProgram, new AbortController().signal)).findings
+      .map(describeFinding)
+      .join()
   expect(await run([])).toContain('a-session')
   expect(await run([read])).toBe(`last() ${words} after the rollback`)
 })

@@ -6,6 +6,7 @@
 // that it may lose entries. All other losses are reported together, under the name `entries`.
 
 import {
+  createLossFinding,
   isDeclaredLoss,
   nameSuggestsTemporaryData,
   useAndClose,
@@ -32,13 +33,17 @@ export async function countEntriesDroppedByTransform(
   db: BinaryLevelDatabase,
   transformed: CompletedTransform,
   order: DataCountRequest,
-  earlier: DataCount = { counted: {}, gaps: [], losses: [] }
+  earlier: DataCount = { counted: {}, gaps: [], findings: [] }
 ): Promise<DataCount> {
   try {
     const { entries, losses } = await findLosses(db, transformed, order)
     const isPartial = transformed.run === undefined && entries > 0
     const gaps = isPartial ? ['a transform in one piece was only checked for an emptied state'] : earlier.gaps
-    return { gaps, counted: { entries, ...earlier.counted }, losses: [...earlier.losses, ...losses] }
+    return {
+      gaps,
+      counted: { entries, ...earlier.counted },
+      findings: [...earlier.findings, ...losses.map(createLossFinding)]
+    }
   } catch {
     // A failed count does not block the upgrade. It is only reported as a gap in the rehearsal's coverage.
     return { ...earlier, gaps: ['the entries were not counted, because the copy could not be read'] }

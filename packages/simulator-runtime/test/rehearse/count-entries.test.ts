@@ -47,7 +47,9 @@ async function losses(stored: Stored, transform: Transform | EntriesTransform, d
     transform,
     future: { implementation: Idle, initialize: state => state.put('edited', 2) }
   })
-  return (await count(stored, upgrade, declared))?.losses.map(each => `${each.name} ${each.before} → ${each.after}`)
+  return (await count(stored, upgrade, declared))?.findings.map(
+    ({ subject, amounts }) => `${subject} ${amounts?.before} → ${amounts?.after}`
+  )
 }
 
 /** Drops this many users, and all other entries. */
@@ -108,7 +110,7 @@ describe('the count of a transform by entries', () => {
     const [Old, New] = [z.object({ n: z.number() }), z.object({ id: z.number() })]
     const changes = [change(Old, New, { renamed: { n: 'id' } })]
     const upgrade = defineUpgrade({ from, to: defineClass(to, Idle), changes, stored: { users: Old } })
-    expect(await count({ ...users, other: 1 }, upgrade)).toEqual({ counted: { entries: 101 }, gaps: [], losses: [] })
+    expect(await count({ ...users, other: 1 }, upgrade)).toEqual({ counted: { entries: 101 }, gaps: [], findings: [] })
   })
 })
 

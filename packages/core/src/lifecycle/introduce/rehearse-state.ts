@@ -37,14 +37,8 @@ import { isSwitchingPhase } from '../../phase.js'
 import type { InconclusiveRehearsalKind } from '../../health/inconclusive.js'
 import { ensureClassBundles } from './bundles.js'
 import { hasRehearsalFoundRegression } from '../../hosting/monitored-version.js'
-import { buildDataCountRequest, mergeWithPreviousDataCount } from '../../state/data-counts.js'
-import {
-  acceptReplayDifferences,
-  buildSampleReplayRequest,
-  findReasonToSkipReplay,
-  recordRehearsalResult,
-  type SampleReplayRequest
-} from '../../state/replays.js'
+import { buildDataCountRequest, mergeTestResults, recordRehearsalResult } from '../../state/rehearsal-findings.js'
+import { buildSampleReplayRequest, findReasonToSkipReplay, type SampleReplayRequest } from '../../state/replays.js'
 import { createFailureReason, embedReasonInSentence, fullTextOf, type ReasonOrText } from '../../reason.js'
 import { createSkipReason, skipsEarlierVersion } from '../../state/skips.js'
 import { describeInconclusiveVersion } from '../../problems/command-blockers.js'
@@ -244,24 +238,17 @@ export function recordStateRehearsal(context: StepContext, progress: VersionProg
     // Ignore a result that arrives after the upgrade has begun. By then, the peer has already decided whether to keep a copy of the old
     // state.
     if (isSwitchingPhase(progress.phase)) return
-    const { count, ...rehearsed } = outcome.rehearsed
-    const { doubt, skipped, replay } = rehearsed
+    const { rehearsed } = outcome
+    const { doubt, skipped } = rehearsed
     const before = findValidRehearsal(state, progress)
-    const last = before?.replay
-    const counted = omitUndefined({
-      count: mergeWithPreviousDataCount(count, before?.count, buildDataCountRequest(state, version))
+    const results = mergeTestResults(state, version, {
+      next: outcome.rehearsed,
+      last: before,
+      counts: buildDataCountRequest(state, version)
     })
-    const { routes = [], ...kept } = replay ?? { reads: 0, differences: [] }
-    // An earlier replay may have blocked the release because some routes responded worse. A new replay lifts that block only if it has
-    // tested those routes again. The exception is a block that came only from reading stored entries, because a rehearsal that the operator
-    // starts reads all entries of a class.
-    const missesRoute = last?.differences.some(each => each.isCaught && !routes.includes(each.route)) === true
-    if (
-      before !== undefined &&
-      hasRehearsalFoundRegression(progress) &&
-      (skipped !== undefined || (missesRoute && !last.isOfEntries))
-    )
-      return recordRehearsalResult(context, progress, { ...before, ...counted })
+    // A skipped rehearsal disproves no finding.
+    if (before !== undefined && skipped !== undefined && hasRehearsalFoundRegression(progress))
+      return recordRehearsalResult(context, progress, { ...before, ...omitUndefined({ count: results.count }) })
     if (doubt !== undefined && doubt !== state.isolationCauses && !isCheckWaivedByOperator(progress, 'rehearsal')) {
       const retryMonoMs = now.monoMs + computeBackoffMs(inconclusiveRetries, ++rehearsal.attempt)
       rehearsal.doubt = skipped === undefined ? undefined : createFailureReason(doubt, skipped)
@@ -275,8 +262,7 @@ export function recordStateRehearsal(context: StepContext, progress: VersionProg
     }
     if (skipped === undefined) setIsolationCauses(context, undefined)
     Object.assign(rehearsal, { attempt: 0, retryMonoMs: 0, cause: undefined, doubt: undefined })
-    recordRehearsalResult(context, progress, { ...rehearsed, ...counted, ...(replay && { replay: kept }) })
-    if (last?.isAccepted === true || state.resumed.has(version)) acceptReplayDifferences(context, progress)
+    recordRehearsalResult(context, progress, { ...rehearsed, ...results })
   } else if (!isUpgradeFailurePermanent(state.config.timing, rehearsal.attempt + 1, outcome)) {
     rehearsal.attempt++
     rehearsal.cause = outcome.cause
@@ -299,7 +285,7 @@ function maybeSkipSample(context: StepContext, progress: VersionProgress, cause:
   )
     return
   const skipped = `${sampleAttemptsMax} attempts failed: ${fullTextOf(cause)}`
-  const replay = { isOfEntries: true, reads: 0, differences: [], skipped } as const
+  const replay = { isOfEntries: true, reads: 0, findings: [], skipped } as const
   Object.assign(progress.rehearsal, { attempt: 0, retryMonoMs: 0, cause: undefined })
   recordRehearsalResult(context, progress, {
     ...rehearsalSummaryWithoutMeasurements,

@@ -135,7 +135,10 @@ function recordResponseStats(
  */
 function isRouteFailureAccepted(state: Readonly<PeerState>, version: number, route: string): boolean {
   const replay = state.versions.get(version)?.rehearsal.passed?.replay
-  return state.resumed.has(version) || replay?.differences.some(each => each.isCaught && each.route === route) === true
+  return (
+    state.resumed.has(version) ||
+    replay?.findings.some(each => each.acceptedBy !== undefined && each.subject === route) === true
+  )
 }
 
 function setInconclusive(

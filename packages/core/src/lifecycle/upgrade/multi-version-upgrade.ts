@@ -4,9 +4,9 @@ import { planLeavesStateUnchanged } from '../../host-plan/host-plan.js'
 import { buildHostPlan, hostGoalForVersion } from '../../hosting/goal.js'
 import { isInRestartLoop } from '../../hosting/supervise.js'
 import { omitUndefined } from '../../primitives/defined.js'
-import { buildDataCountRequest, mergeWithPreviousDataCount } from '../../state/data-counts.js'
-import { explainDataLossOrReplayFailure, rehearsalSummaryWithoutMeasurements } from '../../state/rehearsal-summary.js'
-import { buildSampleReplayRequest, findReasonToSkipReplay, recordRehearsalResult } from '../../state/replays.js'
+import { buildDataCountRequest, mergeTestResults, recordRehearsalResult } from '../../state/rehearsal-findings.js'
+import { explainBlockingFindings, rehearsalSummaryWithoutMeasurements } from '../../state/rehearsal-summary.js'
+import { buildSampleReplayRequest, findReasonToSkipReplay } from '../../state/replays.js'
 import type { LoadOutcome, RehearsalOutcome } from '../../state/input.js'
 import type { MultiVersionUpgrade, PeerState } from '../../state/state.js'
 import { findHaltOrFork } from '../../state/stop.js'
@@ -94,18 +94,18 @@ export function handleMultiVersionRehearsalResult(
   // Retry a transient failure, because a peer that has just come back online may still be starting its host.
   if (!outcome.ok && outcome.transient && walk.attempt < copyRetriesMax) return retryLater(context, walk)
   if (!outcome.ok) return failMultiVersionUpgrade(context, walk, undefined)
-  const count = mergeWithPreviousDataCount(outcome.rehearsed.count, undefined, findCountRequest(context.state, walk))
-  const { stateVersion, atMs, replay } = outcome.rehearsed
-  const { routes: _, ...kept } = replay ?? { reads: 0, differences: [] }
+  const { stateVersion, atMs } = outcome.rehearsed
+  const counts = findCountRequest(context.state, walk)
+  const results = mergeTestResults(context.state, walk.to, { next: outcome.rehearsed, counts })
   // Keep the results of the data count and the replay, because the peer reports what it has tested. Drop the measured durations and sizes,
   // because they cover several versions together.
   const passed = {
     ...rehearsalSummaryWithoutMeasurements,
     stateVersion,
     atMs,
-    ...omitUndefined({ count, replay: replay && kept })
+    ...results
   }
-  if (explainDataLossOrReplayFailure(passed) !== undefined) return failMultiVersionUpgrade(context, walk, undefined)
+  if (explainBlockingFindings(passed) !== undefined) return failMultiVersionUpgrade(context, walk, undefined)
   walk.isRehearsed = true
   recordRehearsalResult(context, progressOf(context.state, walk.to), passed)
 }

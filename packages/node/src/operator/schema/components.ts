@@ -10,6 +10,7 @@ import {
   queuedCallSelectorSchema
 } from './outbox.js'
 import { policyChangeSchema, policySchema } from './policy.js'
+import { findingSchema } from './rehearsal.js'
 import { networkOverviewSchema, rollOutHistorySchema, rollOutSchema } from './roll-out.js'
 import { configChangeSchema, configReportSchema, restartRequestSchema } from './service-config.js'
 import { neighbourStatusSchema, peerListPageSchema, peerNamesSchema, peerStatusSchema } from './status.js'
@@ -46,6 +47,7 @@ export const controlApiSchemas = {
   Retirement: requests.retireRequestSchema,
   RehearsalRequest: requests.rehearsalRequestSchema,
   Rehearsal: requests.rehearsalResponseSchema,
+  Finding: findingSchema,
   GarbageRequest: requests.garbageCollectionRequestSchema,
   Garbage: requests.garbageCollectionReportSchema,
   PeerCopy: requests.peerCopySchema,

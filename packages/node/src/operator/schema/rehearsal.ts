@@ -1,11 +1,38 @@
-import { dataLossKinds, inconclusiveRehearsalKinds, replayDifferenceKinds, routeOmissionCauses } from '@instar/core'
+import {
+  acceptances,
+  checkNames,
+  inconclusiveRehearsalKinds,
+  legacyDifferenceKinds,
+  legacyLossKinds,
+  routeOmissionCauses
+} from '@instar/core'
 import * as z from 'zod'
 
+const amount = z.int().min(0)
+
+/** The problem that one check of a rehearsal has found. */
+export const findingSchema = z.object({
+  check: z.enum(checkNames),
+  subject: z
+    .string()
+    .describe('A route such as `GET /invoices/<n>`, a method, or data such as `comments` or `data/uploads`.'),
+  result: z.string().describe('What the check has seen. It continues a sentence that begins with the subject.'),
+  amounts: z
+    .object({ before: amount, after: amount })
+    .optional()
+    .describe('The number of entries, rows, files or filled cells. For a database, the number of bytes.'),
+  hint: z.string().optional().describe("Advice for this peer's operator. It may quote stored values."),
+  acceptedBy: z.enum(acceptances).optional().describe('Set once the finding no longer stops the release.')
+})
+
+const findings = z.array(findingSchema).readonly().optional().describe('The worst first. Absent before Instar 0.6.0.')
+const legacyList = 'The findings in the form of Instar 0.5.0.'
+
 const differenceSchema = z.object({
-  kind: z.enum(replayDifferenceKinds),
-  route: z.string().describe('A pattern such as `GET /invoices/<n>`, or the name of a declared method.'),
-  words: z.string().describe('Continues a sentence that begins with the route.'),
-  isCaught: z.boolean().describe('Whether the difference stops the release.')
+  kind: z.enum(legacyDifferenceKinds),
+  route: z.string(),
+  words: z.string(),
+  isCaught: z.boolean()
 })
 
 export const rehearsalReplaySchema = z
@@ -26,28 +53,26 @@ export const rehearsalReplaySchema = z
       .optional()
       .describe('The sampled routes of which no read was compared. Each cause lists its first ten routes.'),
     skipped: z.string().optional().describe('Why no read was compared.'),
-    differences: z.array(differenceSchema).readonly().describe('The worst first.'),
+    findings,
+    differences: z.array(differenceSchema).readonly().describe(legacyList),
     isAccepted: z.literal(true).optional().describe('Set if an approval or a resume has accepted a caught release.')
   })
   .describe('The replay of recent reads on a copy of the state, at the running release and at the new one.')
 
-const amount = z.int().min(0)
-
 const lossSchema = z.object({
-  kind: z.enum(dataLossKinds),
-  name: z
-    .string()
-    .describe('The name under which the authors can declare the loss, such as `comments` or `data/uploads`.'),
-  before: amount.describe('The number of entries, rows, files or filled cells. For a database, the number of bytes.'),
+  kind: z.enum(legacyLossKinds),
+  name: z.string(),
+  before: amount,
   after: amount,
-  acceptedBy: z.enum(['authors', 'operator']).optional().describe('Set if the loss does not stop the release.')
+  acceptedBy: z.enum(['authors', 'operator']).optional()
 })
 
 export const rehearsalDataCountSchema = z
   .object({
     counted: z.object({ tables: amount, rows: amount, files: amount, entries: amount }).partial(),
     gaps: z.array(z.string()).readonly().describe('The parts of the data that were not counted, with the causes.'),
-    losses: z.array(lossSchema).readonly().describe('The worst first.')
+    findings,
+    losses: z.array(lossSchema).readonly().describe(legacyList)
   })
   .describe('The count of the data on a copy, before and after the migration.')
 
@@ -55,10 +80,11 @@ const roundTripSchema = z
   .object({
     calls: z.int().min(0).describe('The number of calls whose responses were compared.'),
     unchecked: z.array(z.string()).readonly().describe('The queries that returned no data to compare.'),
-    failures: z.array(z.string()).readonly().describe('Empty if the test passed. Otherwise the peer uses `back: copy`.')
+    findings,
+    failures: z.array(z.string()).readonly().describe(legacyList)
   })
   .describe(
-    'The test of `back: exact` for state in files. It runs the old, the new and then the old version on a copy of the state.'
+    'The test of `back: exact` for state in files. It runs the old, the new and then the old version on a copy of the state. After any finding, the peer uses `back: copy`.'
   )
 
 /** The fields of a rehearsal's result that say how thoroughly it could test a program. */

@@ -4,11 +4,12 @@ import {
   classAtVersion,
   describeClassUpgrade,
   splitReleaseNotes,
-  describeDataLoss,
+  describeFinding,
   describeInstarUpdate,
   effectivePolicy,
   evaluateDowntimeGate,
   findClassUpgrade,
+  type Finding,
   findHaltOrFork,
   findOperatorCommandBlocker,
   findOperatorRestriction,
@@ -17,11 +18,11 @@ import {
   formatDuration,
   formatMigrationStepNames,
   InstarError,
+  isBlockingFinding,
   isNotYetInstalled,
   lacksScheduleApproval,
   listDeclaredDataLosses,
   listProgramChangeWarnings,
-  listUnacceptedLosses,
   needsOperatorConsent,
   needsRoundTripTest,
   omitUndefined,
@@ -72,7 +73,7 @@ export function describeAwaitedApproval(
     ? listProgramChangeWarnings(classAtVersion(log, lineage, state.running).upgrade.program, upgrade?.program)
     : []
   const revert = findSnapshotRevert(state, version)?.effect
-  const counted = listUnacceptedLosses(progress.rehearsal.passed?.count).map(describeDataLoss)
+  const counted = listOpenLosses(progress).map(describeFinding)
   const drops = lineage ? listDeclaredDataLosses(log, lineage, state.running, version) : []
   const declared = drops.length === 0 ? [] : [`the authors drop ${drops.join(', ')}`]
   const loss = revert ?? ([...counted, ...declared].join(';\n') || undefined)
@@ -104,7 +105,7 @@ export function assertApprovalIsCurrent(
   const progress = listDisplayedVersions(state).find(each => each.version === version)
   const awaited = progress && describeAwaitedApproval(state, progress)
   if (awaited?.chainId === chainId) return
-  if (awaited !== undefined && hasOpenLoss(progress))
+  if (awaited !== undefined && listOpenLosses(progress).length > 0)
     throw new InstarError(
       'BadInput',
       `Version ${version} loses data that this approval has not shown: run \`instar peer approve ${version}\` to see it.`
@@ -116,8 +117,8 @@ export function assertApprovalIsCurrent(
     )
 }
 
-function hasOpenLoss(progress: VersionProgress | undefined): boolean {
-  return listUnacceptedLosses(progress?.rehearsal.passed?.count).length > 0
+function listOpenLosses(progress: VersionProgress | undefined): Finding[] {
+  return progress?.rehearsal.passed?.count?.findings.filter(isBlockingFinding) ?? []
 }
 
 function waitsForApproval(state: Readonly<PeerState>, progress: VersionProgress): boolean {
@@ -132,7 +133,7 @@ function waitsForApproval(state: Readonly<PeerState>, progress: VersionProgress)
   const schedule = findRollOutSettings(state, progress)?.schedule
   return (
     needsOperatorConsent(state, version) ||
-    hasOpenLoss(progress) ||
+    listOpenLosses(progress).length > 0 ||
     (schedule !== undefined && lacksScheduleApproval(state, progress, schedule)) ||
     !evaluateDowntimeGate(state, progress).open
   )

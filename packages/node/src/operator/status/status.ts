@@ -20,6 +20,9 @@ import {
   findInstarUpdate,
   findLastDataCount,
   findLastReplay,
+  toStoredCount,
+  toStoredReplay,
+  toStoredTestResults,
   findOperatorRestriction,
   findRejoinVersionNeedingApproval,
   findUnrunnableVersion,
@@ -105,6 +108,7 @@ export function buildPeerStatus(state: Readonly<PeerState>, from: StatusSources,
   const diverged = findDivergedVersion(state)
   const loop = detectCrashLoop(state, now.monoMs)
   const bad = findFailureAfterCommit(state)
+  const [replay, count] = [findLastReplay(state), findLastDataCount(state)]
   const held = { waits: listWaitsForPeers(state, now), needs: listServedOldVersions(state, now) }
   const needed = held.needs.map(need => describeNeededOldVersion(state, now, from.callers, need))
   const awaited = new Set([...held.waits, ...needed.flatMap(({ peers }) => peers)].map(({ peer }) => peer))
@@ -149,8 +153,8 @@ export function buildPeerStatus(state: Readonly<PeerState>, from: StatusSources,
       failsCalls: bad && { ...bad, cause: fullTextOf(bad.cause) }
     }),
     ...omitUndefined({
-      replay: findLastReplay(state),
-      count: findLastDataCount(state),
+      replay: replay && toStoredReplay(replay),
+      count: count && toStoredCount(count),
       differences: state.announcedWithOutput?.differences
     }),
     ...omitUndefined({ coverage: state.announced?.coverage }),
@@ -303,7 +307,7 @@ function toRehearsalStatus({
   count: __,
   ...rest
 }: StateRehearsalSummary): VersionStatus['rehearsed'] {
-  return { at: new Date(atMs).toISOString(), onVersion: stateVersion, ...rest }
+  return { at: new Date(atMs).toISOString(), onVersion: stateVersion, ...toStoredTestResults(rest) }
 }
 
 function describeProgress(

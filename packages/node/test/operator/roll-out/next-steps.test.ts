@@ -74,7 +74,11 @@ describe('the dashboard', () => {
     const { peer, state, actions, buttons } = start([{}, manual])
     const look = () => actions()[0]?.body.chainId
     const lose = (name: string) => {
-      const count = { counted: {}, gaps: [], losses: [{ kind: 'rows', name, before: 9, after: 0 }] } as const
+      const count = {
+        counted: {},
+        gaps: [],
+        findings: [{ check: 'rows', subject: name, result: '9 rows before, 0 after' }]
+      } as const
       const rehearsed = { ...peer.state.versions.get(2)!.rehearsal.passed!, count }
       peer.input({ fact: 'stateRehearsed', version: 2, outcome: { of: 'rehearseState', ok: true, rehearsed } })
       return look()

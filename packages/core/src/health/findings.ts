@@ -1,0 +1,132 @@
+// A rehearsal runs up to four tests on its copy of the state: it counts the data, replays recent reads, reads stored entries, and tests an
+// exact rollback (docs/concepts/health.md). Each test consists of checks, and each check reports findings. The table `checks` says whether
+// a finding stops the release, and what may accept it. To add a check, add its row, and return its findings from the test.
+//
+// The subject and the result of a finding reveal what a peer stores. So an announcement contains only the text of the check's row.
+
+import type { Reason } from '../reason.js'
+
+/** The problem that one check has found with one subject. It contains no header, query string or stored value, except in `hint`. */
+export interface Finding {
+  readonly check: Check
+  /** A route such as `GET /invoices/<n>`, a method, or data such as `comments` or `data/uploads`. Authors declare a loss by this name. */
+  readonly subject: string
+  /** What the check has seen. The text continues a sentence that begins with the subject. */
+  readonly result: string
+  /** The amount of data before and after the migration. Only a count sets it. */
+  readonly amounts?: { readonly before: number; readonly after: number } | undefined
+  /** Advice for this peer's operator. It may quote stored values, so it never leaves the peer. */
+  readonly hint?: string | undefined
+  /** Set once the finding no longer stops the release. */
+  readonly acceptedBy?: Acceptance | undefined
+}
+
+/** The ways to accept a finding: the operator's approval, the authors' signed resume, and a declaration in the release. */
+export const acceptances = ['approval', 'resume', 'declaration'] as const
+/** One of {@link acceptances}. */
+export type Acceptance = (typeof acceptances)[number]
+
+interface Rule {
+  readonly stops: boolean
+  /** Whether an approval accepts only the findings that the operator has seen, or also those that the same test reports later. */
+  readonly approval?: 'seen' | 'later'
+  readonly resume?: true
+  /** The authors' option that accepts the finding in advance. */
+  readonly declaration?: 'drops' | 'replay:off'
+}
+
+/** A resume accepts no loss, because each peer may lose different data (R28). */
+const loss: Rule = { stops: true, approval: 'seen', declaration: 'drops' }
+const regression: Rule = { stops: true, approval: 'later', resume: true, declaration: 'replay:off' }
+const warning: Rule = { stops: false }
+
+/** All checks, the worst first. Other peers see `text`. */
+const checks = {
+  database: { test: 'count', rule: loss, text: 'an image leaves a database behind' },
+  entries: { test: 'count', rule: loss, text: 'entries are missing' },
+  rows: { test: 'count', rule: loss, text: 'rows are missing' },
+  files: { test: 'count', rule: loss, text: 'files are missing' },
+  cells: { test: 'count', rule: loss, text: 'a column has lost values' },
+  variety: { test: 'count', rule: loss, text: 'a column is reset to one value' },
+  storedEntry: { test: 'entries', rule: regression, text: 'readEntry fails' },
+  exposed: { test: 'replay', rule: regression, text: 'a stranger gets private content' },
+  error: { test: 'replay', rule: regression, text: 'a route fails' },
+  lockOut: { test: 'replay', rule: regression, text: 'callers are locked out' },
+  missingAsset: { test: 'replay', rule: regression, text: 'a page lacks a script or stylesheet' },
+  emptyList: { test: 'replay', rule: regression, text: 'a list is empty' },
+  shrunk: { test: 'replay', rule: regression, text: 'an answer has under a tenth of its bytes' },
+  slow: { test: 'replay', rule: regression, text: 'a route takes ten times as long' },
+  mostRoutesGone: { test: 'replay', rule: regression, text: 'most routes are gone' },
+  translatedField: { test: 'replay', rule: regression, text: 'a translator drops a field or changes its type' },
+  logout: { test: 'replay', rule: warning, text: 'callers are logged out' },
+  field: { test: 'replay', rule: warning, text: 'a field is gone or has another type' },
+  routeGone: { test: 'replay', rule: warning, text: 'a route is gone' },
+  refused: { test: 'replay', rule: warning, text: 'a route is refused' },
+  roundTrip: { test: 'roundTrip', rule: warning, text: 'the old version cannot use the new files' }
+} as const satisfies Record<string, { test: keyof typeof tests; rule: Rule; text: string }>
+
+/** The name of a check. */
+export type Check = keyof typeof checks
+
+/** The names of all checks, the worst first. */
+export const checkNames = Object.keys(checks) as Check[]
+
+/** For each test, the code of the reason that its findings cause, and the sentence around their list. */
+const tests = {
+  count: { code: 'loss', frame: (list: string) => `it loses data on a copy (${list})` },
+  entries: { code: 'replay', frame: (list: string) => `in a replay of stored entries, ${list}` },
+  replay: { code: 'replay', frame: (list: string) => `in a replay of recent requests, ${list}` },
+  roundTrip: { code: 'rollbackTest', frame: (list: string) => `the test of the exact rollback failed: ${list}` }
+} as const
+
+/** Returns what a finding of this check does, and what may accept it. */
+export function ruleOf({ check }: Pick<Finding, 'check'>): Rule {
+  return checks[check].rule
+}
+
+/** Whether a finding stops the release now: its check stops releases, and the finding is not accepted. */
+export function isBlockingFinding(finding: Finding): boolean {
+  return ruleOf(finding).stops && finding.acceptedBy === undefined
+}
+
+/** Marks each blocking finding that `covers` selects as accepted, if the rule of its check allows this kind of acceptance. */
+export function acceptFindings(
+  findings: readonly Finding[],
+  by: Acceptance,
+  covers: (finding: Finding) => boolean = () => true
+): Finding[] {
+  return findings.map(each =>
+    isBlockingFinding(each) && ruleOf(each)[by] !== undefined && covers(each) ? { ...each, acceptedBy: by } : each
+  )
+}
+
+/** Returns the findings with the worst check first. The findings of one check keep their order. */
+export function sortFindings(findings: readonly Finding[]): Finding[] {
+  const rank = (finding: Finding): number =>
+    checkNames.indexOf(finding.check) + (ruleOf(finding).stops ? 0 : checkNames.length)
+  return findings.toSorted((a, b) => rank(a) - rank(b))
+}
+
+/** Returns a text such as `comments: 1,204 rows before, 0 after`, or `GET /notes answers with status 500`. */
+export function describeFinding({ check, subject, result }: Finding): string {
+  return `${subject}${checks[check].test === 'count' ? ':' : ''} ${result}`.trim()
+}
+
+const shownMax = 3
+
+/** Describes findings with one clause for each test. The first finding decides the code. Returns undefined if there are none. */
+export function describeFindings(findings: readonly Finding[]): Reason | undefined {
+  const names = [...new Set(findings.map(each => checks[each.check].test))]
+  const clauses = names.map(name => {
+    const own = findings.filter(each => checks[each.check].test === name)
+    // Show one finding of each check before all others, so that many findings of one check do not hide the other checks.
+    const firsts = own.filter((each, at) => own.findIndex(other => other.check === each.check) === at)
+    const shown = [...new Set([...firsts, ...own])].slice(0, shownMax).map(describeFinding)
+    const more = own.length > shownMax ? [`and ${own.length - shownMax} more`] : []
+    const { code, frame } = tests[name]
+    const words = frame(firsts.map(each => checks[each.check].text).join('; '))
+    return { code, words, withOutput: frame([...shown, ...more].join('; ')) }
+  })
+  const join = (field: 'words' | 'withOutput'): string => clauses.map(each => each[field]).join('; ')
+  return clauses[0] && { code: clauses[0].code, words: join('words'), withOutput: join('withOutput') }
+}

@@ -1,0 +1,75 @@
+// The table of checks decides what may accept a finding, and Instar 0.5.0 reads the findings in its own form.
+
+import { describe, expect, it } from 'vitest'
+import { acceptFindings, describeFindings } from '../src/health/findings.js'
+import {
+  acceptances,
+  checkNames,
+  createLossFinding,
+  fromStoredTestResults,
+  isBlockingFinding,
+  ruleOf,
+  toStoredTestResults,
+  type Finding
+} from '../src/index.js'
+
+const loss = createLossFinding({ kind: 'rows', name: 'comments', before: 1204, after: 0 })
+const error: Finding = { check: 'error', subject: 'GET /notes', result: 'answers with status 500' }
+const logout: Finding = { check: 'logout', subject: 'GET /me', result: 'shows that callers are logged out' }
+const counted = { counted: { tables: 1 }, gaps: [] }
+
+it.each([
+  ['a loss', loss, ['approval', 'declaration']],
+  ['a regression', error, ['approval', 'resume', 'declaration']],
+  ['a warning', logout, []]
+])('lets only the columns of its rule accept %s', (_, finding, expected) => {
+  expect(acceptances.filter(by => acceptFindings([finding], by)[0]?.acceptedBy === by)).toEqual(expected)
+})
+
+it('keeps subjects and results out of the public text, and hints out of both texts', () => {
+  expect(describeFindings([{ ...loss, hint: 'all begin with ada' }, error])).toEqual({
+    code: 'loss',
+    words: 'it loses data on a copy (rows are missing); in a replay of recent requests, a route fails',
+    withOutput:
+      'it loses data on a copy (comments: 1,204 rows before, 0 after); in a replay of recent requests, GET /notes answers with status 500'
+  })
+})
+
+describe('the form of Instar 0.5.0', () => {
+  const results = {
+    count: { ...counted, findings: [{ ...loss, acceptedBy: 'declaration' } as const] },
+    replay: { reads: 2, findings: [{ ...error, acceptedBy: 'approval' } as const, logout] },
+    roundTrip: { calls: 1, unchecked: [], findings: [{ check: 'roundTrip', subject: '', result: 'it fails' } as const] }
+  }
+  const legacy = {
+    count: { ...counted, losses: [{ kind: 'rows', name: 'comments', before: 1204, after: 0, acceptedBy: 'authors' }] },
+    replay: {
+      reads: 2,
+      isAccepted: true,
+      differences: [
+        { kind: 'error', route: 'GET /notes', words: 'answers with status 500', isCaught: true },
+        { kind: 'logout', route: 'GET /me', words: 'shows that callers are logged out', isCaught: false }
+      ]
+    },
+    roundTrip: { calls: 1, unchecked: [], failures: ['it fails'] }
+  } as const
+
+  it('is written beside the findings, and read without them', () => {
+    expect(toStoredTestResults(results)).toMatchObject(legacy)
+    expect(fromStoredTestResults(legacy)).toEqual(results)
+  })
+
+  it.each(checkNames)('stops a release at 0.5.0 exactly if the check %s stops it here', check => {
+    const findings = [{ check, subject: 'a', result: 'b' }]
+    const { count, replay } = toStoredTestResults({ count: { ...counted, findings }, replay: { reads: 1, findings } })
+    const { stops } = ruleOf({ check })
+    expect([count?.losses.length === 1, replay?.differences[0]?.isCaught]).toEqual([stops, stops])
+  })
+
+  it('is used if a later release has written a check that this one lacks', () => {
+    const findings = [{ ...loss, check: 'later' } as unknown as Finding]
+    const losses = [{ kind: 'files', name: 'data', before: 1, after: 0 } as const]
+    const { count } = fromStoredTestResults({ count: { ...counted, findings, losses } })
+    expect(count?.findings.map(isBlockingFinding)).toEqual([true])
+  })
+})
