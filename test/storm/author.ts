@@ -262,9 +262,10 @@ export class SimulatedAuthor {
     write: (options: ExtraReleaseOptions) => PreparedRelease
   ): Promise<string | undefined> {
     const tried = new Set<string>()
+    const attemptOf = (options: ExtraReleaseOptions): string => JSON.stringify([options, this.#mustListConverters])
     this.refusals = []
-    for (let options = advice; !tried.has(JSON.stringify(options));) {
-      tried.add(JSON.stringify(options))
+    for (let options = advice; !tried.has(attemptOf(options));) {
+      tried.add(attemptOf(options))
       let written: PreparedRelease | undefined
       try {
         options = this.#truthful(options, write(options).sources)
@@ -376,7 +377,11 @@ export class SimulatedAuthor {
       if (this.#isProgram) return { ...this.#program(code, hasExtra ? sources.run : undefined), from }
       if (from === undefined) return this.#class(upgrade)
       const own = { ...code, converts: this.#lackedAt(from, sources), transformHash: `${id} from ${from}` }
-      return { ...this.#class({ old: at(from), code: own, isTwin: hasExtra, entry: `${id}-from-${from}.js` }), from }
+      const lists = this.#mustListConverters && own.format === at(from).format ? upgrade : undefined
+      return {
+        ...this.#class({ old: at(from), code: own, isTwin: hasExtra, entry: `${id}-from-${from}.js` }, lists),
+        from
+      }
     })
     return {
       sources,
@@ -435,7 +440,18 @@ export class SimulatedAuthor {
     }
   }
 
-  #class({ old, code, isTwin, entry }: WrittenUpgrade): ReleaseSource {
+  /** Whether the planner has asked the author to list the repair in the `simulations` of a correcting module. */
+  get #mustListConverters(): boolean {
+    return this.refusals.some(each => each.message.includes('simulations: [upgrade]'))
+  }
+
+  #class(written: WrittenUpgrade, lists?: WrittenUpgrade): ReleaseSource {
+    const module = this.#module(written)
+    const facts = { ...module.facts, ...(lists && { simulations: [this.#module(lists).facts] }) }
+    return { entry: `release-${written.code.id}`, readModule: async () => ({ ...module, facts }) }
+  }
+
+  #module({ old, code, isTwin, entry }: WrittenUpgrade): BuiltClass {
     const module = toBuiltClass(this.#bundle(code, old), code.format, code.added)
     const upgrade = {
       kind: 'upgrade',
@@ -451,10 +467,7 @@ export class SimulatedAuthor {
     const compatible = hasAllMethods(code, old) && hasAllMethods(old, code)
     const isPlain = hasAllMethods(code, old) && code.converts!.length === 0
     const facts = isPlain ? module.facts : { ...module.facts, ...upgrade, ...(compatible ? { compatible } : ways) }
-    return {
-      entry: `release-${code.id}`,
-      readModule: async () => ({ ...module, built: { ...module.built, entry }, facts })
-    }
+    return { ...module, built: { ...module.built, entry }, facts }
   }
 
   #bundle(code: ReleaseCode, { format, added = [] }: ContractIdentity = code): string {

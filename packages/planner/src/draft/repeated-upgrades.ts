@@ -11,6 +11,8 @@ import {
   classAtVersion,
   classesAtVersion,
   findClassLineage,
+  findClassUpgrade,
+  findContractIdAtVersion,
   findStateLayoutVersion,
   listUpgradePathToVersion,
   shortenCommit,
@@ -268,12 +270,22 @@ export async function assertConvertersAreReplaced(
   context: PlannerContext
 ): Promise<void> {
   for (const [i, upgrade] of descriptor.classes.entries()) {
-    const { newClass, compatible, simulations = [] } = upgrade
+    const { newClass, compatible, transform, simulations = [] } = upgrade
+    if (!compatible || transform === 'none') continue
     const repair = modules.find(({ facts }) => facts.newClass === newClass && facts.past !== undefined)
     const lineage = findClassLineage(log, newClass)
-    if (repair === undefined || !compatible || lineage === undefined || repair === modules[i]) continue
+    if (repair === undefined || lineage === undefined || repair === modules[i]) continue
     const from = sourceVersionOf(upgrade, descriptor.version)
     const { revision } = classAtVersion(log, lineage, from)
+    // Converters can replace only those of the same model, between the same two contracts. Otherwise the refusal would have no remedy.
+    const [replaced, repairing] = [
+      findClassUpgrade(log, lineage, revision),
+      descriptor.classes[modules.indexOf(repair)]
+    ]
+    const oldContractOf = (each: ClassUpgrade, version: number) =>
+      findContractIdAtVersion(log, lineage, sourceVersionOf(each, version))
+    if (replaced === undefined || repairing === undefined || replaced.past !== repair.facts.past) continue
+    if (oldContractOf(replaced, revision) !== oldContractOf(repairing, descriptor.version)) continue
     const isServed = findLowestServedVersion(log, newClass, listServiceMembers(context.status)) < revision
     if (!descriptor.supersedes.includes(revision) || !isServed || simulations.some(each => each.version === revision))
       continue

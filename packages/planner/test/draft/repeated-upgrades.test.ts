@@ -73,6 +73,12 @@ describe('the repair of an upgrade that changes the contract', () => {
     expect((await correct({ simulations: [derived.facts] })).transforms).toEqual(['2 whole', '1 whole'])
   })
 
+  it('asks for no converters that could not replace the published ones', async () => {
+    const also = [{ ...upgradeModule('b', 'b'), from: 2 }]
+    const { transforms } = await release([{ ...direct('b'), past: 'twin' }], derived, { ...halted, also })
+    expect(transforms).toEqual(['2 whole', '1 whole'])
+  })
+
   it('has no patch for a changed `up` if all peers have rolled back', async () => {
     const { transforms } = await release([direct('b')], derived, { ...halted, peers: [peerAt(1)] })
     expect(transforms).toEqual(['1 whole'])
