@@ -42,6 +42,23 @@ test('old reads pass through the past translator, whose mistakes are caught', ne
   expect((await peer.status()).replay).toEqual({ version: 5, reads: 1, sampled: 1, findings: [], differences: [] })
 })
 
+test('a declared route that refuses all input holds the trial, although others work', needs('bubblewrap'), async () => {
+  const { author } = await copyExample('notes')
+  const [peer] = await author.start('--class app/v1.ts', 1, '--allow-programs')
+  const addNote = () => fetchJson(peer, '/notes', { text: 'a note' })
+  await addNote()
+  const source = await readFile(author.path('app/v1/notes.mjs'), 'utf8')
+  await cp(author.path('app/v1'), author.path('patch'), { recursive: true })
+  await writeFile(author.path('patch/notes.mjs'), source.replace('body?.text', 'body?.title'))
+
+  const released = author.fail(1, 'release patch --yes --probation 0s --stable 5m')
+  await peer.until('tries version 2', ({ running }) => running.version === 2)
+  for (let i = 0; i < 20; i++) await Promise.all([addNote(), fetchJson(peer, '/notes')])
+  expect(await released).toContain('accepted most calls before, and now refuses 20 as invalid')
+  await author.succeed('resume 2 --yes')
+  await peer.until('goes on', ({ versions }) => versions.every(each => each.doubt === undefined))
+})
+
 test('gRPC queries are replayed, directly and through a translator', needs('bubblewrap', "Python's gRPC"), async () => {
   const { author, edit } = await copyExample('quotes')
   for (const proto of ['program/v1.proto', 'program/v2.proto'])

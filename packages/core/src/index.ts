@@ -398,6 +398,7 @@ export type { Effect } from './state/effect.js'
 export {
   acceptableMedianLatencyMs,
   errorsToMarkRouteFailing,
+  refusalsToMarkRouteFailing,
   type InconclusiveRehearsalKind,
   inconclusiveRehearsalKinds,
   isServerErrorStatus,

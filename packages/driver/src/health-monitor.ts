@@ -125,7 +125,8 @@ export class CallHealthMonitor {
     if (window === undefined || !shouldCountOutcome(call, elapsedMs, failure)) return
     const { route = call.method } = call
     const routes = window === this.#running.incoming ? this.#routes : undefined
-    if (failure === undefined || (failure.status ?? 400) < 400) routes?.recordSuccess(route, failure !== undefined)
+    if (failure === undefined || (failure.status ?? 400) < 400)
+      routes?.recordSuccess(route, call.revision, failure !== undefined)
     if (failure === undefined) {
       window.count(1)
       window.countResponse(elapsedMs, true)
@@ -134,6 +135,8 @@ export class CallHealthMonitor {
       const { code, status = 400 } = failure
       if (code === 'Failed') window.count(1)
       if (code === 'Failed' || code === 'InvalidInput') window.countResponse(elapsedMs, status < 400)
+      // Only a declared route has a contract, and it is named after its method.
+      if (route === call.method && isRefusedAsInvalid(failure)) routes?.recordRefusal(route, call.revision)
       if (code === 'DeadlineExceeded') this.recordAbandonedCall(window, elapsedMs)
     } else if (!this.exemptIfDiskFault()) {
       const { caller, method, revision } = call
@@ -242,6 +245,7 @@ export class CallHealthMonitor {
         answers: incoming.responseStats(),
         answersBefore: before?.answers,
         failingRoutes: this.#routes.failing,
+        refusingRoutes: this.#routes.refusing,
         ...buildWindowReport(incoming, before?.incoming),
         outgoing: buildWindowReport(outgoing, before?.outgoing)
       })
@@ -285,6 +289,10 @@ function buildWindowReport<Call>(window: CallStatsWindow<Call>, before: CallStat
 function isFaultOfCode({ code, status = 0 }: CallFailure, elapsedMs: number): boolean {
   if (code === 'DeadlineExceeded') return elapsedMs >= hangThresholdMs
   return code === 'OutOfContract' || code === 'OutgoingCallInCommand' || isServerErrorStatus(status)
+}
+
+function isRefusedAsInvalid({ code, status }: CallFailure): boolean {
+  return code === 'InvalidInput' || status === 400 || status === 422
 }
 
 const windowSpanMs = 10 * 60_000

@@ -232,6 +232,53 @@ it('reports a method that worked before the switch, and has five errors without 
   expect(lastReport()).toMatchObject({ failingRoutes: [] })
 })
 
+const invalid = { code: 'InvalidInput' } as const
+
+function refuse(
+  count: number,
+  failure: CallFailure = invalid,
+  over: Partial<typeof call & { route: string }> = {}
+): void {
+  for (let i = 0; i < count; i++) answer(failure, over)
+}
+
+it.for([invalid, { code: 'Failed', status: 400 }, { code: 'Failed', status: 422 }] as const)(
+  'reports a method that accepted calls before the switch, and refuses 20 with %o, until one success',
+  failure => {
+    answer()
+    beginTrial(2)
+    refuse(19, failure)
+    expect(lastReport()).toMatchObject({ failingRoutes: [] })
+    refuse(1, failure)
+    expect(lastReport()).toMatchObject({ failingRoutes: ['add'], refusingRoutes: ['add'] })
+    answer()
+    refuse(20, failure)
+    expect(lastReport()).toMatchObject({ failingRoutes: [] })
+  }
+)
+
+it.for([
+  ['a route whose recent calls were mostly invalid before', 25, invalid, {}],
+  ['a declared error', 0, { code: 'Failed' }, {}],
+  ['a refused login', 0, { code: 'Failed', status: 401 }, {}],
+  ['a route that no contract declares', 0, { code: 'Failed', status: 400 }, { method: 'GET', route: 'GET /a' }]
+] as const)('does not report the refusals of %s', ([, refusedBefore, failure, over]) => {
+  for (let i = 0; i < 100; i++) answer(undefined, over)
+  refuse(refusedBefore, failure, over)
+  beginTrial(2)
+  refuse(50, failure, over)
+  expect(lastReport()).toMatchObject({ failingRoutes: [] })
+})
+
+it('reports the refusals of an old contract, but not those of the new one', () => {
+  answer()
+  beginTrial(2)
+  refuse(50, invalid, { revision: 2 })
+  expect(lastReport()).toMatchObject({ failingRoutes: [] })
+  refuse(20)
+  expect(lastReport()).toMatchObject({ failingRoutes: ['add'] })
+})
+
 it('goes on with the failing route of an inconclusive result after a restart', () => {
   state.running = 2
   state.versions.set(2, { version: 2, phase: 'trial', trial: { round: 0, doubt: { route: 'add' } } } as VersionProgress)

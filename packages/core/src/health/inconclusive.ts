@@ -29,6 +29,8 @@ export interface InconclusiveTrial {
    * (support members).
    */
   readonly route?: string
+  /** Set if the route refuses calls as invalid, instead of returning errors. Instar 0.5.0 knows no other `kind` for a route. */
+  readonly isRefusing?: true
   /**
    * Set if the authors have resumed the roll-out with a signed `resume` since the trial became inconclusive. This trial then no longer
    * blocks other peers.
@@ -57,28 +59,40 @@ export const autoRollbackCutoffWhileInconclusiveMs = 3_600_000
 
 /** A route that worked before the switch counts as failing once it has returned this many errors without a success. */
 export const errorsToMarkRouteFailing = 5
+/** A declared route that accepted most calls before the switch counts as failing once it has refused this many as invalid without a success. */
+export const refusalsToMarkRouteFailing = 20
 
 /** Returns why a trial is inconclusive. The name of a failing route appears only in the text for the operator. */
-export function describeInconclusiveTrial({ kind, evidence, route }: InconclusiveTrial): Reason {
-  return { code: kind, words: evidence, ...(route !== undefined && { withOutput: describeFailingRoute(route) }) }
+export function describeInconclusiveTrial({ kind, evidence, route, isRefusing }: InconclusiveTrial): Reason {
+  return {
+    code: kind,
+    words: evidence,
+    ...(route !== undefined && { withOutput: describeFailingRoute(route, isRefusing) })
+  }
 }
 
 /**
  * Returns an inconclusive result that names a failing route, or undefined if no route fails. If the route of the previous result `last`
  * still fails, returns `last` unchanged.
+ * @param refusing the routes in `failing` that refuse calls as invalid
  */
 export function evaluateFailingRoutes(
   failing: readonly string[],
+  refusing: readonly string[],
   last: InconclusiveTrial | undefined
 ): InconclusiveTrial | undefined {
   const [route] = failing
   if (route === undefined) return undefined
   if (last?.route !== undefined && failing.includes(last.route)) return last
-  return { kind: 'failingRoute', evidence: describeFailingRoute('a route or method'), route }
+  const isRefusing = refusing.includes(route) || undefined
+  const evidence = describeFailingRoute('a route or method', isRefusing)
+  return { kind: 'failingRoute', evidence, route, ...(isRefusing && { isRefusing }) }
 }
 
-function describeFailingRoute(route: string): string {
-  return `${route} worked before, and now has ${errorsToMarkRouteFailing} errors without one success`
+function describeFailingRoute(route: string, isRefusing = false): string {
+  return isRefusing
+    ? `${route} accepted most calls before, and now refuses ${refusalsToMarkRouteFailing} as invalid without one success, although its contract is the same`
+    : `${route} worked before, and now has ${errorsToMarkRouteFailing} errors without one success`
 }
 
 /**

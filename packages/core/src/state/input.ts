@@ -186,8 +186,10 @@ export type CoreEvent =
        */
       readonly answers?: ResponseStats
       readonly answersBefore?: ResponseStats | undefined
-      /** The routes and methods that worked before the switch, and have had only errors since. */
+      /** The routes and methods that worked before the switch, and have had no success since. */
       readonly failingRoutes?: readonly string[]
+      /** Those of `failingRoutes` that refuse calls as invalid. The others return errors. */
+      readonly refusingRoutes?: readonly string[]
       readonly outgoing?: CallReport<FailedOutgoingCall>
     })
   /** A call or probe has failed while the disk was full. The failure was not counted against the version. */

@@ -204,7 +204,12 @@ export function trackPipedRequest(
       const code = toCallErrorCode(status)
       rpc.received.add(caller, header, code ?? 'ok')
       const isRedirect = status !== undefined && status >= 300 && status < 400 && status !== 304
-      health.recordResponse(window, call, now() - sentMs, isRedirect ? { code: 'Failed', status } : code && { code })
+      health.recordResponse(
+        window,
+        call,
+        now() - sentMs,
+        isRedirect ? { code: 'Failed', status } : code && { code, status }
+      )
     }
   }
 }

@@ -115,7 +115,7 @@ function recordResponseStats(
   trial: TrialMonitor,
   report: Extract<CoreEvent, { fact: 'health' }>
 ): void {
-  const { version, round, answers, answersBefore, failingRoutes = [] } = report
+  const { version, round, answers, answersBefore, failingRoutes = [], refusingRoutes = [] } = report
   const { off, minCalls } = resolveTrialHealthPolicy(context.state, version)
   if (trial.answersBefore === undefined && answersBefore !== undefined) {
     trial.answersBefore = answersBefore
@@ -125,7 +125,7 @@ function recordResponseStats(
   const failing = failingRoutes.filter(route => !isRouteFailureAccepted(context.state, version, route))
   const doubt =
     evaluateResponseStats(answers, trial.answersBefore, minCalls, trial.doubt) ??
-    evaluateFailingRoutes(failing, trial.doubt)
+    evaluateFailingRoutes(failing, refusingRoutes, trial.doubt)
   setInconclusive(context, version, trial, doubt)
 }
 
