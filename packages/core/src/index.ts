@@ -439,7 +439,7 @@ export {
   toStoredReplay,
   toStoredTestResults,
   type StoredTestResults
-} from './health/legacy-findings.js'
+} from './state/legacy-findings.js'
 export { findLastDataCount, listDeclaredDataLosses } from './state/rehearsal-findings.js'
 export {
   describeOmittedRoutes,

@@ -1,5 +1,5 @@
 import type { JournalEntry } from '../state/journal-entries.js'
-import { fromStoredTestResults, toStoredTestResults } from '../health/legacy-findings.js'
+import { fromStoredTestResults, toStoredTestResults } from '../state/legacy-findings.js'
 import {
   chainIdPrefixOf,
   classAtVersion,

@@ -1,6 +1,6 @@
 import type { CallStats } from '../health/evaluate-health.js'
 import type { PastFailure, Phase } from '../phase.js'
-import type { StoredTestResults } from '../health/legacy-findings.js'
+import type { StoredTestResults } from './legacy-findings.js'
 import type { StateRehearsalSummary } from './rehearsal-summary.js'
 import type { PolicyOverrides } from '../config.js'
 import type { ClassLineage } from '../version-log/version-log.js'

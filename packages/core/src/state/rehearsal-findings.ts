@@ -3,7 +3,7 @@
 
 import { isDeclaredLoss, type DataCount, type DataCountRequest } from '../health/data-count.js'
 import { acceptFindings, isBlockingFinding, ruleOf, sortFindings, type Finding } from '../health/findings.js'
-import { toStoredTestResults } from '../health/legacy-findings.js'
+import { toStoredTestResults } from './legacy-findings.js'
 import { omitUndefined } from '../primitives/defined.js'
 import { serviceTraitsOf } from '../service-traits.js'
 import { listVersionsWithAncestors } from '../version-log/channels.js'

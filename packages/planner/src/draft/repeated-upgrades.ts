@@ -20,11 +20,11 @@ import {
   splitReleaseNotes,
   versionEntryOf,
   type ClassUpgrade,
+  type Descriptor,
   type VersionLog
 } from '@instar/core'
 import { listServiceMembers } from '../roll-out/roll-out.js'
 import { findLowestServedVersion } from './affected-callers.js'
-import type { ReleaseDraft } from './draft-upgrade.js'
 import {
   createBadInputError,
   maybeLoadPublishedClass,
@@ -266,7 +266,7 @@ function findVersionOfOldSources({ oldSources = [] }: BuiltClass, log: VersionLo
  * @throws InstarError BadInput
  */
 export async function assertConvertersAreReplaced(
-  { descriptor, log, modules }: ReleaseDraft,
+  { descriptor, log, modules }: { descriptor: Descriptor; log: VersionLog; modules: readonly BuiltClass[] },
   context: PlannerContext
 ): Promise<void> {
   for (const [i, upgrade] of descriptor.classes.entries()) {

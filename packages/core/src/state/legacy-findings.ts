@@ -3,10 +3,10 @@
 // other file reads them.
 
 import { omitUndefined } from '../primitives/defined.js'
-import type { RehearsalTestResults, RollbackTestResult } from '../state/rehearsal-summary.js'
-import { createLossFinding, type DataCount } from './data-count.js'
-import { checkNames, describeFinding, ruleOf, type Check, type Finding } from './findings.js'
-import type { ReplayResult } from './replay.js'
+import type { RehearsalTestResults, RollbackTestResult } from './rehearsal-summary.js'
+import { createLossFinding, type DataCount } from '../health/data-count.js'
+import { checkNames, describeFinding, ruleOf, type Check, type Finding } from '../health/findings.js'
+import type { ReplayResult } from '../health/replay.js'
 
 /** The kinds of losses that Instar 0.5.0 knows. */
 export const legacyLossKinds = ['database', 'entries', 'rows', 'files', 'cells', 'variety'] as const
