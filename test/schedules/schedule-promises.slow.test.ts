@@ -1,6 +1,6 @@
 // These tests run the real core and the real scheduler in simulated time. They check that delays, deadlines and strangers never make
 // a peer upgrade earlier than its schedule allows (docs/internals/protocol/claims.md).
-import { type ClassUpgrade, fullTextOf, omitUndefined, type PeerState, type Strategy, toLocalTime } from '@instar/core'
+import { type ClassUpgrade, omitUndefined, type PeerState, type Strategy, toLocalTime } from '@instar/core'
 import { evaluate } from '@instar/scheduler'
 import { describe, expect, it } from 'vitest'
 import { computeRollOutPosition } from '../../packages/core/src/roster/roll-out-position.js'
@@ -380,7 +380,7 @@ it.each([
   receiveAnnouncement(peer, later(peer), certifiedAdmission)
   wait(simulation, hour)
   expect(peer.state.running).toBe(1)
-  expect(fullTextOf(peer.state.versions.get(2)?.reason)).toContain('2 peers have given up version 2')
+  expect(peer.reasonOf(2)).toContain('2 peers have given up version 2')
   peer.input({ fact: 'operator', word: 'resume', version: 2 })
   simulation.run(() => peer.state.running === 2)
 })
@@ -458,7 +458,7 @@ describe('failures at peers that already know a repair', () => {
         certifiedAdmission
       )
     wait(simulation, hour)
-    expect(fullTextOf(peer.state.versions.get(2)?.reason)).toContain('failed at 2 of 2 peers')
+    expect(peer.reasonOf(2)).toContain('failed at 2 of 2 peers')
   })
 
   it('count although the version was resumed before them', () => {
@@ -468,7 +468,7 @@ describe('failures at peers that already know a repair', () => {
     for (const name of ['a', 'b']) receiveAnnouncement(peer, afterRepair(peer, name, order), certifiedAdmission)
     peer.trust({ fact: 'resume', version: 2, order })
     wait(simulation, hour)
-    expect(fullTextOf(peer.state.versions.get(2)?.reason)).toContain('version 2 failed at 2 of 2 peers')
+    expect(peer.reasonOf(2)).toContain('version 2 failed at 2 of 2 peers')
   })
 
   it('pause a staged roll-out', () => {
@@ -477,7 +477,7 @@ describe('failures at peers that already know a repair', () => {
     const labels = { ring: 'a' }
     receiveAnnouncement(peer, { ...afterRepair(peer, 'a'), labels }, certifiedAdmission)
     wait(simulation, 5 * minute)
-    expect(peer.state.versions.get(2)?.wait?.kind).toBe('failures')
+    expect(peer.waitOf(2)?.kind).toBe('failures')
   })
 })
 

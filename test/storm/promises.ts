@@ -14,36 +14,20 @@ import {
   type HostPlan,
   listChannelUpgradePath,
   reportsFailure,
-  satisfiesInstarRequirement
+  satisfiesInstarRequirement,
+  type Wait
 } from '@instar/core'
 import type { PeerStatus, RollOut } from '@instar/node/control'
 import { tallyServiceRollOut } from '../../packages/cli/src/trust/follow-roll-out.js'
 import type { SimulatedPeer } from '../../packages/core/test/simulation.js'
 import { dataAfterSwitch } from './data.js'
-import { stateOf, type Observer, type World } from './world.js'
+import { WaitChecker } from './waits.js'
+import { OperatorChoices, stateOf, type Observer, type World } from './world.js'
 
 /** The error that reports a violation of one of the seven promises in docs/internals/rules.md. */
 export class PromiseBreach extends Error {
   constructor(promise: 'A' | 'B' | 'C' | 'D' | 'E' | 'F' | 'G', words: string) {
     super(`Promise ${promise} is broken: ${words}.`)
-  }
-}
-
-/** The holds, approvals and policy that the operator of one peer has set. */
-export class OperatorChoices {
-  readonly held = new Set<number>()
-  holdsAll = false
-  highest = Infinity
-  channel = 'stable'
-  readonly approved = new Set<number>()
-  asks = false
-
-  isUnanswered(version: number): boolean {
-    return this.asks && !this.approved.has(version)
-  }
-
-  refuses(version: number): boolean {
-    return this.isUnanswered(version) || this.holdsAll || this.held.has(version) || version > this.highest
   }
 }
 
@@ -53,12 +37,15 @@ export interface PlantedBug {
   /** Changes what a switch does to the data. */
   readonly plan?: (plan: HostPlan) => HostPlan
   readonly status?: (status: PeerStatus) => PeerStatus
+  readonly wait?: (wait: Wait) => Wait
+  readonly effect?: (effect: Effect) => Effect
 }
 
 export class PromiseChecker implements Observer {
   readonly operators: OperatorChoices[]
   readonly #world: World
   readonly #mistake: PlantedBug
+  readonly #waits: WaitChecker
   /** For each peer, the plan of its last switch. */
   readonly #plans = new Map<SimulatedPeer, HostPlan>()
   /** The versions that have failed or were inconclusive since their last resume. */
@@ -74,10 +61,12 @@ export class PromiseChecker implements Observer {
   constructor(world: World, mistake: PlantedBug) {
     this.#world = world
     this.#mistake = mistake
+    this.#waits = new WaitChecker(world)
     this.operators = world.peers.map(() => new OperatorChoices())
   }
 
   input(peer: SimulatedPeer, fact: CoreEvent): CoreEvent | undefined {
+    this.#waits.input(peer, fact)
     if (peer.disk.meta?.current !== this.#world.machineOf(peer).data?.version) this.#checkData(peer)
     if (fact.fact === 'health' && fact.figures.errors > 0 && peer.state.versions.get(fact.version)?.phase === 'trial')
       this.#sawErrors.set(peer, fact.version)
@@ -86,6 +75,8 @@ export class PromiseChecker implements Observer {
   }
 
   effect(peer: SimulatedPeer, effect: Effect): void {
+    const silence = this.#waits.effect(peer, this.#mistake.effect?.(effect) ?? effect)
+    if (silence !== undefined) throw new PromiseBreach('C', silence)
     if (effect.effect === 'switchHost') this.#plans.set(peer, this.#mistake.plan?.(effect.plan) ?? effect.plan)
     if (effect.effect === 'updateInstar' && effect.task.step === 'restart') this.#checkNo(peer, effect.task.version)
     // Exempt the running version, because a rollback needs the code of the trial that it ends.
@@ -170,6 +161,16 @@ export class PromiseChecker implements Observer {
         if (refusal !== undefined)
           throw new PromiseBreach('C', `peer ${peer.index} offers ${offer} in "${text}", and answers "${refusal}"`)
       }
+  }
+
+  /** Checks promise F: the cause of each reported wait exists. */
+  checkWaits(peer: SimulatedPeer): void {
+    for (const version of peer.isUp && peer.announced && peer.state.lineage ? peer.state.versions.keys() : []) {
+      const wait = peer.waitOf(version)
+      const breach =
+        wait && this.#waits.check(peer, this.operators[peer.index]!, version, this.#mistake.wait?.(wait) ?? wait)
+      if (breach !== undefined) throw new PromiseBreach('F', breach)
+    }
   }
 
   /** Checks promises E and F: the status names the version that really serves calls, and reports a problem if all calls fail. */

@@ -93,7 +93,7 @@ it('asks before a rollback by hand loses writes, and then blocks the versions be
   expect((await instar('halt --local 2')).err).toMatch(/A rollback .*loses.*--yes/)
   expect([(await instar('halt --local 2', 'n')).code, running()]).toEqual([4, [2]])
   expect([(await instar('halt --local 2', 'y')).code, running()]).toEqual([0, [1]])
-  expect((await instar('why')).out).toContain('It is blocked by version 2, which has failed here')
+  expect((await instar('why')).out).toContain('is blocked by version 2, which has failed here')
 })
 
 it('lets a peer skip a release that has failed there, and serve the callers of that release', async () => {

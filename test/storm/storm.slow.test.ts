@@ -1,5 +1,5 @@
 // Searches for breaches of the promises in docs/internals/rules.md. A failure shrinks to a short transcript, and prints its seed.
-import { createFailureReason, type UpgradeStep } from '@instar/core'
+import { createFailureReason, type UpgradeStep, type Wait } from '@instar/core'
 import { findRollOutBlocker } from '@instar/planner'
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
@@ -330,6 +330,34 @@ describe('a planted mistake', () => {
       plan: plan => ({ ...plan, steps: plan.steps.map(each => ({ ...each, transform: 'whole' })) })
     }
     await expect(new Storm(scenario, mistake).run()).rejects.toThrow(/has run a step twice: version 3 needs \[1\]/)
+  })
+
+  it.for<[reported: Wait['code'], real: string, steps: StormStep[]]>([
+    ['hold', 'a full disk', [{ does: 'trouble', trouble: 'fullDisk' }, release({})]],
+    ['machine', 'a halt', [release({ schedule: 'manual' }), { does: 'halt' }]],
+    ['failures', 'a hold', [{ does: 'hold all' }, release({})]],
+    ['evaluating', 'an approval', [release({ schedule: 'manual' })]],
+    ['strategy', 'a download', [{ does: 'trouble', trouble: 'noDownload' }, release({})]]
+  ])('shows as "a cause that does not exist": a peer reports the wait %s instead of %s', async ([code, , steps]) => {
+    const scenario = { ...ofProgram(...steps), peersCount: 1 }
+    await new Storm(scenario).run()
+    const mistake: PlantedBug = { wait: wait => ({ ...wait, code }) }
+    await expect(new Storm(scenario, mistake).run()).rejects.toThrow(`a cause that does not exist (${code}`)
+  })
+
+  it('shows as "reports no wait": a peer does not say that it waits for an approval', async () => {
+    const mistake: PlantedBug = {
+      effect(effect) {
+        if (effect.effect !== 'announce') return effect
+        const versions = effect.content.versions.map(each =>
+          each.wait?.kind === 'approval' ? { ...each, reason: undefined } : each
+        )
+        return { ...effect, content: { ...effect.content, versions } }
+      }
+    }
+    await expect(new Storm(ofProgram(release({ schedule: 'manual' })), mistake).run()).rejects.toThrow(
+      'reports no wait for version 2'
+    )
   })
 
   it('shows as "changes nothing": a peer ignores the remedy that it has offered', async () => {

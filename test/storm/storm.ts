@@ -22,8 +22,8 @@ import {
 } from '@instar/planner'
 import type { SimulatedPeer } from '../../packages/core/test/simulation.js'
 import { mergeReleaseOptions, SimulatedAuthor, type ExtraReleaseOptions } from './author.js'
-import { OperatorChoices, PromiseBreach, PromiseChecker, type PlantedBug } from './promises.js'
-import { minuteMs, stateOf, World } from './world.js'
+import { PromiseBreach, PromiseChecker, type PlantedBug } from './promises.js'
+import { minuteMs, OperatorChoices, stateOf, World } from './world.js'
 import { backUp, restoreOldState } from './restores.js'
 import { isHarmless, isVersionCommand, type StormScenario, type StormStep } from './steps.js'
 
@@ -288,6 +288,7 @@ export class Storm {
       return until()
     })
     for (const peer of world.peers) this.promises.checkStatus(peer)
+    for (const peer of world.peers) this.promises.checkWaits(peer)
   }
 
   #bringBack(peer: SimulatedPeer): void {
@@ -409,7 +410,7 @@ export class Storm {
     const { walk, versions } = peer.state
     // A multi-version upgrade waits for the schedule of each of its versions.
     const steps = [...versions.values()].filter(({ version }) => walk && version > walk.from && version <= walk.to)
-    return this.#nextOf(peer)?.wait?.kind === 'peers' || steps.some(each => each.schedule?.cause.kind === 'peers')
+    return this.#nextOf(peer)?.wait?.kind === 'peers' || steps.some(each => each.schedule?.kind === 'peers')
   }
 
   /** Ends all faults. The operators remove their holds and version limits, and turn `ask` off. */

@@ -80,6 +80,24 @@ export class SimulatedMachine {
   calls = { version: 0, epoch: 0, round: 0, count: 0 }
 }
 
+/** The holds, approvals and policy that the operator of one peer has set. */
+export class OperatorChoices {
+  readonly held = new Set<number>()
+  holdsAll = false
+  highest = Infinity
+  channel = 'stable'
+  readonly approved = new Set<number>()
+  asks = false
+
+  isUnanswered(version: number): boolean {
+    return this.asks && !this.approved.has(version)
+  }
+
+  refuses(version: number): boolean {
+    return this.isUnanswered(version) || this.holdsAll || this.held.has(version) || version > this.highest
+  }
+}
+
 /** Observes each input and each effect of each peer. */
 export interface Observer {
   /** Returns the input that the peer gets. Only a bug that a test has planted changes it. */

@@ -86,7 +86,7 @@ test('a rollback by hand asks before it loses writes, and blocks the versions be
   await author.succeed('halt --local 2', 'y')
   await untilVersionPhase(peers[0], 2, 'rolledBack')
 
-  expect(await author.succeed('why')).toContain('It is blocked by version 2, which has failed here')
+  expect(await author.succeed('why')).toContain('is blocked by version 2, which has failed here')
   expect(await author.fail(2, 'proposal sign upgrade/proposal.json --keys keys --yes')).toContain(
     'would wait behind it'
   )

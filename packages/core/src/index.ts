@@ -25,6 +25,7 @@ export {
   fullTextOf,
   processNamePattern,
   type Reason,
+  type ReasonOrText,
   reasonCodeOf
 } from './reason.js'
 export { extractErrorLine } from './error-line.js'
@@ -264,8 +265,9 @@ export {
   type ScheduleInputs,
   type WaitKind
 } from './state/schedule-inputs.js'
-export { listApplicableGates } from './lifecycle/applicable-gates.js'
-export { listPeersAwaitedBySchedule } from './lifecycle/schedule/schedule-inputs.js'
+export { explainPhase, findWait } from './lifecycle/find-wait.js'
+export { listApplicableGates, type NamedGate } from './report/applicable-gates.js'
+export { listLocalProblems } from './report/local-problems.js'
 export {
   type CalledContract,
   type HostPlan,
@@ -309,9 +311,8 @@ export {
 } from './phase.js'
 export { encodeTicket, parseTicket, type Ticket, type TicketInvitation } from './ticket/ticket.js'
 export { accept, ignore, reject, type Verdict } from './verdict.js'
-export { evaluateUpgradeGates, findFirstClosedGate } from './gates/all-gates.js'
 export {
-  evaluateGroupLimitGate,
+  findGroupLimitWait,
   explainReplicasWithoutGroup,
   findGroupWithoutFreeSlot,
   formatGroupName
@@ -319,11 +320,11 @@ export {
 export { buildSlotView } from './hosting/availability.js'
 export { listAvailabilityGroups, type AvailabilityGroup } from './roster/slots.js'
 export {
-  evaluateHealthGate,
+  findHealthWait,
   listInconclusivePeersCausingPause,
   listPeersWithAlarmingFailures
 } from './gates/health-gate.js'
-export { formatShortPeerIds, gateNames, type GateState } from './state/gate.js'
+export { formatShortPeerIds, gateNames, type Wait } from './state/wait.js'
 export {
   isInMaintenanceWindow,
   nextWindowOpeningMs,
@@ -332,11 +333,11 @@ export {
 } from './descriptor/maintenance-window.js'
 export { toLocalTime, type LocalTime } from './descriptor/local-time.js'
 export { areOldAndNewVersionsDown } from './hosting/supervise.js'
-export { describeUpgradeDeadline, listOverdueVersions } from './gates/overdue.js'
-export { listWaitsForPeers, selectWaitsForStuckPeers, type WaitForPeer } from './gates/peer-waits.js'
+export { describeUpgradeDeadline } from './report/deadlines.js'
+export { listWaitsForPeers, selectWaitsForStuckPeers, type WaitForPeer } from './report/peer-waits.js'
 export { isJournalEntry, type JournalEntry, type OperatorCommand } from './state/journal-entries.js'
 export { findFirstDivergentVersion, isAdmittedPeer, peerShareToBlockUpgrade } from './gates/peer-queries.js'
-export { evaluateDowntimeGate, lacksScheduleApproval } from './gates/schedule-gate.js'
+export { listOpenLosses, waitsForApproval } from './report/awaited-approval.js'
 export {
   findRejoinVersionNeedingApproval,
   hasSyncedWithMember,
@@ -363,7 +364,7 @@ export {
   findRetirementBlocker
 } from './problems/command-blockers.js'
 export { isRevertHalt, revertHaltReasonPrefix } from './legacy-messages.js'
-export { listAnnouncedProblems, listLocalProblems } from './problems/problems.js'
+export { listAnnouncedProblems } from './problems/problems.js'
 export type { OperatorCommandKind, Remedy } from './problems/advice.js'
 export {
   carryOverOperatorRestrictions,

@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest'
 import {
   type Announcement,
   chainIdPrefixOf,
-  evaluateUpgradeGates,
+  listApplicableGates,
   explainWhyNotAdmitted,
   listAdmittedPeers,
   type PeerAdmission,
@@ -65,7 +65,10 @@ function hear(peer: SimulatedPeer, announcement: Announcement, admission: PeerAd
 
 function gate(peer: SimulatedPeer, name: string): boolean {
   const now = { wallMs: peer.simulation.wallMs(), monoMs: peer.simulation.nowMs }
-  return evaluateUpgradeGates(peer.state, peer.state.versions.get(2)!, now).find(each => each.name === name)!.state.open
+  return (
+    listApplicableGates(peer.state, peer.state.versions.get(2)!, now).find(each => each.name === name)!.wait ===
+    undefined
+  )
 }
 
 const counted = (peer: SimulatedPeer, laterMs = 0): number =>

@@ -1,12 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { budget } from '../../../test/property-budget.js'
-import {
-  comparePhases,
-  evaluateUpgradeGates,
-  type ClassUpgrade,
-  type GateState,
-  type PeerAdmission
-} from '../src/index.js'
+import { comparePhases, listApplicableGates, type ClassUpgrade, type Wait, type PeerAdmission } from '../src/index.js'
 import { certifiedAdmission, createAnnouncement, receiveAnnouncement, strangerAdmission } from './claims.js'
 import { classUpgrade, createVersionLog } from './descriptors.js'
 import { phaseOf, simulateOnePeer } from './one-peer.js'
@@ -119,11 +113,8 @@ describe('dishonest peers with a certificate', () => {
     return peer
   }
 
-  function gateOf(peer: SimulatedPeer, name: 'health' | 'schedule'): Extract<GateState, { open: false }> | undefined {
-    const gate = evaluateUpgradeGates(peer.state, peer.state.versions.get(2)!, peer.now).find(
-      each => each.name === name
-    )!.state
-    return gate.open ? undefined : gate
+  function gateOf(peer: SimulatedPeer, name: 'health' | 'schedule'): Wait | undefined {
+    return listApplicableGates(peer.state, peer.state.versions.get(2)!, peer.now).find(each => each.name === name)!.wait
   }
 
   it.each([10, 40, 100, budget(400, 1000)])(
@@ -139,7 +130,7 @@ describe('dishonest peers with a certificate', () => {
         const gate = gateOf(peer, 'health')
         expect(gate === undefined, `${i + 1} of ${n} claim a failure`).toBe(i + 1 < share)
         if (gate !== undefined)
-          expect(new Set(gate.waitsFor)).toEqual(new Set(liars.slice(0, i + 1).map(each => each.peer)))
+          expect(new Set(gate.peers)).toEqual(new Set(liars.slice(0, i + 1).map(each => each.peer)))
       })
       // If the operator excludes the dishonest peers, the upgrade can continue.
       const excluded: PeerAdmission = { by: 'nothing', code: 'Excluded', reason: 'an operator excluded it' }
@@ -162,7 +153,7 @@ describe('dishonest peers with a certificate', () => {
     }
     for (const name of ['member 0', 'member 1'])
       receiveAnnouncement(peer, createAnnouncement(peer, name, 2, 'failed', 2), certifiedAdmission)
-    expect(gateOf(peer, 'health')?.waitsFor).toHaveLength(2)
+    expect(gateOf(peer, 'health')?.peers).toHaveLength(2)
   })
 
   it('gain no influence by announcing a class that few other peers have', () => {
@@ -209,7 +200,7 @@ describe('dishonest peers with a certificate', () => {
           certifiedAdmission
         )
       }
-      expect(gateOf(peer, 'schedule')?.waitsFor).toHaveLength(share)
+      expect(gateOf(peer, 'schedule')?.peers).toHaveLength(share)
     }
   )
 })

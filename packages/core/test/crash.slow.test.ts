@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { propertyRuns } from '../../../test/property-budget.js'
-import { type Effect, fullTextOf, type HostPlan } from '../src/index.js'
+import { type Effect, type HostPlan } from '../src/index.js'
 import { createVersionLog } from './descriptors.js'
 import { crashHost } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
@@ -232,7 +232,7 @@ describe('a peer that is too old for a version', () => {
     peer.boot()
     for (const { descriptor } of createVersionLog(2, version => (version === 2 ? { runtime: '>=9.0.0' } : {})))
       simulation.publish(descriptor)
-    simulation.run(() => peer.state.versions.get(2)?.reason !== undefined && peer.served() !== undefined)
+    simulation.run(() => peer.reasonOf(2) !== undefined && peer.served() !== undefined)
     expect(peer.served()).toEqual([1, 1])
     expect(peer.announced?.versions).toMatchObject([
       { version: 2, phase: 'known', reason: expect.stringContaining('needs Instar >=9.0.0') as string }
@@ -262,9 +262,7 @@ describe('the health gate', () => {
           .length === 2
     )
     for (const peer of [c, d]) peer.learn(log[1]!.descriptor, 1)
-    simulation.run(() =>
-      [c, d].every(peer => fullTextOf(peer.state.versions.get(2)?.reason)?.includes('failed at 2 of') === true)
-    )
+    simulation.run(() => [c, d].every(peer => peer.reasonOf(2)?.includes('failed at 2 of') === true))
     expect(d.served()).toEqual([1, 1])
   })
 })

@@ -2,7 +2,6 @@ import { expect, it } from 'vitest'
 import { classUpgrade, createVersionLog } from './descriptors.js'
 import { crashHost, phaseOf } from './one-peer.js'
 import { Simulation } from './simulation.js'
-import { fullTextOf } from '../src/index.js'
 
 it('a version that failed at two peers is stopped at the others, and one that failed at a single peer is not (§1)', () => {
   const simulation = new Simulation({ peers: 4, seed: 1 })
@@ -26,6 +25,6 @@ it('a version that failed at two peers is stopped at the others, and one that fa
   fail(second)
   simulation.run(() => hears(others[1], second))
   others[1]?.input({ fact: 'operator', word: 'resume' })
-  simulation.run(() => fullTextOf(others[1]?.state.versions.get(2)?.reason)?.includes('failed at 2 of') === true)
+  simulation.run(() => others[1]?.reasonOf(2)?.includes('failed at 2 of') === true)
   expect(others[1]?.state.running).toBe(1)
 })

@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { createFailureReason, fullTextOf, type ClassUpgrade, type HostPlan } from '../src/index.js'
+import { createFailureReason, type ClassUpgrade, type HostPlan } from '../src/index.js'
 import { classUpgrade, createVersionLog } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulationOptions } from './simulation.js'
@@ -61,7 +61,7 @@ function upgrade(over: Partial<ClassUpgrade> = {}, compact = true) {
     until: (isMet: () => boolean) => simulation.run(isMet),
     repair: () => simulation.publish(log[2]!.descriptor),
     order: (word: 'approve' | 'rollBack' | 'resume') => peer.input({ fact: 'operator', word, version: 2 }),
-    reason: () => fullTextOf(peer.state.versions.get(2)?.reason),
+    reason: () => peer.reasonOf(2),
     finish: (): void => {
       if (!world.isInFirstStart || peer.state.host.switching !== undefined) return
       if (world.isMigrating) world.data = 'whole'

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { type ClassUpgrade, fullTextOf, type Schedule } from '../src/index.js'
+import { type ClassUpgrade, type Schedule } from '../src/index.js'
 import { Cluster, replicatedProgramFields } from './cluster.js'
 import { classUpgrade, repairDescriptor } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
@@ -8,7 +8,7 @@ import type { SimulatedPeer } from './simulation.js'
 type Three = [SimulatedPeer, SimulatedPeer, SimulatedPeer]
 const longMs = 300_000
 const scheduled = (over: Partial<Schedule>) => ({ schedule: { ...classUpgrade(2).schedule, ...over } })
-const reasonAt = (peer: SimulatedPeer, version = 2) => fullTextOf(peer.state.versions.get(version)?.reason)
+const reasonAt = (peer: SimulatedPeer, version = 2) => peer.reasonOf(version)
 const reversible = (version: number): Partial<ClassUpgrade> => (version > 1 ? { back: 'transform' } : {})
 
 function untilTrial(cluster: Cluster): SimulatedPeer {

@@ -60,7 +60,7 @@ describe("an operator's no", () => {
     restart(peer)
     wait(peer)
     expect(phaseOf(peer, 2)).toBe('trial')
-    expect(peer.state.versions.get(2)?.reason).toContain('`instar resume --local 2`')
+    expect(peer.reasonOf(2)).toContain('`instar resume --local 2`')
     peer.input(order('resume', 2))
     peer.simulation.run(() => peer.isSettledAt(2))
   })

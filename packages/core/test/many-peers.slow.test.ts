@@ -1,5 +1,5 @@
 import { expect, it, vi } from 'vitest'
-import { admittedPeersMax, fullTextOf, type Phase } from '../src/index.js'
+import { admittedPeersMax, type Phase } from '../src/index.js'
 import { buildSchedulePeerInputs } from '../src/lifecycle/schedule/schedule-peers.js'
 import { refreshPeerQueryCache } from '../src/gates/peer-queries.js'
 import { certifiedAdmission, createAnnouncement, receiveAnnouncement } from './claims.js'
@@ -38,9 +38,9 @@ function amongMany(count = known) {
 it('closes the health gate as soon as an announcement reaches the failure limit', () => {
   const { peer, announce } = amongMany()
   for (let i = 0; i < 50; i++) announce(i, 'failed')
-  expect(fullTextOf(peer.state.versions.get(2)?.reason)).toContain('950 peers do not serve')
+  expect(peer.reasonOf(2)).toContain('950 peers do not serve')
   announce(50, 'failed')
-  expect(fullTextOf(peer.state.versions.get(2)?.reason)).toContain('failed at 51 of 51')
+  expect(peer.reasonOf(2)).toContain('failed at 51 of 51')
 })
 
 it('does not read the entry of one peer when other peers announce', () => {
@@ -127,7 +127,7 @@ it('accepts announcements from a peer that the operator has listed, even if unkn
 
 it('collects announcements in a large network for a quarter of a second, but reads a failure at once', () => {
   const { peer, announce, pass } = amongMany(1100)
-  const reason = () => fullTextOf(peer.state.versions.get(2)?.reason)
+  const reason = () => peer.reasonOf(2)
   for (let i = 0; i < 5; i++) {
     expect(reason()).toContain('1100 peers do not serve')
     announce(i, 'waiting')

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { createFailureReason, fullTextOf, type HostPlan } from '../src/index.js'
+import { createFailureReason, type HostPlan } from '../src/index.js'
 import { createVersionLog } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation } from './simulation.js'
@@ -31,7 +31,7 @@ describe('a machine that cannot start another process', () => {
     simulation.run(() => left() <= 0)
     simulation.run(() => peer.state.host.switching === undefined)
     expect(phaseOf(peer, 2)).toBe('introducing')
-    expect(fullTextOf(peer.state.versions.get(2)?.reason)).toContain(cause)
+    expect(peer.reasonOf(2)).toContain(cause)
     expect(peer.state.host.retryMonoMs - simulation.nowMs).toBeGreaterThan(500)
     expect(peer.served()).toEqual([1, 1])
     simulation.run(() => peer.isSettledAt(2))

@@ -2,7 +2,7 @@
 
 import type { RollOutStage, SimpleStrategy } from '../src/descriptor/schedule.js'
 import { isInStage, type WaveOrder, type WavePeer } from '../src/gates/waves.js'
-import { formatShortPeerIds } from '../src/state/gate.js'
+import { formatShortPeerIds } from '../src/state/wait.js'
 import type { WaveWaitReason } from '../src/state/schedule-inputs.js'
 
 const wavePassedShare = 0.8

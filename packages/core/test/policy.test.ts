@@ -2,8 +2,8 @@ import { describe, expect, it } from 'vitest'
 import {
   buildRoutingTable,
   effectivePolicy,
-  evaluateUpgradeGates,
-  listOverdueVersions,
+  fullTextOf,
+  listLocalProblems,
   type ClassUpgrade,
   type LocalPolicy,
   type PolicyField,
@@ -61,9 +61,14 @@ function restart(peer: SimulatedPeer): void {
 }
 
 function reasonAt(peer: SimulatedPeer): string {
-  const gates = evaluateUpgradeGates(peer.state, peer.state.versions.get(2)!, peer.now)
-  const closed = gates.flatMap(({ state }) => (state.open ? [] : [state]))
-  return closed.length === 0 ? 'open' : `${closed[0]?.gate}: ${closed[0]?.reason}`
+  const wait = peer.waitOf(2)
+  return wait === undefined ? 'open' : `${wait.gate}: ${fullTextOf(wait.reason)}`
+}
+
+function listOverdue(peer: SimulatedPeer) {
+  return listLocalProblems(peer.state, peer.now)
+    .filter(({ code }) => code === 'overdue')
+    .map(({ version, at = '', cause }) => ({ version, sinceMs: Date.parse(at), reason: fullTextOf(cause) }))
 }
 
 describe('a restriction by the operator', () => {
@@ -78,7 +83,7 @@ describe('a restriction by the operator', () => {
       expect(phaseOf(peer, 2)).toBe('waiting')
       expect(reasonAt(peer)).toMatch(reason)
       expect(peer.announced?.versions.find(each => each.version === 2)?.reason).toMatch(reason)
-      expect(listOverdueVersions(peer.state, peer.now)).toEqual(
+      expect(listOverdue(peer)).toEqual(
         deadline === undefined
           ? []
           : [
@@ -193,7 +198,9 @@ describe('the schedule `manual`', () => {
     const [simulation, peer] = onePeer({ deadline: passed })
     wait(simulation, 10 * minuteMs)
     expect(phaseOf(peer, 2)).toBe('waiting')
-    expect(listOverdueVersions(peer.state, peer.now)).toMatchObject([{ version: 2, reason: 'it is not approved' }])
+    expect(listOverdue(peer)).toMatchObject([
+      { version: 2, reason: expect.stringMatching(/^it is not approved/) as string }
+    ])
     peer.input({ fact: 'operator', word: 'approve', version: 2 })
     simulation.run(() => peer.state.running === 2)
   })
@@ -216,7 +223,7 @@ describe('a schedule', () => {
     simulation.run(() => peer.state.running === 2)
     const [unsaid, waiting] = onePeer()
     wait(unsaid, minuteMs)
-    expect(reasonAt(waiting)).toBe('schedule: it is not approved')
+    expect(reasonAt(waiting)).toMatch(/^schedule: it is not approved/)
   })
 
   it('is skipped by the policy `goNow`, but only in a maintenance window', () => {

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { satisfiesNodeRequirement } from '../src/descriptor/descriptor.js'
-import { type ClassUpgrade, fullTextOf, type MachineMeasurement } from '../src/index.js'
+import { type ClassUpgrade, type MachineMeasurement } from '../src/index.js'
 import { classUpgrade, createVersionLog, twinUpgrade } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
@@ -22,7 +22,7 @@ function peerOn(machine: () => Partial<MachineMeasurement>, upgrade: ClassUpgrad
   return [simulation, peer]
 }
 
-const reasonOf = (peer: SimulatedPeer): string => fullTextOf(peer.state.versions.get(2)?.reason) ?? ''
+const reasonOf = (peer: SimulatedPeer): string => peer.reasonOf(2) ?? ''
 const effects = (peer: SimulatedPeer): number => peer.state.lastEffect
 
 describe('an upgrade on a machine that lacks a resource', () => {

@@ -4,7 +4,6 @@ import {
   defaultTiming,
   encodeDescriptor,
   findUnrunnableVersion,
-  fullTextOf,
   listProgramProcesses,
   parseDescriptor,
   sha256Hex,
@@ -150,9 +149,9 @@ describe('a peer that allows programs', () => {
   })
 
   it('keeps its version and gives the reason if the next one lacks its platform', () => {
-    const { state } = peerWith(() => onArm, program(1), program(2, ['linux-x64']))
-    expect(state.host).toMatchObject({ status: 'up', plan: { object: { version: 1 } } })
-    expect(fullTextOf(state.versions.get(2)?.reason)).toContain('files for linux-x64, but this machine is linux-arm64')
+    const peer = peerWith(() => onArm, program(1), program(2, ['linux-x64']))
+    expect(peer.state.host).toMatchObject({ status: 'up', plan: { object: { version: 1 } } })
+    expect(peer.reasonOf(2)).toContain('files for linux-x64, but this machine is linux-arm64')
   })
 })
 

@@ -75,7 +75,7 @@ function upgradeWith({ act, ...options }: Fault) {
     simulation.run(() => {
       act?.(peer)
       sent.add(JSON.stringify([peer.announced, buildRoutingTable(peer.state)]))
-      for (const { reason, cause } of peer.state.versions.values()) shown.add(fullTextOf(reason ?? cause))
+      for (const version of peer.state.versions.keys()) shown.add(peer.reasonOf(version))
       shown.add(JSON.stringify(peer.state.announcedWithOutput))
       return simulation.nowMs >= endMs
     })

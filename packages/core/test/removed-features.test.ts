@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { findUnrunnableVersion, fullTextOf, type ClassUpgrade, type Phase } from '../src/index.js'
+import { findUnrunnableVersion, type ClassUpgrade, type Phase } from '../src/index.js'
 import { findRunBlocker } from '../src/hosting/programs.js'
 import { classUpgrade, createVersionLog, repairDescriptor } from './descriptors.js'
 import { Simulation } from './simulation.js'
@@ -45,7 +45,7 @@ describe('a peer of this release', () => {
     (what, first, second) => {
       const { simulation, peer, passMinute } = peerWith(first, second)
       expect(peer.state.host).toMatchObject({ status: 'up', plan: { object: { version: 1 }, future: [] } })
-      expect(fullTextOf(peer.state.versions.get(2)?.reason)).toMatch(new RegExp(`${what}.*supersede the version`))
+      expect(peer.reasonOf(2)).toMatch(new RegExp(`${what}.*supersede the version`))
       expect(peer.disk.bundles).not.toContain(classUpgrade(2).bundle)
 
       const whole = repairDescriptor(peer.state.log, 1)

@@ -122,7 +122,7 @@ it('predicts no pause from a sample', () => {
   peer.input({ fact: 'operator', word: 'hold' })
   release()
   simulation.run(() => findLastReplay(peer.state) !== undefined)
-  expect(JSON.stringify(peer.state.versions.get(2)?.reason)).not.toContain('calls will wait')
+  expect(peer.reasonOf(2)).not.toContain('calls will wait')
 })
 
 it('upgrades after three replays that could not run, and reports the cause', () => {

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { fullTextOf, previewCleanUp, type ScheduleInputs, sha256Hex, type Strategy } from '../src/index.js'
+import { previewCleanUp, type ScheduleInputs, sha256Hex, type Strategy } from '../src/index.js'
 import { certifiedAdmission, createAnnouncement, receiveAnnouncement } from './claims.js'
 import { classUpgrade, createVersionLog } from './descriptors.js'
 import { Simulation, type SimulationOptions } from './simulation.js'
@@ -44,7 +44,7 @@ function publish(
       certifiedAdmission
     )
   const pauses = (): number[] => asked.slice(1).map(({ nowMs }, i) => nowMs - asked[i]!.nowMs - 1)
-  return { simulation, peer, asked, change, pauses, reason: () => fullTextOf(peer.state.versions.get(2)?.reason) }
+  return { simulation, peer, asked, change, pauses, reason: () => peer.reasonOf(2) }
 }
 
 it.each([

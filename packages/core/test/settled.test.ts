@@ -1,14 +1,5 @@
 import { expect, it } from 'vitest'
-import {
-  defaultTiming,
-  findFirstClosedGate,
-  fullTextOf,
-  sha256Hex,
-  type ClassUpgrade,
-  type Effect,
-  type HostPlan,
-  type Program
-} from '../src/index.js'
+import { defaultTiming, sha256Hex, type ClassUpgrade, type Effect, type HostPlan, type Program } from '../src/index.js'
 import { committedInstarRelease } from '../src/hosting/instar-releases.js'
 import { Cluster, replicatedProgramFields } from './cluster.js'
 import { classUpgrade, descriptor, repairDescriptor } from './descriptors.js'
@@ -57,7 +48,7 @@ it('neither rehearses nor upgrades while the running program is not settled, and
   expect([count('rehearseState'), peer.state.running]).toEqual([0, 1])
   expect(announced()).toMatchObject({ phase: 'waiting', code: 'unsettled', isBlocked: true })
   expect(announced()?.reason).toContain('`instar peer approve 2 --now`')
-  expect(findFirstClosedGate(peer.state, peer.state.versions.get(2)!, peer.now)?.reason).toBe(announced()?.reason)
+  expect(peer.waitOf(2)?.code).toBe('busy')
   expect(announced()?.needs).toBeUndefined()
   cluster.pass(defaultTiming.introduceGraceMs)
   expect(announced()?.needs).toBe('settled')
@@ -180,7 +171,7 @@ it('delays the restart for an update of Instar too', () => {
   const instar = { release: '0.1.0', files: { 'linux-x64': sha256Hex('archive') }, schedule, stableMs: 5000 }
   cluster.publish(descriptor(cluster.log, { classes: [], instar }))
   cluster.pass(minuteMs)
-  expect(fullTextOf(peer.state.update.versions.get(2)?.reason)).toContain('`settled` check')
+  expect(peer.reasonOf(2)).toContain('`settled` check')
   job.fails = undefined
   cluster.run(() => committedInstarRelease(peer.state) === '0.1.0')
 })

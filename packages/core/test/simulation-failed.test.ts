@@ -58,10 +58,10 @@ describe('a simulation object that fails', () => {
         cause: createFailureReason('simulation', cause),
         transient: true
       })
-      expect(peer.state.versions.get(2)).toMatchObject({
-        phase: 'rehearsing',
-        reason: { withOutput: `an attempt failed: ${cause}` }
-      })
+      expect([peer.state.versions.get(2)?.phase, peer.reasonOf(2)]).toEqual([
+        'rehearsing',
+        `an attempt failed: ${cause}`
+      ])
       expect(peer.state.host.switching).toBeUndefined()
       expect(peer.served()).toEqual([1, 1])
       const since = simulation.nowMs
@@ -97,10 +97,8 @@ describe('a simulation object that fails', () => {
     })
     const until = simulation.nowMs + 30_000
     simulation.run(() => simulation.nowMs > until)
-    expect(peer.state.versions.get(2)).toMatchObject({
-      phase: 'rehearsing',
-      reason: expect.stringContaining('free') as string
-    })
+    expect(peer.state.versions.get(2)?.phase).toBe('rehearsing')
+    expect(peer.reasonOf(2)).toContain('free')
     // The host process that ran out of disk space is replaced by one without the new simulation object.
     peer.input({ fact: 'hostSpent', plan: planOf(peer) })
     simulation.run(() => peer.state.host.switching === undefined)

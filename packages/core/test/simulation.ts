@@ -12,6 +12,8 @@ import {
   descriptorHash,
   type Effect,
   type EffectOutcome,
+  explainPhase,
+  findWait,
   fullTextOf,
   type HostPlan,
   type JournalEntry,
@@ -30,7 +32,8 @@ import {
   type StateRehearsalSummary,
   step,
   type SwitchStage,
-  type Timing
+  type Timing,
+  type Wait
 } from '../src/index.js'
 import { network } from './descriptors.js'
 import { omitUndefined } from '../src/primitives/defined.js'
@@ -810,9 +813,20 @@ export class SimulatedPeer {
     return buildRoutingTable(this.state).served
   }
 
+  /** Returns why a version, or an update of Instar, is in its phase. */
+  reasonOf(version: number): string | undefined {
+    const progress = this.state.update.versions.get(version) ?? this.state.versions.get(version)
+    return progress && fullTextOf(explainPhase(this.state, progress, this.waitOf(version)))
+  }
+
+  waitOf(version: number): Wait | undefined {
+    const progress = this.state.update.versions.get(version) ?? this.state.versions.get(version)
+    return progress && findWait(this.state, progress, this.now)
+  }
+
   describe(): string {
     const phases = [...this.state.versions.values()].map(
-      ({ version, phase, reason, cause }) => `v${version} ${phase} (${fullTextOf(reason ?? cause) ?? ''})`
+      ({ version, phase }) => `v${version} ${phase} (${this.reasonOf(version) ?? ''})`
     )
     return `${this.index} ${this.isUp ? 'up' : 'down'} runs ${this.state.running}: ${phases.join(', ')} host ${this.state.host.status} ${fullTextOf(this.state.host.lastError) ?? ''} ${this.state.damage ?? ''}`
   }

@@ -148,15 +148,15 @@ it('ends a skip that has not begun at a halt, and tries the version again after 
   expect(runs()).toEqual([2])
 })
 
-it('replaces the reason of a waiting version when the skip for it ends', () => {
+it('reports another wait for a version when the skip for it ends', () => {
   const { peer, release } = start({ faults: failsToLoad(2), asksOperators: true })
   release()
   release({ schedule: { strategy: { type: 'manual' }, deadline: '2100-01-01T00:00:00.000Z', deadlineSpreadMs: 0 } })
-  expect(peer.state.versions.get(3)).toMatchObject({ phase: 'waiting', wait: { kind: 'approval' } })
+  expect(peer.waitOf(3)).toMatchObject({ code: 'strategy', kind: 'approval' })
   peer.input({ fact: 'halt', version: 2, unload: false, reason: 'bad' })
-  expect(peer.state.versions.get(3)).toMatchObject({ reason: 'it waits for version 2', wait: undefined })
+  expect(peer.waitOf(3)).toEqual({ code: 'earlier', reason: expect.stringContaining('blocked by version 2') as string })
   peer.input({ fact: 'halt', version: 3, unload: false, reason: 'worse' })
-  expect(peer.state.versions.get(3)?.reason).toContain('version 3 is halted: worse')
+  expect(peer.reasonOf(3)).toContain('version 3 is halted: worse')
 })
 
 it.for([false, true])('rolls back to the snapshot of its own start after restarts (channels: %s)', hasChannels => {

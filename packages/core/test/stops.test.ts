@@ -2,8 +2,7 @@ import { describe, expect, it } from 'vitest'
 import {
   buildCompactedJournal,
   buildRoutingTable,
-  evaluateHealthGate,
-  evaluateUpgradeGates,
+  findHealthWait,
   type ClassUpgrade,
   type Descriptor,
   type Phase
@@ -205,8 +204,7 @@ describe('a resume', () => {
     }
     const isOpen = (): boolean => {
       const now = { wallMs: simulation.wallMs(), monoMs: simulation.nowMs }
-      return evaluateUpgradeGates(peer.state, peer.state.versions.get(2)!, now).find(each => each.name === 'health')!
-        .state.open
+      return findHealthWait(peer.state, 2, now) === undefined
     }
     for (const name of ['first', 'second']) fail(name)
     expect(isOpen()).toBe(false)
@@ -239,7 +237,7 @@ it.each([false, true])(
   compact => {
     const [simulation, failing] = peerIn('trial')
     const [, peer] = peerIn('waiting')
-    const isOpen = (): boolean => evaluateHealthGate(peer.state, 2, peer.now).open
+    const isOpen = (): boolean => findHealthWait(peer.state, 2, peer.now) === undefined
     let seq = 0
     const failAndReport = (): void => {
       failing.input({ fact: 'operator', word: 'rollBack', version: 2 })

@@ -2,7 +2,6 @@ import { describe, expect, it } from 'vitest'
 import { classUpgrade, createVersionLog, descriptor, repairDescriptor } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
-import { fullTextOf } from '../src/index.js'
 
 const cause = 'its reverse transform threw'
 const log = createVersionLog(2, version => ({ classes: [classUpgrade(version, version > 1 ? { back: 'copy' } : {})] }))
@@ -23,7 +22,7 @@ function rollingBack(failures: number): [Simulation, SimulatedPeer] {
   for (const { descriptor } of log) simulation.publish(descriptor)
   simulation.run(() => phaseOf(peer, 2) === 'trial')
   peer.input({ fact: 'operator', word: 'rollBack', version: 2 })
-  if (failures > 0) simulation.run(() => fullTextOf(peer.state.versions.get(2)?.reason)?.includes(cause) === true)
+  if (failures > 0) simulation.run(() => peer.reasonOf(2)?.includes(cause) === true)
   return [simulation, peer]
 }
 

@@ -1,11 +1,11 @@
 import fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { propertyRuns } from '../../../test/property-budget.js'
-import { evaluatePeerReadinessGate } from '../src/gates/schedule-gate.js'
+import { findPeerReadinessWait } from '../src/gates/schedule-gate.js'
 import {
   type Announcement,
   chainIdPrefixOf,
-  evaluateHealthGate,
+  findHealthWait,
   listReachableMembers,
   listServedOldVersions,
   omitUndefined,
@@ -50,7 +50,7 @@ function waitingPeer(seed: number): SimulatedPeer {
   peer.config = () => config
   peer.boot()
   for (const { descriptor } of log.slice(0, 3)) simulation.publish(descriptor)
-  simulation.run(() => phaseOf(peer, 2) === 'committed' && peer.state.versions.get(3)?.wait?.kind === 'approval')
+  simulation.run(() => phaseOf(peer, 2) === 'committed' && peer.waitOf(3)?.kind === 'approval')
   return peer
 }
 
@@ -143,14 +143,15 @@ it('the cached counts match a full recount for every rule, after every event', (
         randomEvent(peer, others, seq)
         const { state, now } = peer
         const progress = state.versions.get(3)!
-        const health = evaluateHealthGate(state, 3, now)
-        const serving = evaluatePeerReadinessGate(state, progress, now)
-        seen.add(`${health.open} ${serving.open}`)
+        const health = findHealthWait(state, 3, now)
+        const serving = findPeerReadinessWait(state, progress, now)
+        seen.add(`${health === undefined} ${serving === undefined}`)
         expect({
-          failures: health.open
-            ? undefined
-            : { peers: [...health.waitsFor], tried: Number(/ of (\d+) /.exec(health.reason)?.[1]) },
-          late: serving.open ? [] : [...serving.waitsFor],
+          failures: health && {
+            peers: [...health.peers!],
+            tried: Number(/ of (\d+) /.exec(health.reason as string)?.[1])
+          },
+          late: [...(serving?.peers ?? [])],
           isCommitted: isCommittedByMajority(state, 3, now),
           behind: listServedOldVersions(state, now)[0]?.peers.map(each => each.peer),
           guides: listReachableMembers(state, now),

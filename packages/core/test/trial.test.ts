@@ -6,7 +6,7 @@ import {
   createFailureReason,
   type Effect,
   type EffectOutcome,
-  evaluateUpgradeGates,
+  findHealthWait,
   fullTextOf
 } from '../src/index.js'
 import { certifiedAdmission, createAnnouncement, receiveAnnouncement } from './claims.js'
@@ -60,11 +60,7 @@ describe('a version that fails on trial', () => {
     const progress = peer.state.versions.get(2)!
     expect([peer.state.running, progress.phase]).toEqual([1, 'rolledBack'])
     const now = { wallMs: simulation.wallMs(), monoMs: simulation.nowMs }
-    const health = evaluateUpgradeGates(peer.state, progress, now).find(each => each.name === 'health')
-    expect(health?.state).toMatchObject({
-      open: false,
-      reason: expect.stringMatching(/failed here \(rolled back\): 30 %/) as string
-    })
+    expect(fullTextOf(findHealthWait(peer.state, 2, now)?.reason)).toMatch(/failed here \(rolled back\): 30 %/)
     peer.input({ fact: 'operator', word: 'resume', version: 2 })
     simulation.run(() => peer.isSettledAt(2))
   })
@@ -117,7 +113,7 @@ describe('a version that fails on trial', () => {
     restart(peer)
     later(simulation, 7_200_000)
     expect(peer.announced).toMatchObject({ floor: 1, versions: [{ phase: 'trial' }] })
-    expect(fullTextOf(peer.state.versions.get(2)?.reason)).toMatch(/held.*30 %.*cannot be rolled back/)
+    expect(peer.reasonOf(2)).toMatch(/held.*30 %.*cannot be rolled back/)
     if (end === 'a repair') peer.learn(repairDescriptor(peer.state.log, 1), 0)
     else peer.input({ fact: 'operator', word: 'approve', version: 2 })
     simulation.run(() => peer.isCommittedAt(end === 'a repair' ? 3 : 2))
@@ -318,7 +314,7 @@ describe('the outgoing calls of a version', () => {
     restart(peer)
     reportOutgoing(peer, none)
     later(simulation, 400_000)
-    expect(fullTextOf(peer.state.versions.get(2)?.reason)).toContain('outgoing calls have failed, but too few')
+    expect(peer.reasonOf(2)).toContain('outgoing calls have failed, but too few')
     reportOutgoing(peer, usual)
     expect(phaseOf(peer, 2)).toBe('committed')
   })
@@ -490,8 +486,7 @@ describe('the health gate of other peers', () => {
       later(simulation, 5000)
       const last = others.at(-1)!
       const now = { wallMs: simulation.wallMs(), monoMs: simulation.nowMs }
-      const gates = evaluateUpgradeGates(last.state, last.state.versions.get(2)!, now)
-      expect(gates.find(each => each.name === 'health')?.state.open).toBe(isOpen)
+      expect(findHealthWait(last.state, 2, now) === undefined).toBe(isOpen)
       if (isOpen) continue
       last.input({ fact: 'operator', word: 'resume' })
       later(simulation, 30_000)

@@ -99,7 +99,7 @@ it.each<[string, Partial<InstarUpdate>, ((peer: SimulatedPeer) => void)?]>([
   publish(serviceRelease)
   settle()
   expect([peer.state.config.instar, peer.announced?.floor]).toEqual(['0.0.0', 3])
-  expect(fullTextOf(progressAt(peer)?.reason)).toContain(words)
+  expect(peer.reasonOf(2)).toContain(words)
 })
 
 it('waits for an approval and for a maintenance window, even after the deadline', () => {
@@ -240,7 +240,7 @@ it('stops an update that has failed at two peers, also past its deadline, until 
     each.input({ fact: 'policy', set: { approve: true }, unset: [] })
     settle()
   }
-  const standings = peers.map(each => [progressAt(each)?.phase, progressAt(each)?.wait?.kind, each.announced?.floor])
+  const standings = peers.map(each => [progressAt(each)?.phase, each.waitOf(2)?.kind, each.announced?.floor])
   const failed = ['rolledBack', undefined, 2]
   expect(standings).toEqual([failed, failed, ['waiting', 'failures', 2]])
   isBroken = false

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { buildCompactedJournal, comparePhases, createFailureReason, fullTextOf, sha256Hex } from '../src/index.js'
+import { buildCompactedJournal, comparePhases, createFailureReason, sha256Hex } from '../src/index.js'
 import { classUpgrade, createVersionLog } from './descriptors.js'
 import { crashHost, phaseOf } from './one-peer.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
@@ -240,5 +240,5 @@ describe('the introduction of a version in waves (§2b)', () => {
 })
 
 function reasonOf(peer: SimulatedPeer): string {
-  return fullTextOf(peer.state.versions.get(2)?.reason) ?? ''
+  return peer.reasonOf(2) ?? ''
 }

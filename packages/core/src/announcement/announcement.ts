@@ -262,8 +262,6 @@ export type AnnouncementContent = Omit<
   Announcement,
   'format' | 'network' | 'peer' | 'epoch' | 'seq' | 'hasStopped' | 'run' | 'certificate'
 >
-/** The machine-readable reason why a peer has not upgraded to a version yet. */
-export type AnnouncedWaitReason = Readonly<z.infer<typeof waitSchema>>
 /** What a member announces to its groups, so that they can limit how many members are down at once (§3). */
 export type AnnouncedSlotState = Readonly<z.infer<typeof slotSchema>>
 /** The phase of one version at another peer. */

@@ -2,7 +2,7 @@
 // import any package.
 
 export { omitUndefined } from '../primitives/defined.js'
-export { formatShortPeerIds } from '../state/gate.js'
+export { formatShortPeerIds } from '../state/wait.js'
 export { formatNextWindowOpening, isWindowOpenAt } from '../descriptor/maintenance-window.js'
 export { toLocalTime } from '../descriptor/local-time.js'
 export { formatCount } from '../format.js'

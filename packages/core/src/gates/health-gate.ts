@@ -18,7 +18,7 @@ import {
   findSupersedingVersion,
   type VersionLog
 } from '../version-log/version-log.js'
-import { createClosedGate, formatShortPeerIds, type GateState, openGateState } from '../state/gate.js'
+import { createGateWait, formatShortPeerIds, type Wait } from '../state/wait.js'
 import { embedReasonInSentence } from '../reason.js'
 import { channelOf } from '../version-log/channels.js'
 import { findPeerWhoseFailurePausesRollOut } from '../announcement/announcement.js'
@@ -48,30 +48,30 @@ const untriedPhases: ReadonlySet<Phase> = new Set<Phase>([
  * Failures that happened before a `resume` are ignored. Each version has its own gate, so a failed version does not block the version that
  * fixes it.
  */
-export function evaluateHealthGate(
+export function findHealthWait(
   state: PeerState,
   version: number,
   now: Now,
   own = state.versions.get(version)
-): GateState {
+): Wait | undefined {
   // Updates of Instar and versions of the service are numbered in one sequence. If this number belongs to an update, the service only has
   // to step over it, so a failure of the update must not block the service.
-  if (findInstarUpdate(state.log, version) !== undefined && !own?.isUpdate) return openGateState
+  if (findInstarUpdate(state.log, version) !== undefined && !own?.isUpdate) return undefined
   if (own !== undefined && isFailurePhase(own.phase)) {
     const cause = own.cause ?? 'no cause is known'
     const failed = `version ${version} failed here (${describePhase(own.phase)})`
-    const why = embedReasonInSentence(
+    const reason = embedReasonInSentence(
       cause,
       clause => `${failed}: ${clause}; \`instar resume --local ${version}\` tries it again`
     )
-    return createClosedGate('health', '§1', why, [state.config.peer], { kind: 'failures' })
+    return createGateWait('health', { code: 'failed', reason, peers: [state.config.peer], kind: 'failures' })
   }
-  if (isCheckWaivedByOperator(own, 'pause')) return openGateState
+  if (isCheckWaivedByOperator(own, 'pause')) return undefined
   const failed = findWidespreadFailure(state, now, failedPeersQuery(state, version))
   if (failed !== undefined) {
     const { peers, tried } = failed
     const reason = `version ${version} failed at ${peers.length} of ${tried} peers that tried it (${formatShortPeerIds(peers)}): waiting for a repair or \`instar resume ${version}\``
-    return createClosedGate('health', '§1', reason, peers, { kind: 'failures' })
+    return createGateWait('health', { code: 'failures', reason, peers, kind: 'failures' })
   }
   if (
     own?.isUpdate ||
@@ -79,11 +79,11 @@ export function evaluateHealthGate(
     isCheckWaivedByOperator(own, 'wait') ||
     state.resumedHere.has(version)
   )
-    return openGateState
+    return undefined
   const left = findWidespreadFailure(state, now, abandoningPeersQuery(state, version))
-  if (left === undefined) return openGateState
+  if (left === undefined) return undefined
   const reason = `${left.peers.length} peers have given up version ${version}, or have moved to a version that this peer does not know (${formatShortPeerIds(left.peers)}): waiting for newer trust documents`
-  return createClosedGate('health', '§1', reason, left.peers, { kind: 'condition' })
+  return createGateWait('health', { code: 'documents', reason, cause: reason, peers: left.peers, kind: 'condition' })
 }
 
 /**
@@ -149,8 +149,7 @@ function abandoningPeersQuery(state: PeerState, version: number): RosterQuery<st
 /** Whether failures or inconclusive results at other peers keep this peer from upgrading to a version, or from committing it. */
 export function isRollOutPaused(state: PeerState, progress: VersionProgress, now: Now): boolean {
   if (isFailurePhase(progress.phase)) return false
-  const gate = evaluateHealthGate(state, progress.version, now, progress)
-  return (!gate.open && gate.cause.kind === 'failures') || isPausedBySchedule(progress)
+  return findHealthWait(state, progress.version, now, progress)?.kind === 'failures' || isPausedBySchedule(progress)
 }
 
 /**
@@ -158,7 +157,7 @@ export function isRollOutPaused(state: PeerState, progress: VersionProgress, now
  * to upgrade (`schedule`) and the earlier wait to load the new version's code (`loading`).
  */
 export function isPausedBySchedule({ schedule, loading }: VersionProgress): boolean {
-  return (schedule?.decision === 'wait' ? schedule.cause : loading?.wait)?.kind === 'failures'
+  return (schedule?.decision === 'wait' ? schedule : loading?.wait)?.kind === 'failures'
 }
 
 /** Whether the schedule has paused the roll-out, or may do so once it has seen the newest announcements. */

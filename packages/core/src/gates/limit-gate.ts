@@ -10,13 +10,14 @@ import {
   findSlotBlocker,
   type SlotBlocker
 } from '../roster/slots.js'
-import { createClosedGate, formatShortPeerIds, type GateState, openGateState } from '../state/gate.js'
+import { createGateWait, formatShortPeerIds, type Wait } from '../state/wait.js'
 import { effectivePolicy } from '../state/policy.js'
 import { isCheckWaivedByOperator, type PeerState } from '../state/state.js'
 import type { StepContext } from '../state/step-context.js'
 import { formatDuration } from '../format.js'
 import { scheduleOf } from './schedule-gate.js'
-import { embedReasonInSentence } from '../reason.js'
+import { isLive } from '../roster/entry.js'
+import { embedReasonInSentence, type ReasonOrText } from '../reason.js'
 
 /**
  * How long a request for permission to go down stays valid. The peer ignores approvals of an older request, because the members that
@@ -30,51 +31,56 @@ type SlotPurpose = NonNullable<PeerState['slots']['purpose']>
  * Checks the limit on how many members of a group may be down at once (R17). The gate is closed if this peer already knows that it would
  * not get permission to go down. An open gate is not that permission, which only `requestSlot` obtains.
  */
-export function evaluateGroupLimitGate(state: Readonly<PeerState>, purpose: SlotPurpose, now: Now): GateState {
-  if (waitsForUpdate(state, purpose)) return updateTrialGate
+export function findGroupLimitWait(state: Readonly<PeerState>, purpose: SlotPurpose, now: Now): Wait | undefined {
+  if (waitsForUpdate(state, purpose)) return updateTrialWait
   const view = slotViewIfLimited(state, purpose, now)
-  if (view === undefined) return openGateState
-  const last = evaluateLastMemberGate(state, view, purpose, now)
-  if (!last.open || needsNoSlot(state, purpose, now)) return last
+  if (view === undefined) return undefined
+  const last = findLastMemberWait(state, view, purpose, now)
+  if (last !== undefined || needsNoSlot(state, purpose, now)) return last
   const full = findFullGroup(view)
-  if (full !== undefined) return closeGateForFullGroup(full)
-  if (view.self.slot.standing !== 'recovering') return openGateState
+  if (full !== undefined) return createFullGroupWait(state, full)
+  if (view.self.slot.standing !== 'recovering') return undefined
   const cause = state.slots.check.last?.cause
   const text = 'this member must catch up with its group first'
-  return createClosedGate(
-    'limit',
-    'R17',
-    cause === undefined ? text : embedReasonInSentence(cause, clause => `${text}: ${clause}`)
-  )
+  return createSlotWait(cause === undefined ? text : embedReasonInSentence(cause, clause => `${text}: ${clause}`))
 }
 
 /**
- * Like `evaluateGroupLimitGate`, but for the restart that installs an update of Instar. The gate is also closed while the service is being
+ * Like `findGroupLimitWait`, but for the restart that installs an update of Instar. The gate is also closed while the service is being
  * upgraded. `waitsForUpdate` handles the opposite case.
  */
-export function evaluateGroupLimitGateForInstarUpdate(state: Readonly<PeerState>, now: Now): GateState {
-  if (!isUpgradeUnfinished(state)) return evaluateGroupLimitGate(state, 'restart', now)
-  return createClosedGate('limit', 'R17', 'it waits until the upgrade of the service has ended here')
+export function findGroupLimitWaitForInstarUpdate(state: Readonly<PeerState>, now: Now): Wait | undefined {
+  if (!isUpgradeUnfinished(state)) return findGroupLimitWait(state, 'restart', now)
+  return createSlotWait('it waits until the upgrade of the service has ended here')
 }
 
 /**
- * Asks this peer's groups for permission to go down, which is called a slot. If the returned gate is open, the peer may go down in the
- * current lifecycle step. If it is closed, call this function again in each later step.
+ * Asks this peer's groups for permission to go down, which is called a slot. If no wait is returned, the peer may go down in the current
+ * lifecycle step. Otherwise call this function again in each later step.
  */
-export function requestSlot({ state, now }: StepContext, purpose: SlotPurpose): GateState {
-  if (waitsForUpdate(state, purpose)) return updateTrialGate
+export function requestSlot({ state, now }: StepContext, purpose: SlotPurpose): Wait | undefined {
+  const view = waitsForUpdate(state, purpose) ? undefined : slotViewIfLimited(state, purpose, now)
+  if (view !== undefined && !findLastMemberWait(state, view, purpose, now) && !needsNoSlot(state, purpose, now))
+    Object.assign(state.slots, { isWanted: true, purpose })
+  return findSlotWait(state, purpose, now)
+}
+
+/** Returns the wait until this peer has the permission to go down, without asking for it. */
+export function findSlotWait(state: Readonly<PeerState>, purpose: SlotPurpose, now: Now): Wait | undefined {
+  const limit = findGroupLimitWait(state, purpose, now)
   const view = slotViewIfLimited(state, purpose, now)
-  if (view === undefined) return openGateState
-  const last = evaluateLastMemberGate(state, view, purpose, now)
-  if (!last.open || needsNoSlot(state, purpose, now)) return last
-  state.slots.isWanted = true
-  state.slots.purpose = purpose
-  const gate = evaluateGroupLimitGate(state, purpose, now)
-  if (!gate.open) return gate
+  if (limit !== undefined || view === undefined || needsNoSlot(state, purpose, now)) return limit
   const isGranted =
     findBlockingAvailabilityGroup(view) === undefined && now.monoMs - state.slots.askedMonoMs <= slotRequestTtlMs
-  if (isGranted && hasGrantFromRemainingMember(state, view, purpose)) return openGateState
-  return createClosedGate('limit', 'R17', 'it asks the other members of its group whether it may go down')
+  if (isGranted && hasGrantFromRemainingMember(state, view, purpose)) return undefined
+  return createGateWait('limit', {
+    code: 'asking',
+    reason: 'it asks the other members of its group whether it may go down'
+  })
+}
+
+function createSlotWait(reason: ReasonOrText): Wait {
+  return createGateWait('limit', { code: 'slot', reason })
 }
 
 /** Returns a group of this peer that cannot let another member go down at the moment, or undefined if there is no such group. */
@@ -88,11 +94,8 @@ export function formatGroupName({ group }: AvailabilityGroup): string {
   return group === undefined ? 'the cluster' : `group ${group}`
 }
 
-const updateTrialGate = createClosedGate(
-  'limit',
-  'R17',
-  'it waits until the trial of an update of Instar has ended here'
-)
+/** The wait of a version, or of a later update, while an update of Instar is on trial. */
+export const updateTrialWait = createSlotWait('it waits until the trial of an update of Instar has ended here')
 
 /**
  * Whether an upgrade of the service must wait until an update of Instar has finished its trial. If both were on trial at once, a failure
@@ -147,15 +150,22 @@ export function explainReplicasWithoutGroup({ members }: AvailabilityGroup): str
   return `no signed group contains ${formatShortPeerIds(members)}, unlike the other replicas: add each replica to the group of its cluster with \`instar member group\``
 }
 
-function closeGateForFullGroup({ group, obstacles }: BlockingAvailabilityGroup): GateState {
-  if (group.limit === 0) return createClosedGate('limit', 'R17', explainReplicasWithoutGroup(group))
+function createFullGroupWait(
+  { roster }: Readonly<PeerState>,
+  { group, obstacles }: BlockingAvailabilityGroup
+): Wait | undefined {
+  if (group.limit === 0) return createSlotWait(explainReplicasWithoutGroup(group))
   const parts = Object.entries(slotBlockerTexts).flatMap(([kind, text]) => {
     const peers = obstacles.filter(each => each.obstacle === kind).map(each => each.peer)
     return peers.length === 0 ? [] : `${text}: ${formatShortPeerIds(peers)}`
   })
   const limit = `at most ${group.limit} of the ${group.members.length} members of ${formatGroupName(group)} may be down`
   const peers = obstacles.map(each => each.peer)
-  return createClosedGate('limit', 'R17', [limit, ...parts].join('; '), peers)
+  const needsPerson = peers.some(peer => {
+    const entry = roster.get(peer)
+    return entry === undefined || !isLive(entry) || entry.announcement.slot?.standing === 'behind'
+  })
+  return createGateWait('limit', { code: needsPerson ? 'group' : 'slot', reason: [limit, ...parts].join('; '), peers })
 }
 
 /** Returns the other members of a group that are not known to run this version. */
@@ -181,28 +191,25 @@ export function findWaitRequiredOfLastMember(
   return requirement === 'approval' && effectivePolicy(state).approve ? undefined : requirement
 }
 
-function evaluateLastMemberGate(
+function findLastMemberWait(
   state: Readonly<PeerState>,
   view: AvailabilityGroupsView,
   version: SlotPurpose,
   now: Now
-): GateState {
-  if (version === 'restart') return openGateState
+): Wait | undefined {
+  if (version === 'restart') return undefined
   const requirement = findWaitRequiredOfLastMember(state, version)
   const stays = (peer: string): boolean => !isOutOfService(state, now) || upgradesAfterSelf(view, peer)
   const group = view.groups.find(each => !listMembersNotUpgraded(view, each, version).some(stays))
-  if (requirement === undefined || group === undefined) return openGateState
+  if (requirement === undefined || group === undefined) return undefined
   const waits = `this peer is the last member of ${formatGroupName(group)} to upgrade, so it waits`
   const approval = `for \`instar peer approve ${version}\``
   if (requirement === 'approval')
-    return createClosedGate('limit', '§3', `${waits} ${approval}`, [], { kind: 'approval' })
+    return createGateWait('limit', { code: 'lastMember', reason: `${waits} ${approval}`, kind: 'approval' })
   const { soak } = state.slots
-  if (soak?.version === version && now.monoMs >= soak.sinceMonoMs + requirement) return openGateState
-  return createClosedGate(
-    'limit',
-    '§3',
-    `${waits} until the others have been up for ${formatDuration(requirement)}, or ${approval}`
-  )
+  if (soak?.version === version && now.monoMs >= soak.sinceMonoMs + requirement) return undefined
+  const reason = `${waits} until the others have been up for ${formatDuration(requirement)}, or ${approval}`
+  return createGateWait('limit', { code: 'lastMember', reason })
 }
 
 /**

@@ -1,4 +1,3 @@
-import { omitUndefined } from '../primitives/defined.js'
 import { formatDuration, stripFullStop } from '../format.js'
 import { type Schedule, strategyNeedsApproval } from '../descriptor/schedule.js'
 import { isServableBeforeUpgrade } from '../hosting/goal.js'
@@ -20,13 +19,13 @@ import { findClassesBlockingUpgrade } from './peer-queries.js'
 import { concatSequences } from '../roster/sorted-list.js'
 import { peerIdListFormat } from '../roster/roster-queries.js'
 import { classAtVersion, findClassUpgrade, findInstarUpdate, versionEntryOf } from '../version-log/version-log.js'
-import { createClosedGate, formatShortPeerIds, type GateState, openGateState } from '../state/gate.js'
+import { createGateWait, formatShortPeerIds, isBriefWait, type Wait } from '../state/wait.js'
 import { isInMaintenanceWindow, nextWindowOpeningMs } from '../descriptor/maintenance-window.js'
 import { isPausedBySchedule, mayBePausedBySchedule } from './health-gate.js'
 import { computeRollOutPosition } from '../roster/roll-out-position.js'
 import { detectRestartLoop } from '../health/crashes.js'
 import { isCheckResultStableFor } from '../state/program-check.js'
-import { embedReasonInSentence, fullTextOf, type Reason, type ReasonOrText } from '../reason.js'
+import { fullTextOf, type Reason, type ReasonOrText } from '../reason.js'
 import { findInstallationProgress, findRollOutSettings } from '../state/roll-out-settings.js'
 import { isVersionOfOtherChannel, listVersionsSupersededBy } from '../state/upgrade-path.js'
 import { serviceTraitsOf } from '../service-traits.js'
@@ -41,28 +40,29 @@ import { serviceTraitsOf } from '../service-traits.js'
  * Conditions 2 and 3 are skipped if the operator forces the upgrade (`goNow`), or once the deadline has passed. Even after the deadline, a
  * `manual` schedule still needs approval, and failures or inconclusive results still pause the roll-out.
  */
-export function evaluateScheduleGate(state: PeerState, progress: VersionProgress, now: Now): GateState {
+export function findScheduleWait(state: PeerState, progress: VersionProgress, now: Now): Wait | undefined {
   const schedule = findRollOutSettings(state, progress)?.schedule
-  const own = evaluateOperatorPolicyGate(state, progress, schedule, now)
-  const downtime = own.open ? evaluateDowntimeGate(state, progress) : own
-  const settled = downtime.open ? evaluateProgramSettledGate(state, progress, now) : downtime
-  const policy = settled.open ? evaluateExecGate(state, progress, now) : settled
-  if (schedule === undefined) return policy
-  const contact = evaluateConnectivityGate(state, progress, now)
-  if (mayBypassStrategy(state, progress, schedule, now)) return policy.open ? contact : policy
+  const local =
+    findOperatorPolicyWait(state, progress, schedule, now) ??
+    findDowntimeWait(state, progress) ??
+    findBusyProgramWait(state, progress, now) ??
+    findExecWait(state, progress, now)
+  if (schedule === undefined) return local
+  const contact = findConnectivityWait(state, progress, now)
+  if (mayBypassStrategy(state, progress, schedule, now)) return local ?? contact
   // Report a paused roll-out before any other reason, because other peers must see the pause in this peer's announcement.
-  if (isPausedBySchedule(progress)) return evaluateStrategyGate(state, progress, now)
-  if (!policy.open) return policy
+  if (isPausedBySchedule(progress)) return findStrategyWait(state, progress, now)
+  if (local !== undefined) return local
   // After the deadline, this peer no longer waits for other peers. It still waits for an approval if the schedule is `manual`.
   const others = isPastDeadline(state, schedule, progress.version, now)
-    ? openGateState
-    : evaluatePeerReadinessGate(state, progress, now)
+    ? undefined
+    : findPeerReadinessWait(state, progress, now)
   // If this peer is cut off from the network, report the lost connection rather than the wait for other peers. The lost connection is the
   // real reason why those peers appear unresponsive.
-  if (!others.open) return contact.open ? others : contact
-  const strategy = evaluateStrategyGate(state, progress, now)
-  if (strategy.open) return contact
-  const isInQueue = strategy.cause.kind === 'peers' && !lacksScheduleApproval(state, progress, schedule)
+  if (others !== undefined) return contact ?? others
+  const strategy = findStrategyWait(state, progress, now)
+  if (strategy === undefined || isBriefWait(strategy)) return contact ?? strategy
+  const isInQueue = strategy.kind === 'peers' && !lacksScheduleApproval(state, progress, schedule)
   return isInQueue && hasMemberYieldedToThisPeer(state, progress.version, now) ? contact : strategy
 }
 
@@ -78,13 +78,13 @@ export function mayBypassStrategy(state: PeerState, progress: VersionProgress, s
  * operator may have put the version on hold, or may not have approved it yet.
  */
 export function isSwitchBlockedLocally(state: PeerState, progress: VersionProgress, now: Now): boolean {
-  if (!evaluateDowntimeGate(state, progress).open || needsSignedReplicaGroup(state, now)) return true
-  if (!evaluateExecGate(state, progress, now).open) return true
-  if (progress.schedule?.cause.kind === 'load' || !evaluateProgramSettledGate(state, progress, now).open) return true
+  if (findDowntimeWait(state, progress) !== undefined || needsSignedReplicaGroup(state, now)) return true
+  if (findExecWait(state, progress, now) !== undefined) return true
+  if (progress.schedule?.kind === 'load' || findBusyProgramWait(state, progress, now) !== undefined) return true
   const schedule = findRollOutSettings(state, progress)?.schedule
   return (
     schedule !== undefined &&
-    (!evaluateOperatorPolicyGate(state, progress, schedule, now).open ||
+    (findOperatorPolicyWait(state, progress, schedule, now) !== undefined ||
       lacksScheduleApproval(state, progress, schedule))
   )
 }
@@ -103,17 +103,18 @@ function isPastDeadline(state: PeerState, schedule: Schedule, version: number, n
  * Checks the operator's policy. The gate is closed if the operator has blocked the version, for example with a hold, or if no maintenance
  * window is open. Forcing the upgrade (`goNow`) bypasses only the maintenance window.
  */
-export function evaluateOperatorPolicyGate(
+export function findOperatorPolicyWait(
   state: PeerState,
   progress: VersionProgress,
   schedule: Schedule | undefined,
   now: Now
-): GateState {
+): Wait | undefined {
   const { version, isUpdate } = progress
   const stop = isUpdate ? findOperatorRestriction(state, version) : findOperatorRestrictionOnService(state, version)
   if (stop !== undefined) {
-    const why: ReasonOrText = stop.scope === 'unapproved' ? { code: 'approval', words: stop.reason } : stop.reason
-    return createClosedGate('schedule', '§1', why, [], { kind: 'approval' })
+    const isAsked = stop.scope === 'unapproved'
+    const reason: ReasonOrText = isAsked ? { code: 'approval', words: stop.reason } : stop.reason
+    return createGateWait('schedule', { code: isAsked ? 'approval' : 'hold', reason, kind: 'approval' })
   }
   const { windows } = effectivePolicy(state)
   // A version that does not change this peer's class causes no downtime, so it needs no maintenance window.
@@ -123,23 +124,22 @@ export function evaluateOperatorPolicyGate(
     isCheckWaivedByOperator(progress, 'wait') ||
     isInMaintenanceWindow(windows, now.wallMs)
   )
-    return openGateState
-  const opensMs = nextWindowOpeningMs(windows, now.wallMs)
+    return undefined
+  const untilMs = nextWindowOpeningMs(windows, now.wallMs)
   const opens =
-    opensMs === undefined
+    untilMs === undefined
       ? 'none will ever open: set others with `instar peer policy windows`'
-      : `the next opens at ${new Date(opensMs).toISOString()}`
-  return createClosedGate('schedule', '§1', `no maintenance window of this peer is open; ${opens}`, [], {
-    kind: 'time',
-    ...omitUndefined({ untilMs: opensMs })
-  })
+      : `the next opens at ${new Date(untilMs).toISOString()}`
+  const reason = `no maintenance window of this peer is open; ${opens}`
+  const code = untilMs === undefined ? 'window' : 'closedWindow'
+  return createGateWait('schedule', { code, reason, cause: reason, untilMs, kind: 'time' })
 }
 
 /**
  * Blocks an upgrade if its rehearsal predicts that calls would be paused for longer than callers can wait. The author or the operator can
  * allow the longer pause. A peer with maintenance windows needs no such permission, because downtime is expected during a window.
  */
-export function evaluateDowntimeGate(state: PeerState, progress: VersionProgress): GateState {
+export function findDowntimeWait(state: PeerState, progress: VersionProgress): Wait | undefined {
   const { version, rehearsal } = progress
   const { holdMs = Infinity } = state.config
   const { pauseMs = 0, portWaitMs = 0 } = rehearsal.passed ?? {}
@@ -149,29 +149,33 @@ export function evaluateDowntimeGate(state: PeerState, progress: VersionProgress
     isCheckWaivedByOperator(progress, 'risk') ||
     effectivePolicy(state).windows !== undefined
   )
-    return openGateState
+    return undefined
   const reason = `the upgrade would take longer than the ${formatDuration(holdMs)} that callers can wait; \`instar peer approve ${version}\` or a maintenance window allows it`
-  return createClosedGate('schedule', '§8', reason, [], { kind: 'approval' })
+  return createGateWait('schedule', { code: 'pause', reason, cause: reason, kind: 'approval' })
 }
 
 /**
  * Blocks a rehearsal or a restart while the running program is busy, which it signals by failing its `settled` check. This gate only looks
  * at the last result, which may be outdated. So even if the gate is open, call `ensureProgramSettled` before the rehearsal or restart.
  */
-export function evaluateProgramSettledGate(state: Readonly<PeerState>, progress: VersionProgress, now: Now): GateState {
+export function findBusyProgramWait(state: Readonly<PeerState>, progress: VersionProgress, now: Now): Wait | undefined {
   const cause = state.settled.last?.cause
-  if (cause === undefined || !needsSettledCheck(state, progress, now)) return openGateState
+  if (cause === undefined || !needsSettledCheck(state, progress, now)) return undefined
   const busy = 'the running program does not pass its `settled` check'
   const ends = `the deadline or \`instar peer approve ${progress.version} --now\` also ends this wait`
   const withOutput = `${busy}: ${stripFullStop(fullTextOf(cause))}; ${ends}`
-  return createClosedGate('schedule', '§1', { code: 'unsettled', words: `${busy}; ${ends}`, withOutput })
+  const reason: Reason = { code: 'unsettled', words: `${busy}; ${ends}`, withOutput }
+  // The check fails while the program runs a job, which ends by itself. But a faulty check fails for ever. The peer cannot tell the two
+  // apart, so only a long wait is a problem.
+  const isLong = now.monoMs - (state.settled.busySinceMonoMs ?? Infinity) >= state.config.timing.introduceGraceMs
+  return createGateWait('schedule', { code: isLong ? 'settled' : 'busy', reason, cause: reason })
 }
 
 /** Blocks a switch while the operator runs a command with `instar exec`. A rehearsal is not blocked, because it only suspends that command. */
-function evaluateExecGate(state: Readonly<PeerState>, progress: VersionProgress, now: Now): GateState {
-  if (state.hasExec !== true || !mayWaitForRunningWork(state, progress, now)) return openGateState
+function findExecWait(state: Readonly<PeerState>, progress: VersionProgress, now: Now): Wait | undefined {
+  if (state.hasExec !== true || !mayWaitForRunningWork(state, progress, now)) return undefined
   const words = `a command of \`instar exec\` runs; the deadline or \`instar peer approve ${progress.version} --now\` ends that command`
-  return createClosedGate('schedule', '§1', { code: 'unsettled', words, withOutput: words })
+  return createGateWait('schedule', { code: 'busy', reason: { code: 'unsettled', words } })
 }
 
 /**
@@ -209,28 +213,28 @@ export function repairsInstalledOrFailedVersion(state: Readonly<PeerState>, { ve
  * Blocks the upgrade of a peer that is connected to no other member, even after the deadline. Such a peer would not learn that the version
  * was halted, and would wrongly assume that all other peers are offline. The gate stays open if the network has no other member.
  *
- * The gate also blocks a member whose certificate has expired, because the other peers no longer include it in the roll-out order. In both
+ * The gate also blocks a member whose certificate has expired, because the other peers no longer include it in the roll-out order (R21). In both
  * cases, the operator can open the gate with an approval.
  */
-export function evaluateConnectivityGate(state: PeerState, progress: VersionProgress, now: Now): GateState {
+export function findConnectivityWait(state: PeerState, progress: VersionProgress, now: Now): Wait | undefined {
   const { version } = progress
   const { neighbours, roster, lapsesAtMs = Infinity } = state
   const policy = effectivePolicy(state)
   if (now.wallMs >= lapsesAtMs && roster.size > 0 && !isCheckWaivedByOperator(progress, 'wait') && !policy.goNow) {
     const reason = `its membership has lapsed, so it has no turn in the schedule; it waits for a new certificate, or for \`instar peer approve ${version} --now\``
-    return createClosedGate('schedule', 'R21', reason, [], { kind: 'approval' })
+    return createGateWait('schedule', { code: 'lapsed', reason, kind: 'approval' })
   }
   const isMember = (entry: RosterEntry | undefined) => entry !== undefined && isAdmitted(state, entry, now)
-  if (neighbours === undefined || neighbours.some(peer => isMember(roster.get(peer)))) return openGateState
+  if (neighbours === undefined || neighbours.some(peer => isMember(roster.get(peer)))) return undefined
   if (
     isCheckWaivedByOperator(progress, 'risk') ||
     policy.approve ||
     policy.goNow ||
     ![...roster.values()].some(isMember)
   )
-    return openGateState
+    return undefined
   const reason = `this peer reaches no other member, so it could miss a halt; it waits for a connection, or for \`instar peer approve ${version}\``
-  return createClosedGate('schedule', '§1', reason, [], { kind: 'approval' })
+  return createGateWait('schedule', { code: 'contact', reason, kind: 'approval' })
 }
 
 /** Returns the wall clock time at which the next maintenance window opens. The peer must evaluate the schedule gate again at that time. */
@@ -281,13 +285,13 @@ export function adjustDeadlineForThisPeerMs(state: PeerState, version: number, t
  * - peers that started more than `introduceGraceMs` after this peer became ready. In a large network, some peer has always just started, so
  *   the wait would never end.
  */
-export function evaluatePeerReadinessGate(
+export function findPeerReadinessWait(
   state: PeerState,
   { version, readyMs }: VersionProgress,
   now: Now
-): GateState {
-  if (state.lineage === undefined || !isServableBeforeUpgrade(state, state.lineage, version)) return openGateState
-  if (findInstarUpdate(state.log, version) !== undefined || keepsContracts(state, version)) return openGateState
+): Wait | undefined {
+  if (state.lineage === undefined || !isServableBeforeUpgrade(state, state.lineage, version)) return undefined
+  if (findInstarUpdate(state.log, version) !== undefined || keepsContracts(state, version)) return undefined
   const { introduceGraceMs } = state.config.timing
   const newMs = (readyMs ?? now.wallMs) + introduceGraceMs
   const late = findClassesBlockingUpgrade(state, now, {
@@ -299,10 +303,10 @@ export function evaluatePeerReadinessGate(
     listing: peerIdListFormat
   })
   const missing = concatSequences(late.map(([, peers]) => peers))
-  if (missing.length === 0) return openGateState
+  if (missing.length === 0) return undefined
   const peers = missing.length === 1 ? '1 peer does' : `${missing.length} peers do`
   const reason = `${peers} not serve version ${version} yet (${formatShortPeerIds(missing)}): it waits until they do, or are silent for ${formatDuration(introduceGraceMs)}`
-  return createClosedGate('schedule', '§1', reason, missing)
+  return createGateWait('schedule', { code: 'readiness', reason, peers: missing })
 }
 
 /**
@@ -330,27 +334,27 @@ function willServeSoon({ announcement }: RosterEntry, version: number): boolean 
   return !isLeftOut && !isFailurePhase(phase) && !isStoppedPhase(phase)
 }
 
-/** The message that is shown while the peer is still evaluating the schedule, which takes only a moment. */
-const evaluatingReason: Reason = { code: 'evaluating', words: 'the schedule is being evaluated' }
+/** The wait while the peer is still evaluating the schedule, which takes only a moment. */
+export const evaluationWait = createGateWait('schedule', {
+  code: 'evaluating',
+  reason: { code: 'evaluating', words: 'the schedule is being evaluated' }
+})
 
 /**
- * Converts the schedule's latest decision to a gate state. If the decision was to upgrade but its inputs have since changed, the gate stays
+ * Converts the schedule's latest decision to a wait (R15). If the decision was to upgrade but its inputs have since changed, the gate stays
  * closed until the schedule has been evaluated again.
  */
-export function evaluateStrategyGate(state: PeerState, { schedule }: VersionProgress, now: Now): GateState {
-  if (schedule === undefined) return createClosedGate('schedule', 'R15', evaluatingReason)
-  if (schedule.decision === 'wait') {
-    const { reason, waitsFor, blockedBy = [], cause } = schedule
-    // The schedule lists the awaited peers in `waitsFor`, or in `blockedBy` if the wait has no timeout. Pass on either list, so that the
-    // status can report awaited peers that are unreachable.
-    return createClosedGate('schedule', 'R15', reason, waitsFor.length > 0 ? waitsFor : blockedBy, cause)
-  }
-  if (schedule.rosterRevision !== state.rosterRevision && now.monoMs >= schedule.keptUntilMonoMs) {
-    return createClosedGate(
-      'schedule',
-      'R15',
-      embedReasonInSentence(evaluatingReason, clause => `${clause}: its inputs have changed`)
-    )
-  }
-  return openGateState
+export function findStrategyWait(state: PeerState, { schedule }: VersionProgress, now: Now): Wait | undefined {
+  if (schedule === undefined) return evaluationWait
+  if (schedule.decision === 'upgrade')
+    return schedule.rosterRevision !== state.rosterRevision && now.monoMs >= schedule.keptUntilMonoMs
+      ? evaluationWait
+      : undefined
+  const { reason, waitsFor, blockedBy = [], kind, untilMs, failuresCount } = schedule
+  // A single failed evaluation needs no person, because the peer retries.
+  if (failuresCount > 1) return createGateWait('schedule', { code: 'schedule', reason, cause: reason })
+  // The schedule lists the awaited peers in `waitsFor`, or in `blockedBy` if the wait has no timeout. Pass on either list, so that the
+  // status can report awaited peers that are unreachable.
+  const peers = waitsFor.length > 0 ? waitsFor : blockedBy
+  return createGateWait('schedule', { code: kind === 'failures' ? kind : 'strategy', reason, peers, untilMs, kind })
 }

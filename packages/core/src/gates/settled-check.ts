@@ -1,7 +1,7 @@
 // A program can declare a `settled` check, which fails while the program has work in progress. The check must pass before the peer
 // interrupts the program for a rehearsal, an upgrade, or an update of Instar.
 //
-// The peer runs the check only just before such an interruption. If the check fails, `evaluateProgramSettledGate` returns a closed gate, and the
+// The peer runs the check only just before such an interruption. If the check fails, `findBusyProgramWait` returns a wait, and the
 // peer retries the check until it passes. The program could begin new work while the peer prepares the switch. So the peer checks once more
 // before it stops the program; see `planSwitchPreconditions`.
 
@@ -14,9 +14,7 @@ import { nextProgramCheckMonoMs, updateLastProgramCheck } from '../state/program
 import type { PeerState, VersionProgress } from '../state/state.js'
 import { allocateEffectId, wakeAtMonotonicTime, type StepContext } from '../state/step-context.js'
 import { needsSettledCheck, repairsInstalledOrFailedVersion } from './schedule-gate.js'
-
-/** The reason that is shown while the peer waits for the result of the `settled` check. */
-export const settledCheckPendingText = 'it asks the running program whether it is settled'
+import type { Wait } from '../state/wait.js'
 
 /** How long a passed check stays valid. */
 const passValidMs = 5000
@@ -24,16 +22,21 @@ const passValidMs = 5000
 const transferDrainFactor = 30
 
 /**
- * Returns true if the peer may interrupt the running program for a rehearsal or an upgrade. That is the case if the program has recently
- * passed its `settled` check, or needs no such check. If there is no result yet, or the last success is too old, starts the check and
- * returns false.
+ * Returns the wait for the program's `settled` check. The peer may interrupt the running program only if it has recently passed that check,
+ * or needs no such check.
  */
+export function findSettledCheckWait(state: PeerState, progress: VersionProgress, now: Now): Wait | undefined {
+  const { last } = state.settled
+  const hasPassed = last?.result === 'passed' && now.monoMs - last.monoMs <= passValidMs
+  if (hasPassed || !needsSettledCheck(state, progress, now)) return undefined
+  return { code: 'asking', reason: 'it asks the running program whether it is settled' }
+}
+
+/** Returns whether the peer may interrupt the running program. Starts the `settled` check if it has no result, or its success is too old. */
 export function ensureProgramSettled(context: StepContext, progress: VersionProgress): boolean {
   const { state, now } = context
-  if (!needsSettledCheck(state, progress, now)) return true
-  const { last } = state.settled
-  if (last?.result === 'passed' && now.monoMs - last.monoMs <= passValidMs) return true
-  if (last === undefined || last.result === 'passed') startCheck(context)
+  if (findSettledCheckWait(state, progress, now) === undefined) return true
+  if ((state.settled.last?.result ?? 'passed') === 'passed') startCheck(context)
   return false
 }
 

@@ -1,7 +1,7 @@
 import type { ClassUpgrade } from '../descriptor/descriptor.js'
 import type { Labels } from '../descriptor/labels.js'
 import type { RollOutStage, SimpleStrategy, Strategy } from '../descriptor/schedule.js'
-import { formatShortPeerIds } from '../state/gate.js'
+import { formatShortPeerIds } from '../state/wait.js'
 import type { WaveWaitReason } from '../state/schedule-inputs.js'
 
 // Defines the order in which peers adopt a version (§2b). `sortIntoWaves` puts the peers of a class into waves, and `findReasonToWaitForWave`

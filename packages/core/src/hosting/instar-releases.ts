@@ -2,10 +2,16 @@
 
 import type { Announcement, AnnouncementContent } from '../announcement/announcement.js'
 import type { InstarUpdate } from '../descriptor/descriptor.js'
-import { firstReleaseOfMinorVersion, isLaterRelease, satisfiesInstarRequirement } from '../descriptor/runtime.js'
+import {
+  firstReleaseOfMinorVersion,
+  isLaterRelease,
+  isMoreThanOneMinorVersionAhead,
+  satisfiesInstarRequirement
+} from '../descriptor/runtime.js'
 import type { PeerState } from '../state/state.js'
 import { findReasonToStopInstarUpdate } from '../state/stop.js'
 import { findInstarUpdate, type VersionLog } from '../version-log/version-log.js'
+import type { Phase } from '../phase.js'
 
 /** An update of Instar, together with the version number under which it was published. */
 export type PublishedUpdate = InstarUpdate & { readonly version: number }
@@ -75,6 +81,38 @@ export function listNeededInstarBundles(state: Readonly<PeerState>): readonly st
     .filter(({ version }) => state.halted.has(version))
   const kept = halted.flatMap(({ files }) => Object.values(files)).filter(bundle => state.bundles.has(bundle))
   return [...state.update.launch.bundles, ...newest.values(), ...kept]
+}
+
+/** Why this peer does not install a pending update, and the phase that the update then has. */
+interface UpdateStop {
+  readonly phase: Phase
+  readonly reason: string
+}
+
+/** Returns why this peer does not install a pending update. Returns undefined for the newest update that it can install. */
+export function findUpdateStop(state: Readonly<PeerState>, version: number): UpdateStop | undefined {
+  const pending = listPendingUpdates(state)
+  const next = pending.findLast(each => findUpdateBlocker(state, each) === undefined)
+  const update = pending.find(each => each.version === version)
+  if (update === undefined || update === next) return undefined
+  const blocker = findUpdateBlocker(state, update)
+  if (blocker === undefined)
+    return { phase: 'superseded', reason: `the update of version ${next?.version} replaces it` }
+  if (blocker.phase !== 'known' || next !== undefined) return blocker
+  return { phase: 'halted', reason: `${blocker.reason}, which no version delivers: install it by hand` }
+}
+
+function findUpdateBlocker(
+  state: Readonly<PeerState>,
+  { version, release, files }: PublishedUpdate
+): UpdateStop | undefined {
+  const { instar, updates: { platform = '' } = {} } = state.config
+  const stop = findReasonToStopInstarUpdate(state, version)
+  if (stop !== undefined) return stop
+  if (files[platform] === undefined)
+    return { phase: 'halted', reason: `Instar ${release} has no archive for ${platform}` }
+  if (!isMoreThanOneMinorVersionAhead(release, instar)) return undefined
+  return { phase: 'known', reason: `the peer must first run the series after Instar ${instar}` }
 }
 
 /**

@@ -20,7 +20,7 @@ function evaluateSimulation(context: StepContext, { version, probation }: Versio
 }
 
 export function failIntroduction(context: StepContext, version: number, cause: Reason): void {
-  setPhase(context, version, 'introduceFailed', { cause, reason: cause })
+  setPhase(context, version, 'introduceFailed', { cause })
 }
 
 /**

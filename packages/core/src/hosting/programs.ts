@@ -17,7 +17,9 @@ import {
   findClassUpgrade,
   listUpgradePathToVersion,
   type ClassLineage,
-  type VersionLog
+  type VersionLog,
+  needsNewerInstar,
+  versionEntryOf
 } from '../version-log/version-log.js'
 import type { PeerConfig, Timing } from '../config.js'
 import { isStoppedPhase } from '../phase.js'
@@ -27,6 +29,8 @@ import { findMigrationIntroducedByVersion, listIncludedMigrations } from '../ver
 import { findExtensionBaseCode } from './extensions.js'
 import { isRepairUnreachable } from '../version-log/layout.js'
 import { planMigrationStepsForPeer } from '../state/applied-migration-steps.js'
+import type { Wait } from '../state/wait.js'
+import { committedInstarRelease } from './instar-releases.js'
 
 /** Returns the code of a class upgrade for a host plan. Omits the external program if this peer may not or cannot run it. */
 export function resolveUpgradeCode(
@@ -190,6 +194,21 @@ export function findRunBlocker(state: Readonly<PeerState>, version: number): str
   const platforms = all.find(each => !each.includes('any') && !each.includes(programs.platform))
   if (platforms === undefined) return findStepBlocker(state, lineage, version)
   return `${platforms === all[0] ? 'its program' : 'a migration that it includes'} has files for ${platforms.join(', ')}, but this machine is ${programs.platform}: ask the authors to supersede the version with one for this platform`
+}
+
+/** Returns the wait for a version that this peer cannot run, whatever resources it has. */
+export function findUnrunnableWait(state: PeerState, version: number): Wait | undefined {
+  // The operator must update Instar and restart the peer (§16). Ignore a release of Instar that is still on trial, because the peer may
+  // roll it back.
+  const [entry, release] = [versionEntryOf(state.log, version), committedInstarRelease(state)]
+  if (needsNewerInstar(entry, release)) {
+    const reason = `it needs Instar ${entry.descriptor.runtime}, and this peer runs ${release}: update Instar here`
+    return { code: state.update.launch.trial === undefined ? 'machine' : 'trial', reason }
+  }
+  const reason = state.lineage && findClassUpgrade(state.log, state.lineage, version) && findRunBlocker(state, version)
+  if (reason === undefined) return undefined
+  const cause = planMigrationStepsForPeer(state, version)?.obstacle
+  return { code: cause === undefined ? 'machine' : 'steps', reason, cause }
 }
 
 /** Whether a host plan needs a version that this peer refuses to run. */

@@ -4,7 +4,8 @@ import { isStoppedPhase, isSwitchingPhase, type Phase } from '../phase.js'
 import type { PeerState } from '../state/state.js'
 import { detectRestartLoop, isStableSinceLastCrash, restartLoopThreshold } from '../health/crashes.js'
 import { setPhase, wakeAtMonotonicTime, type StepContext } from '../state/step-context.js'
-import type { Reason } from '../reason.js'
+import { embedReasonInSentence, type Reason } from '../reason.js'
+import type { Wait } from '../state/wait.js'
 
 /** Resets the crash count after the host has run long enough without a crash. */
 export function maybeResetCrashLoop(context: StepContext): void {
@@ -20,7 +21,7 @@ export function maybeResetCrashLoop(context: StepContext): void {
  * version could be blamed for the crashes. The peer upgrades directly instead. That disturbs no caller, because the host serves no calls
  * anyway.
  */
-export function isInRestartLoop({ state, now }: StepContext): boolean {
+export function isInRestartLoop({ state, now }: Pick<StepContext, 'state' | 'now'>): boolean {
   return detectRestartLoop(state, now.monoMs) !== undefined
 }
 
@@ -31,6 +32,26 @@ export function isInRestartLoop({ state, now }: StepContext): boolean {
  */
 export function areOldAndNewVersionsDown({ host, versions }: Readonly<PeerState>, version: number): boolean {
   return host.downSince === version && !isStoppedPhase(versions.get(version)?.phase ?? 'superseded')
+}
+
+/**
+ * Returns the code of a wait for the host process. One failed start needs no person. Crashes need none either, except during a trial,
+ * because the peer can upgrade without a running host.
+ */
+export function classifyHostWait({ host, versions, running }: Readonly<PeerState>): 'attempt' | 'host' {
+  const isExcused = host.loopCrashes > 0 && versions.get(running)?.phase !== 'trial'
+  return host.status === 'down' && host.failures > 1 && !isExcused ? 'attempt' : 'host'
+}
+
+/** Returns the wait for a host process that is down. `frame` builds the reason from the host's last error. */
+export function createHostDownWait(
+  state: PeerState,
+  frame = (error: string) => `the host process is down: ${error}`
+): Wait {
+  return {
+    code: classifyHostWait(state),
+    reason: embedReasonInSentence(state.host.lastError ?? 'it is starting', frame)
+  }
 }
 
 /** Returns the versions that the host must serve now. During a crash loop, versions above the running one are left out. */

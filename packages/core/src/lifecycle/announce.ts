@@ -1,10 +1,11 @@
 import {
   announcedLoadMax,
+  awaitedPeersPerVersionMax,
   buildAnnouncedReasonFields,
   isFailedOrInconclusive,
   pastFailuresPerAnnouncementMax,
   reasonCharactersMax,
-  reportsFailure,
+  updatesPerAnnouncementMax,
   type Announcement,
   type AnnouncementContent,
   type ReasonFormatter
@@ -13,13 +14,12 @@ import { isSameJson } from '../codec/json.js'
 import { chainIdPrefixOf, classAtVersion, findSupersedingVersion } from '../version-log/version-log.js'
 import { findDivergedVersion, lowestRunnableVersion } from '../state/history.js'
 import { omitUndefined } from '../primitives/defined.js'
-import { findProblemNeedingIntervention, isUpgradeBlockedLocally } from '../problems/problems.js'
 import type { Now } from '../now.js'
 import { effectivePolicy, resolveTrialHealthPolicy } from '../state/policy.js'
 import { buildAnnouncementFieldsAboutResume } from '../gates/peer-queries.js'
-import type { Phase } from '../phase.js'
+import { isStoppedPhase, type Phase } from '../phase.js'
 import { servedVersionRange } from '../hosting/routes.js'
-import { hasJoined, type PeerState } from '../state/state.js'
+import { hasJoined, type PeerState, type VersionProgress } from '../state/state.js'
 import { describeCrashLoop, detectCrashLoop } from '../health/crashes.js'
 import type { StepContext } from '../state/step-context.js'
 import {
@@ -33,8 +33,8 @@ import { describeLastReplayDifferences } from '../state/replays.js'
 import { findTestCoverageOfRunningVersion } from '../state/running-coverage.js'
 import { encodeCoverageAsLetters } from '../health/coverage.js'
 import { areOldAndNewVersionsDown } from '../hosting/supervise.js'
-import { buildAnnouncedUpdates } from './progress/update-progress.js'
-import { embedReasonInSentence, fullTextOf, publicTextOf } from '../reason.js'
+import { isUpdateBlocked } from './progress/update-progress.js'
+import { fullTextOf, publicTextOf } from '../reason.js'
 import { encodeAppliedOptionalSteps } from '../state/applied-migration-steps.js'
 import { noServiceClassName } from '../roster/entry.js'
 import {
@@ -44,6 +44,11 @@ import {
 } from '../state/upgrade-path.js'
 import { createSkipReason } from '../state/skips.js'
 import { explainBlockingFindings } from '../state/rehearsal-summary.js'
+import { committedInstarRelease } from '../hosting/instar-releases.js'
+import { isWaitCode } from '../problems/advice.js'
+import { takeFirst } from '../roster/sorted-list.js'
+import { explainPhase, findWait } from './find-wait.js'
+import { isUpgradeBlockedLocally } from './local-blockers.js'
 
 type Versions = Announcement['versions']
 
@@ -242,15 +247,9 @@ function listPendingVersions(state: PeerState, now: Now, format: ReasonFormatter
       .sort((a, b) => a.version - b.version)
       .slice(0, versionsMax)
       .map(progress => {
-        const { version, phase, reason, cause, wait, trial } = progress
+        const { version, phase, trial } = progress
         const doubt = findInconclusiveReason(progress)
         const hasFailed = trial?.failure !== undefined || areOldAndNewVersionsDown(state, version) || undefined
-        const text =
-          (areOldAndNewVersionsDown(state, version) ? cause : undefined) ??
-          reason ??
-          (reportsFailure({ phase, hasFailed })
-            ? cause
-            : cause && embedReasonInSentence(cause, clause => `an attempt failed: ${clause}`))
         // This peer also counts as blocked while it waits for its group's permission to restart, because it cannot load a version in the meantime.
         const isBlocked =
           isUpgradeBlockedLocally(state, version, now) ||
@@ -260,8 +259,8 @@ function listPendingVersions(state: PeerState, now: Now, format: ReasonFormatter
           version,
           chainId: chainIdPrefixOf(state.log, version) ?? '',
           phase,
-          ...buildAnnouncedReasonFields(format, text, doubt),
-          ...omitUndefined({ wait, isBlocked, hasFailed, needs: findProblemNeedingIntervention(state, progress, now) }),
+          ...buildWaitFields(state, progress, now, format),
+          ...omitUndefined({ isBlocked, hasFailed }),
           ...(progress.rehearsal.passed?.skipped !== undefined && { isUnrehearsed: true as const }),
           ...(shouldAnnounceRehearsalRegression(state, progress) && { isCaught: true as const }),
           ...(hasRehearsalFoundDataLoss(progress) && { losesData: true as const }),
@@ -270,4 +269,37 @@ function listPendingVersions(state: PeerState, now: Now, format: ReasonFormatter
         }
       })
   )
+}
+
+/** Returns the `updates` field of this peer's announcement. Undefined if the peer has not opted in to updates of Instar. */
+function buildAnnouncedUpdates(state: PeerState, now: Now, format: ReasonFormatter): AnnouncementContent['updates'] {
+  if (state.config.updates === undefined) return undefined
+  const versions = [...state.update.versions.values()]
+    .sort((a, b) => Number(isStoppedPhase(a.phase)) - Number(isStoppedPhase(b.phase)) || b.version - a.version)
+    .slice(0, updatesPerAnnouncementMax)
+    .map(progress => {
+      const { version, chainId, phase, afterResume } = progress
+      const isExcused = progress.isExcused ?? progress.trial?.doubt?.isExcused
+      const isBlocked = isUpdateBlocked(state, progress, now) || undefined
+      const flags = omitUndefined({ afterResume, isExcused, isBlocked })
+      return { version, chainId, phase, ...buildWaitFields(state, progress, now, format), ...flags }
+    })
+  return { committed: committedInstarRelease(state), versions }
+}
+
+/** Formats why a version does not advance. Other peers use the field `wait` to trace which peer is waiting for which (R18). */
+function buildWaitFields(state: PeerState, progress: VersionProgress, now: Now, format: ReasonFormatter) {
+  const wait = findWait(state, progress, now)
+  const { code = '', endsByItself, kind, peers = [], untilMs = -1 } = wait ?? {}
+  const details = omitUndefined({
+    untilMs: untilMs < 0 ? undefined : Math.round(untilMs),
+    for: peers.length === 0 ? undefined : takeFirst(peers, awaitedPeersPerVersionMax)
+  })
+  return {
+    ...buildAnnouncedReasonFields(format, explainPhase(state, progress, wait), findInconclusiveReason(progress)),
+    ...omitUndefined({
+      wait: kind && { kind, ...details },
+      needs: isWaitCode(code) && !endsByItself ? code : undefined
+    })
+  }
 }

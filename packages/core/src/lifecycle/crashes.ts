@@ -1,7 +1,7 @@
 import { computeBackoffMs } from '../config.js'
 import { endpointsOf, listensAtEndpoint, listProgramProcesses } from '../descriptor/program.js'
 import type { HostPlan } from '../host-plan/host-plan.js'
-import { embedReasonInSentence, type Reason } from '../reason.js'
+import type { Reason } from '../reason.js'
 import type { CoreEvent, HostExitedEvent } from '../state/input.js'
 import { failIntroduction, handleSimulationCrash } from '../hosting/probation.js'
 import { recordHostCrash } from '../hosting/supervise.js'
@@ -178,10 +178,7 @@ function postponeTwinBuild(context: StepContext, version: number, cause: Reason)
   progress.isRehearsed = true
   // Discard the measurement of free resources, because it was taken before the failed attempt.
   state.machine.facts = undefined
-  setPhase(context, version, 'rehearsing', {
-    cause,
-    reason: embedReasonInSentence(cause, clause => `an attempt failed: ${clause}`)
-  })
+  setPhase(context, version, 'rehearsing', { cause })
   if (host.plan === undefined || host.goal === undefined) return
   host.plan = { ...host.plan, future: host.plan.future.filter(each => each.revision < version) }
   host.goal = { ...host.goal, high: Math.min(host.goal.high, version - 1) }

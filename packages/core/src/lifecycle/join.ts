@@ -221,11 +221,15 @@ export const announcementWaitMs = 10_000
  * whether it still waits.
  */
 export function awaitAnnouncements(context: StepContext): boolean {
-  const { state, now } = context
+  const isWaiting = lacksFreshAnnouncements(context.state, context.now)
+  if (isWaiting) wakeAtMonotonicTime(context, context.state.startedMonoMs + announcementWaitMs)
+  return isWaiting
+}
+
+/** Whether a peer that has just started still waits for fresh announcements. */
+export function lacksFreshAnnouncements(state: PeerState, now: Now): boolean {
   // Only a sync with a member ends the wait early. An untrusted neighbour could send an empty response before any fresh announcement arrives.
-  if (now.monoMs - state.startedMonoMs >= announcementWaitMs || hasSyncedWithMember(state, now)) return false
-  wakeAtMonotonicTime(context, state.startedMonoMs + announcementWaitMs)
-  return true
+  return now.monoMs - state.startedMonoMs < announcementWaitMs && !hasSyncedWithMember(state, now)
 }
 
 /**

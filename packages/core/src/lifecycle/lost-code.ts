@@ -5,11 +5,12 @@ import { listVersionBundles } from '../descriptor/descriptor.js'
 import { buildHostPlan, computeHostGoal, listPlanBundles } from '../hosting/goal.js'
 import { currentAndPendingUpgrades, listRequiredBundles, needsUnrunnableVersion } from '../hosting/programs.js'
 import { isInRestartLoop } from '../hosting/supervise.js'
-import { isFailurePhase, isStoppedPhase, isSwitchingPhase } from '../phase.js'
+import type { Now } from '../now.js'
 import type { BundleDownloadState, PeerState } from '../state/state.js'
 import { initialRetryState, type StepContext } from '../state/step-context.js'
-import { ensureBundle } from './introduce/bundles.js'
+import { ensureBundle, isDownloadStalled } from './introduce/bundles.js'
 import { isStuckRollingBack } from './trial/rollback.js'
+import type { Wait } from '../state/wait.js'
 
 /** Records that a stored bundle is damaged or missing. */
 export function recordLostBundle({ state }: StepContext, bundle: string): void {
@@ -19,8 +20,6 @@ export function recordLostBundle({ state }: StepContext, bundle: string): void {
 /** Fetches the lost bundles of the running and the pending versions. Sets `state.lostCode` while the pending versions must wait. */
 export function recoverLostCode(context: StepContext): void {
   const { state } = context
-  for (const progress of state.lostCode === undefined ? [] : state.versions.values())
-    if (progress.reason === state.lostCode?.reason) progress.reason = undefined
   state.lostCode = undefined
   const missing = [...state.bundles].flatMap(([bundle, download]) => (isLost(download) ? bundle : []))
   if (missing.length === 0) return
@@ -31,20 +30,16 @@ export function recoverLostCode(context: StepContext): void {
   const bundle = missing.find(each => served.includes(each))
   // Do not make later versions wait after a crash loop or a failed rollback. Only an upgrade can help then, and the upgrade may not need
   // the lost code.
-  if (bundle === undefined || isInRestartLoop(context) || isStuckRollingBack(state)) return
-  const { version = state.running } = state.log.find(each => listVersionBundles(each.descriptor).includes(bundle)) ?? {}
+  if (!isInRestartLoop(context) && !isStuckRollingBack(state)) state.lostCode = bundle
+}
+
+/** Returns the wait of all later versions for the lost code of the running version. */
+export function findLostCodeWait(state: PeerState, now: Now): Wait | undefined {
+  const { lostCode: bundle, log, running } = state
+  if (bundle === undefined) return undefined
+  const { version = running } = log.find(each => listVersionBundles(each.descriptor).includes(bundle)) ?? {}
   const reason = `the code of version ${version} is damaged or missing, and the peer tries to fetch it`
-  state.lostCode = { bundle, reason }
-  for (const progress of state.versions.values()) {
-    const { phase } = progress
-    if (
-      progress.version > state.running &&
-      !isStoppedPhase(phase) &&
-      !isFailurePhase(phase) &&
-      !isSwitchingPhase(phase)
-    )
-      Object.assign(progress, { reason, wait: undefined })
-  }
+  return { code: isDownloadStalled(state, bundle, now) ? 'lostCode' : 'fetching', reason }
 }
 
 /**

@@ -16,7 +16,6 @@ import {
 import { isFailurePhase, isStoppedPhase, isSwitchingOrOnTrial, isSwitchingPhase, type Phase } from '../phase.js'
 import type { PeerState, VersionProgress } from '../state/state.js'
 import {
-  describeDivergence,
   describeRejectedDescriptor,
   findHaltOfServiceVersion,
   findReasonNotToLoadCode,
@@ -47,17 +46,18 @@ import { omitUndefined } from '../primitives/defined.js'
 import { acceptRehearsalFindings } from '../state/rehearsal-findings.js'
 import { findInstallationProgress, isNotYetInstalled } from '../state/roll-out-settings.js'
 import { ensureUpdateProgress, resumeUpdate, toUpdateEntry } from './progress/update-progress.js'
-import { areVersionSkipsFrozen, createSkipReason, planVersionSkips } from '../state/skips.js'
-import { evaluateOperatorPolicyGate, lacksScheduleApproval } from '../gates/schedule-gate.js'
-import { requestSlot } from '../gates/limit-gate.js'
-import { evaluateTrustGate } from '../gates/trust-gate.js'
+import { areVersionSkipsFrozen, planVersionSkips } from '../state/skips.js'
+import { findOperatorPolicyWait, lacksScheduleApproval } from '../gates/schedule-gate.js'
+import { findSlotWait, requestSlot } from '../gates/limit-gate.js'
+import { findTrustWait } from '../gates/trust-gate.js'
 import { lowestServableVersion } from '../host-plan/servable.js'
 import { isRevertibleToVersion } from '../version-log/layout.js'
 import { nextUpgradeVersion } from '../hosting/goal.js'
 import { retireVersionsBelow } from './retire/retire.js'
-import { embedReasonInSentence, type Reason } from '../reason.js'
+import type { Reason } from '../reason.js'
 import { isRollOutPaused } from '../gates/health-gate.js'
 import { setHoldOnAllVersions } from '../state/policy.js'
+import { toWaitOfOtherStep, type Wait } from '../state/wait.js'
 
 /**
  * Stops work on halted, forked and superseded versions, and resumes the work once the cause is gone (P1). The result depends only on the
@@ -72,32 +72,16 @@ export function stopOrResumeVersions(context: StepContext): void {
     if (later === undefined) stopOrResumeVersion(context, progress)
     else skipVersion(context, progress, later)
   }
-  replaceOutdatedWaitReasons(context)
   maybeRollBackStoppedTrial(context)
   maybeRollBackForRepair(context)
   markDiverged(context)
-}
-
-/**
- * Replaces the reason of each waiting version that is no longer the next one, for example because a skip has ended. The upgrade checks run
- * only for the next version, so nothing else updates these reasons. A stale one could suggest a command that the peer refuses (R18).
- */
-function replaceOutdatedWaitReasons(context: StepContext): void {
-  const { state } = context
-  const next = nextUpgradeVersion(state) ?? Infinity
-  for (const { version, phase } of state.versions.values()) {
-    if (phase !== 'waiting' || version <= next) continue
-    const reason = findReasonToStopVersion(state, version)?.reason ?? `it waits for version ${next}`
-    setPhase(context, version, 'waiting', { reason })
-  }
 }
 
 function skipVersion(context: StepContext, progress: VersionProgress, skippedFor: number): void {
   const { state } = context
   if (progress.skippedFor === skippedFor) return
   cancelRehearsalAndSchedule(context, progress)
-  const reason = createSkipReason(skippedFor)
-  setPhase(context, progress.version, 'superseded', { reason, skippedFor, ...failureToKeep(state, progress) })
+  setPhase(context, progress.version, 'superseded', { skippedFor, ...failureToKeep(state, progress) })
   // Discard the result of any `instar peer rehearse` for the later version. That rehearsal included the version that is now skipped.
   const later = progressOf(state, skippedFor)
   if (later.rehearsal.passed === undefined) return
@@ -111,17 +95,15 @@ function stopOrResumeVersion(context: StepContext, progress: VersionProgress): v
   // The version had failed here before it was superseded. Restore that failure if the version is no longer superseded. This happens if the
   // root key holders reject the repair, or if this peer stops skipping the version.
   if (pastFailure !== undefined && stop?.phase !== 'superseded')
-    return setPhase(context, version, pastFailure.phase, omitUndefined({ cause, reason: cause }))
+    return setPhase(context, version, pastFailure.phase, omitUndefined({ cause }))
   if (stop === undefined) {
     if (isStoppedPhase(phase)) resetVersionProgress(context, progress)
     return
   }
-  const reason = stop.code === undefined ? stop.reason : { code: stop.code, words: stop.reason }
-  if (phase === stop.phase && progress.skippedFor === undefined) progress.reason = reason
-  else if (stopChangesPhase(context.state, progress, stop)) {
-    cancelRehearsalAndSchedule(context, progress)
-    setPhase(context, version, stop.phase, { reason, ...failureToKeep(context.state, progress) })
-  }
+  const isInForce = phase === stop.phase && progress.skippedFor === undefined
+  if (isInForce || !stopChangesPhase(context.state, progress, stop)) return
+  cancelRehearsalAndSchedule(context, progress)
+  setPhase(context, version, stop.phase, failureToKeep(context.state, progress))
 }
 
 function failureToKeep(state: PeerState, { version, phase, cause, pastFailure }: VersionProgress) {
@@ -171,7 +153,7 @@ function markDiverged(context: StepContext): void {
   if (at === undefined) return
   const progress = state.versions.get(at) ?? createVersionProgress(at, 'committed', context.now.wallMs)
   state.versions.set(at, progress)
-  setPhase(context, at, 'diverged', { reason: describeDivergence(state, at) })
+  setPhase(context, at, 'diverged')
 }
 
 /**
@@ -255,65 +237,71 @@ function hasFailedHere({ state, now }: StepContext, version: number): boolean {
  */
 function maybeRollBackForRepair(context: StepContext): void {
   const { state, now } = context
-  const repair = nextUpgradeVersion(state)
-  if (
-    repair === undefined ||
-    !lacksUpgradePathToRepairVersion(state, repair) ||
-    !evaluateTrustGate(state, repair, now).open
-  )
-    return
-  const phase = state.versions.get(state.running)?.phase
-  if (phase === 'trial')
+  const repair = findRepairThatNeedsRollback(state, now)
+  if (repair === undefined) return
+  if (state.versions.get(state.running)?.phase === 'trial')
     beginRollback(context, state.running, {
       code: 'replaced',
       words: `version ${repair} supersedes it, and has no upgrade from it`
     })
-  else if (
-    phase === 'committed' &&
-    versionEntryOf(state.log, repair).descriptor.reverts !== undefined &&
-    !isRevertHeld(context, repair)
-  )
-    maybeRevert(context, repair)
+  else if (isRevertDue(state, repair, now) && requestSlot(context, 'restart') === undefined)
+    beginRevert(context, repair)
+}
+
+function findRepairThatNeedsRollback(state: PeerState, now: Now): number | undefined {
+  const repair = nextUpgradeVersion(state)
+  return repair !== undefined && lacksUpgradePathToRepairVersion(state, repair) && !findTrustWait(state, repair, now)
+    ? repair
+    : undefined
+}
+
+/** Returns the wait of a revert for the permission to go down, which its rollback needs. */
+export function findRevertWait(state: PeerState, version: number, now: Now): Wait | undefined {
+  if (findRepairThatNeedsRollback(state, now) !== version || !isRevertDue(state, version, now)) return undefined
+  return toWaitOfOtherStep(findSlotWait(state, 'restart', now), `version ${state.running} is rolled back first, but `)
 }
 
 /**
  * Whether a revert is blocked by an operator's hold, by a closed maintenance window or by a missing approval. These block a revert just as
  * they block an upgrade.
  */
-function isRevertHeld({ state, now }: StepContext, repair: number): boolean {
+function isRevertHeld(state: PeerState, repair: number, now: Now): boolean {
   const progress = progressOf(state, repair)
   return versionEntryOf(state.log, repair).descriptor.classes.some(
     ({ schedule }) =>
-      !evaluateOperatorPolicyGate(state, progress, schedule, now).open ||
+      findOperatorPolicyWait(state, progress, schedule, now) !== undefined ||
       lacksScheduleApproval(state, progress, schedule)
   )
 }
 
-function maybeRevert(context: StepContext, repair: number): void {
-  const { state, now } = context
+/** Whether `repair` is a revert for which the peer can and may roll its committed version back. */
+function isRevertDue(state: PeerState, repair: number, now: Now): boolean {
   const { log, lineage, running } = state
-  if (lineage === undefined || running === state.joinedAt) return
+  const { descriptor } = versionEntryOf(log, repair)
+  if (state.versions.get(running)?.phase !== 'committed' || descriptor.reverts === undefined) return false
+  if (lineage === undefined || running === state.joinedAt || isRevertHeld(state, repair, now)) return false
   const upgrade = findClassUpgrade(log, lineage, running)
   const target = rollbackTargetOf(state, running)
-  if (findRemovedFeatureNeededByVersion(state, running, target) !== undefined) return
-  const base = previousVersionInChannel(versionEntryOf(log, repair).descriptor, lineage.channel)
-  const toSnapshot = findSnapshotRevert(state, repair)
-  if (toSnapshot !== undefined) {
-    // If a program never starts, no host can list its snapshots. So in a crash loop, try the rollback anyway: the rollback itself looks for
-    // the snapshot.
-    if (!toSnapshot.isApproved || !(toSnapshot.hasSnapshot ?? detectCrashLoop(state, now.monoMs) !== undefined)) return
-  } else if (upgrade === undefined || !isRevertibleToVersion(log, upgrade, running, base)) return
+  if (findRemovedFeatureNeededByVersion(state, running, target) !== undefined) return false
   // After a twin upgrade, the old version has a state of its own. That state receives no more commands once the old version is retired, so
   // the peer can no longer roll back to it.
-  if (upgrade?.past === 'twin' && target < state.lowest) return
-  const limit = requestSlot(context, 'restart')
-  if (!limit.open) {
-    progressOf(state, repair).reason = embedReasonInSentence(
-      limit.why,
-      clause => `version ${running} is rolled back first, but ${clause}`
-    )
-    return
-  }
+  if (upgrade?.past === 'twin' && target < state.lowest) return false
+  const toSnapshot = findSnapshotRevert(state, repair)
+  // If a program never starts, no host can list its snapshots. So in a crash loop, try the rollback anyway: the rollback itself looks for
+  // the snapshot.
+  if (toSnapshot !== undefined)
+    return toSnapshot.isApproved && (toSnapshot.hasSnapshot ?? detectCrashLoop(state, now.monoMs) !== undefined)
+  return (
+    upgrade !== undefined &&
+    isRevertibleToVersion(log, upgrade, running, previousVersionInChannel(descriptor, lineage.channel))
+  )
+}
+
+function beginRevert(context: StepContext, repair: number): void {
+  const { state, now } = context
+  const { log, lineage, running } = state
+  if (lineage === undefined) return
+  const target = rollbackTargetOf(state, running)
   const cause: Reason = { code: 'replaced', words: `version ${repair} reverts it` }
   // First retire the old versions that the running version cannot serve. The rollback cannot bring them back, because the commit has
   // deleted the states of their simulation objects.
@@ -328,7 +316,7 @@ function maybeRevert(context: StepContext, repair: number): void {
   context.entries.push({ type: 'served', low: state.lowest })
   // Reset the restart delay of a crash loop, because the rollback needs a running host.
   resetCrashCounts(context)
-  setPhase(context, running, 'rollingBack', { cause, reason: cause })
+  setPhase(context, running, 'rollingBack', { cause })
 }
 
 /**

@@ -221,8 +221,7 @@ function reconcileWithStoredState(
   if (found === undefined) {
     if (state.host.began)
       state.damage = `the journal says that version ${state.running} runs here, but the state directory is empty: restore it, or move the journal away to start over`
-    else if (underWay !== undefined)
-      setPhase(context, underWay.version, 'waiting', { reason: 'interrupted before it began' })
+    else if (underWay !== undefined) setPhase(context, underWay.version, 'waiting')
   } else if (found.chainId !== chainIdPrefixOf(state.log, found.version)) {
     // The stored state has the right version number, but was written on another fork of the version history (R20).
     state.damage = `the state directory holds version ${found.version} of another history (chain id ${found.chainId}): restore the one that belongs to this journal`
@@ -263,11 +262,10 @@ function handleInterruptedUpgrade(
   ) {
     recordFirstStartState(context, progress, 'interrupted')
     const cause = describeFirstStartInterruptions(progress)
-    if (!closeUpgradeAttempt(context, progress)) return setPhase(context, version, 'failed', { cause, reason: cause })
+    if (!closeUpgradeAttempt(context, progress)) return setPhase(context, version, 'failed', { cause })
   }
   const multiVersionUpgrade = activeMultiVersionUpgrade(state, version)
-  if (multiVersionUpgrade === undefined)
-    setPhase(context, version, 'waiting', { reason: 'the upgrade was interrupted and begins again' })
+  if (multiVersionUpgrade === undefined) setPhase(context, version, 'waiting')
   else if (walkedTo === undefined || isMultiVersionUpgradeStopped(state, multiVersionUpgrade))
     abortMultiVersionUpgrade(context, multiVersionUpgrade)
 }

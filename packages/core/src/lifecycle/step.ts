@@ -142,7 +142,7 @@ const rules: readonly LifecycleRule[] = [
   evaluateLoadedSimulations,
   accumulateRollOutPauseTime,
   recoverLostCode,
-  context => (context.isWalking = advanceMultiVersionUpgrade(context)),
+  context => (context.state.isWalking = advanceMultiVersionUpgrade(context)),
   unlessMultiVersionUpgrade(unlessCodeIsLost(introduceVersions)),
   advanceTrial,
   advanceDatabaseOutageCheck,
@@ -186,7 +186,7 @@ function selectRules(state: PeerState): readonly LifecycleRule[] {
 }
 
 function unlessMultiVersionUpgrade(rule: LifecycleRule): LifecycleRule {
-  return context => (context.isWalking ? undefined : rule(context))
+  return context => (context.state.isWalking ? undefined : rule(context))
 }
 
 function unlessCodeIsLost(rule: LifecycleRule): LifecycleRule {

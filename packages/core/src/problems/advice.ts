@@ -1,11 +1,11 @@
 // The table of all problems that can keep a version from advancing at a peer, each with its status message and its remedies. It implements
 // promise C of docs/internals/rules.md: no wait is silent.
-// A new kind of wait needs a row here, and a condition in `problems.ts`.
+// A new wait that needs a person gets a row here. Its rule returns the row's code in a `Wait`.
 
 import { listRequiredGrants } from '../descriptor/container.js'
 import { comparePhases, describePhase, type Phase } from '../phase.js'
 import { fullTextOf, type ReasonOrText } from '../reason.js'
-import { formatShortPeerIds } from '../state/gate.js'
+import { formatShortPeerIds, type ProblemWaitCode } from '../state/wait.js'
 import { findInstarUpdate, type VersionLog } from '../version-log/version-log.js'
 import { shortenPeerId, stripFullStop } from '../format.js'
 import { omitUndefined } from '../primitives/defined.js'
@@ -198,7 +198,7 @@ const waitDefinitions = {
   },
   /** The fallback for a kind of wait that a newer release of Instar announces, and that this release does not know. */
   unknown: { remedy: () => [[suggestCommand('run % for the remedy', 'status')]] }
-} satisfies Record<string, ProblemDefinition>
+} satisfies Record<ProblemWaitCode | 'unknown', ProblemDefinition>
 
 const inconclusiveDefinitions = {
   caught: {
@@ -324,7 +324,6 @@ const problemDefinitions = {
     forAuthors: it => [listFixChoices(it)]
   },
   blocksLater: {
-    says: it => `It is blocked by version ${it.version}, which ${it.why}`,
     remedy: it => [[it.supersede('the authors can supersede both with %'), it.resume('try again with %')]]
   },
   notReverted: { remedy: it => [listFixChoices(it)] },

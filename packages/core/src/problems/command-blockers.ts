@@ -6,11 +6,12 @@ import {
   findInconclusiveReason,
   hasRehearsalFoundRegression
 } from '../hosting/monitored-version.js'
-import { listPendingUpdates } from '../hosting/instar-releases.js'
+import { findUpdateStop, listPendingUpdates } from '../hosting/instar-releases.js'
 import { describePhase, isFailurePhase, isStoppedPhase, isSwitchingPhase } from '../phase.js'
 import { embedReasonInSentence, publicTextOf, type ReasonOrText } from '../reason.js'
 import { lowestRunnableVersion, rollbackTargetOf } from '../state/history.js'
 import {
+  findHaltOfServiceVersion,
   findHaltOrFork,
   findHeldVersionOnPath,
   findOperatorRestriction,
@@ -36,6 +37,7 @@ import { stripFullStop } from '../format.js'
 import { buildProblemAdvice, isLocalBlockerCode, type OperatorCommandKind, type Problem } from './advice.js'
 import { isRevertHalt } from '../legacy-messages.js'
 import { listAnnouncedProblems, toInconclusiveProblemCode } from './problems.js'
+import type { Wait } from '../state/wait.js'
 
 type State = Readonly<PeerState>
 
@@ -63,10 +65,36 @@ export function describeInconclusiveVersion(state: State, progress: VersionProgr
     code: toInconclusiveProblemCode(progress),
     version: progress.version
   })
-  return embedReasonInSentence(
-    evidence,
-    clause => `inconclusive: ${clause}; ${next.charAt(0).toLowerCase()}${stripFullStop(next.slice(1))}`
-  )
+  return embedReasonInSentence(evidence, clause => `inconclusive: ${clause}; ${toClause(next)}`)
+}
+
+/** Returns the wait for a person's decision on an inconclusive rehearsal or trial. */
+export function findInconclusiveWait(state: State, progress: VersionProgress): Wait | undefined {
+  const doubt = describeInconclusiveVersion(state, progress)
+  return doubt === undefined
+    ? undefined
+    : { code: 'inconclusive', reason: embedReasonInSentence(doubt, clause => `it is ${clause}`) }
+}
+
+/** Explains how a person can unblock a version that waits for an earlier one. Returns undefined if no earlier version needs a person. */
+export function explainBlockByEarlierVersion(state: State, version: number): string | undefined {
+  const skips = planVersionSkips(state, version)
+  for (let earlier = state.running; earlier < version; earlier++) {
+    const progress = state.versions.get(earlier)
+    if (progress === undefined || progress.phase === 'committed' || isOffUpgradePath(state, earlier)) continue
+    if (skips.get(earlier) === version && findApprovalBlocker(state, version) === undefined)
+      return `version ${earlier} comes first; \`instar peer approve ${version}\` skips it`
+    const hasFailed = isFailurePhase(progress.phase) || progress.trial?.failure !== undefined
+    const cause = hasFailed ? 'has failed here' : findHaltOfServiceVersion(state, earlier) && 'is halted'
+    if (cause === undefined) continue
+    const { next } = buildOperatorAdvice(state, { code: 'blocksLater', version: earlier })
+    return `it is blocked by version ${earlier}, which ${cause}; ${toClause(next)}`
+  }
+  return undefined
+}
+
+function toClause(sentence: string): string {
+  return sentence.charAt(0).toLowerCase() + stripFullStop(sentence.slice(1))
 }
 
 /**
@@ -150,10 +178,7 @@ function findGoNowBlocker(state: State, version: number): string | undefined {
   const onPath = isUpdate(state, version)
     ? own?.updates?.versions.filter(each => each.version === version)
     : own?.versions.filter(each => each.version <= version && !skips.has(each.version))
-  const block = onPath
-    ?.filter(each => each.wait === undefined)
-    .flatMap(listAnnouncedProblems)
-    .find(each => isLocalBlockerCode(each.code))
+  const block = onPath?.flatMap(listAnnouncedProblems).find(each => isLocalBlockerCode(each.code))
   const blockMessage =
     block &&
     `${stripFullStop(publicTextOf(block.cause ?? 'it is blocked'))}. ${stripFullStop(buildOperatorAdvice(state, block).next)}`
@@ -239,13 +264,14 @@ function explainStop(state: State, version: number, isApproved = false): string 
   const signed = isUpdate(state, version)
     ? findReasonToStopInstarUpdate(state, version)
     : findHaltOrFork(state, version)
-  const unusable = isUpdate(state, version) && progress && isStoppedPhase(progress.phase) ? progress.reason : undefined
+  const unusable =
+    isUpdate(state, version) && progress && isStoppedPhase(progress.phase) ? findUpdateStop(state, version) : undefined
   const isWaivedByApproval = isApproved && findOperatorRestriction(state, version)?.scope === 'unapproved'
   return (
     signed?.reason ??
     (isWaivedByApproval ? undefined : explainLocalStop(state, version)) ??
     explainFailure(state, version) ??
-    publicTextOf(unusable)
+    unusable?.reason
   )
 }
 

@@ -55,6 +55,8 @@ export interface HostState extends CrashCounts {
         purpose: SwitchPurpose
         version: number | undefined
         stage: SwitchStage | undefined
+        /** Set while the switch lets running uploads and downloads finish. */
+        awaitsTransfers?: boolean
         /** Set once the core has cancelled the switch. An unsuccessful result is then not treated as a failure. */
         isCancelled: boolean
         /** Why the previous version cannot read the state, if the new host reported this before the switch finished. */

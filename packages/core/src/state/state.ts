@@ -1,8 +1,7 @@
 import type { SimulationFault } from './journal-entries.js'
 import { emptyCallStats, type HealthSignals, type TrialMonitor } from '../health/evaluate-health.js'
-import type { PeerCountRow, WaveWaitReason } from './schedule-inputs.js'
-import type { AnnouncedWaitReason, AnnouncementContent, VersionRef } from '../announcement/announcement.js'
-import type { WaitCause } from './gate.js'
+import type { PeerCountRow, WaitKind, WaveWaitReason } from './schedule-inputs.js'
+import type { AnnouncementContent, VersionRef } from '../announcement/announcement.js'
 import { Roster } from '../roster/roster.js'
 import type { ClassLineage, VersionLog } from '../version-log/version-log.js'
 import type { PeerConfig, PolicyOverrides } from '../config.js'
@@ -115,6 +114,8 @@ export interface PeerState {
   oldStates: readonly OldStateBackup[] | undefined
   /** An upgrade through several versions in one switch (§14). Set from before its rehearsal until the end of its trial. */
   walk: MultiVersionUpgrade | undefined
+  /** Whether the peer upgrades through several versions in one switch, and so must not start a separate upgrade for any of them. */
+  isWalking: boolean
   /** Set if the peer has recorded queries to its class, which a rehearsal can replay. The recorded queries are lost in a restart. */
   hasSampledQuery?: true
   /** The versions that this peer upgrades to one at a time, because a combined upgrade through them failed. */
@@ -138,11 +139,8 @@ export interface PeerState {
   /** Whether a command that the operator started with `instar exec` is running. */
   hasExec?: boolean
   bundles: Map<string, BundleDownloadState>
-  /**
-   * Set while a bundle of the running version is missing or damaged. All later versions wait until it has been fetched again, and show
-   * `reason` meanwhile.
-   */
-  lostCode?: { readonly bundle: string; readonly reason: string } | undefined
+  /** The bundle of the running version that is missing or damaged. All later versions wait until it has been fetched again. */
+  lostCode?: string | undefined
   /** For each version, when it was last called. */
   quiet: Map<number, VersionIdleState>
   /** The total time without a serving host, from the peer's start to the last call of `step`. */
@@ -248,12 +246,10 @@ export interface VersionProgress {
   pastFailure: PastFailure | undefined
   /** Set if this peer skips the version by its own decision. The value is the later version that it installs instead; see `planVersionSkips`. */
   skippedFor?: number | undefined
-  /** Why the version is still in its current phase, worded so that it can be embedded in a sentence (R18). */
-  reason: ReasonOrText | undefined
-  /** The machine-readable form of `reason`. Set only while a gate is closed. */
-  wait: AnnouncedWaitReason | undefined
   /** The reason for the version's last failure at this peer. */
   cause: Reason | undefined
+  /** Why the last attempt to roll the version back has failed. */
+  rollbackFailure?: Reason | undefined
   /** How many attempts to move the version to its next phase have failed. */
   attempt: number
   retryMonoMs: number
@@ -367,7 +363,9 @@ interface CachedScheduleDecision {
    */
   readonly counts?: readonly PeerCountRow[]
   /** Why the peer waits. Ignored if the schedule allows the upgrade. */
-  readonly cause: WaitCause
+  readonly kind: WaitKind
+  /** The wall clock time at which the wait ends, if it depends on time alone. */
+  readonly untilMs?: number | undefined
 }
 
 /** How long this peer has waited for other peers, by peer id. */
@@ -468,6 +466,7 @@ export function createPeerState(config: PeerConfig): PeerState {
     holds: new Map(),
     foreign: new Set(),
     walk: undefined,
+    isWalking: false,
     oneByOne: undefined,
     isolationCauses: undefined,
     afterCommit: undefined,

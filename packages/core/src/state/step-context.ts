@@ -1,5 +1,4 @@
 import { explainBlockingFindings } from './rehearsal-summary.js'
-import type { AnnouncedWaitReason } from '../announcement/announcement.js'
 import { invariant } from '../errors.js'
 import type { JournalEntry } from './journal-entries.js'
 import { chainIdPrefixOf } from '../version-log/version-log.js'
@@ -9,7 +8,7 @@ import { isFailurePhase, isIntroducedPhase, isSwitchingOrOnTrial, type PastFailu
 import type { PeerState, PeerWaitTimes, VersionProgress, VersionRehearsalState } from './state.js'
 import { createHealthSignals } from '../health/evaluate-health.js'
 import { omitUndefined } from '../primitives/defined.js'
-import { fullTextOf, type Reason, type ReasonOrText, toStoredReason } from '../reason.js'
+import { fullTextOf, type Reason, toStoredReason } from '../reason.js'
 
 /** The initial fields of a task that can be retried, before its first attempt. */
 export const initialRetryState = { effect: undefined, attempt: 0, retryMonoMs: 0 }
@@ -29,8 +28,6 @@ export interface StepContext {
    * journal entries are not enough to detect it, because some changes write none.
    */
   changesCount: number
-  /** Whether the peer upgrades through several versions in one switch, and so must not start a separate upgrade for any of them. */
-  isWalking: boolean
 }
 
 export function createStepContext(state: PeerState, now: Now): StepContext {
@@ -40,8 +37,7 @@ export function createStepContext(state: PeerState, now: Now): StepContext {
     entries: [],
     effects: [],
     wakeMonoMs: Number.POSITIVE_INFINITY,
-    changesCount: 0,
-    isWalking: false
+    changesCount: 0
   }
 }
 
@@ -79,8 +75,6 @@ export function createVersionProgress(version: number, phase: Phase, wallMs: num
     freeSinceMs: undefined,
     isBuildSlow: false,
     pastFailure: undefined,
-    reason: undefined,
-    wait: undefined,
     cause: undefined,
     attempt: 0,
     interruptions: 0,
@@ -138,17 +132,9 @@ export function setPhase(
   context: StepContext,
   version: number,
   phase: Phase,
-  why: {
-    reason?: ReasonOrText
-    cause?: Reason
-    wait?: AnnouncedWaitReason
-    pastFailure?: PastFailure
-    skippedFor?: number
-  } = {}
+  why: { cause?: Reason; pastFailure?: PastFailure; skippedFor?: number } = {}
 ): void {
   const progress = progressOf(context.state, version)
-  progress.reason = why.reason
-  progress.wait = why.wait
   if (why.cause !== undefined) progress.cause = why.cause
   if (progress.phase === phase && progress.skippedFor === why.skippedFor) return
   context.changesCount++
@@ -158,7 +144,7 @@ export function setPhase(
   if (phase !== 'trial') progress.trial = undefined
   if (!isIntroducedPhase(phase)) progress.missedProbation = undefined
   progress.isSuspected = false
-  progress.unstartedTrial = undefined
+  progress.unstartedTrial = progress.rollbackFailure = undefined
   progress.isBuildSlow = false
   progress.pastFailure = why.pastFailure
   progress.skippedFor = why.skippedFor

@@ -24,7 +24,6 @@ import { effectivePolicy } from './policy.js'
 /** The reason why this peer must stop working on a version, such as a halt or a fork. The peer must stop even if all upgrade checks pass. */
 export interface VersionStopReason {
   readonly phase: 'halted' | 'forked' | 'superseded'
-  readonly rule: string
   readonly reason: string
   /** Set if the version is stopped only until the operator approves it. */
   readonly code?: 'approval'
@@ -38,13 +37,12 @@ export function findReasonToStopVersion(state: Readonly<PeerState>, version: num
   if (isVersionOfOtherChannel(state, version))
     return {
       phase: 'superseded',
-      rule: '§4',
       reason: `it is not on this peer's upgrade path in the channel ${followedChannel(state)}`
     }
   const by = findSupersedingVersionInOwnChannel(state, version)
   if (by !== undefined) return createSupersededStop(by)
   const keptOut = findReasonNotToLoadCode(state, version)
-  const local = keptOut === undefined ? undefined : ({ phase: 'halted', rule: '§1', reason: keptOut } as const)
+  const local = keptOut === undefined ? undefined : ({ phase: 'halted', reason: keptOut } as const)
   if (local !== undefined && findOperatorRestrictionOnService(state, version)?.scope !== 'unapproved') return local
   // Ask the operator for an approval only if it would help, that is, if no halt or fork also stops the version.
   const question = local && (findHaltOrFork(state, version) ?? ({ ...local, code: 'approval' } as const))
@@ -53,11 +51,11 @@ export function findReasonToStopVersion(state: Readonly<PeerState>, version: num
   if (revert === undefined && question !== undefined) return question
   const reason = revert?.reason ?? `it has no upgrade from version ${state.running}, which runs here`
   const needsApproval = revert?.isApproved === false && revert.hasSnapshot !== false
-  return { phase: 'halted', rule: '§4', reason, ...(needsApproval && { code: 'approval' }) }
+  return { phase: 'halted', reason, ...(needsApproval && { code: 'approval' }) }
 }
 
 function createSupersededStop(repair: number): VersionStopReason {
-  return { phase: 'superseded', rule: '§4', reason: `version ${repair} supersedes it` }
+  return { phase: 'superseded', reason: `version ${repair} supersedes it` }
 }
 
 /** Whether this peer cannot reach `repair`, a version that supersedes bad versions, because `repair` has no upgrade from the running version (§4). */
@@ -118,15 +116,13 @@ export function findHaltOrFork(
   const forked = Math.min(...[...state.forked].filter(each => each <= version))
   if (Number.isFinite(forked)) {
     const reason = `two valid descriptors of version ${forked} are known: no peer upgrades to it until the root role decides`
-    return { phase: 'forked', rule: 'R20', reason }
+    return { phase: 'forked', reason }
   }
   const at = findHistoryConflict(state)
-  if (at !== undefined && at <= version)
-    return { phase: 'forked', rule: '§6', reason: describeRejectedDescriptor(state, at) }
+  if (at !== undefined && at <= version) return { phase: 'forked', reason: describeRejectedDescriptor(state, at) }
   if (halt === undefined) return undefined
   return {
     phase: 'halted',
-    rule: '§4',
     reason: `version ${version} is halted: ${stripFullStop(halt.reason)}; \`instar resume ${version}\` ends that`
   }
 }

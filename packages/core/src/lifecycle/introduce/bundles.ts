@@ -15,6 +15,9 @@ import {
   listReleasedChannels,
   newestVersionInChannel
 } from '../../version-log/version-log.js'
+import type { Now } from '../../now.js'
+import { embedReasonInSentence } from '../../reason.js'
+import type { Wait } from '../../state/wait.js'
 
 /** Fetches a bundle if it is missing, and retries after failures. */
 export function ensureBundle(context: StepContext, bundle: string): BundleDownloadState {
@@ -32,11 +35,41 @@ export function ensureBundle(context: StepContext, bundle: string): BundleDownlo
   return known
 }
 
-/** Fetches the bundles that this peer needs to run a class upgrade. Returns the first one that is still missing. */
-export function ensureClassBundles(context: StepContext, upgrade: ClassUpgrade): BundleDownloadState | undefined {
-  return listRequiredBundles(context.state, upgrade)
-    .map(bundle => ensureBundle(context, bundle))
-    .find(each => each.status !== 'ready')
+/** Fetches the bundles that this peer needs to run a class upgrade. */
+export function ensureClassBundles(context: StepContext, upgrade: ClassUpgrade): void {
+  for (const bundle of listRequiredBundles(context.state, upgrade)) ensureBundle(context, bundle)
+}
+
+/** Returns those of the bundles that this peer does not have yet. */
+export function selectMissingBundles({ bundles }: Readonly<PeerState>, ids: readonly string[]): string[] {
+  return ids.filter(id => bundles.get(id)?.status !== 'ready')
+}
+
+/** Returns the wait until the peer has these bundles. `noun` names them in the reason. */
+export function findDownloadWait(state: PeerState, ids: readonly string[], now: Now, noun: string): Wait | undefined {
+  const [first] = selectMissingBundles(state, ids)
+  if (first === undefined) return undefined
+  const { cause } = state.bundles.get(first) ?? {}
+  const reason =
+    cause && embedReasonInSentence(cause, clause => `its ${noun} could not be fetched: ${clause}; trying other peers`)
+  return { code: classifyDownloadWait(state, ids, now), reason: reason ?? `its ${noun} is being fetched` }
+}
+
+/** Returns the code of a wait for these bundles. The wait needs a person once a download has stalled. */
+export function classifyDownloadWait(state: PeerState, ids: readonly string[], now: Now): 'download' | 'fetching' {
+  return ids.some(id => isDownloadStalled(state, id, now)) ? 'download' : 'fetching'
+}
+
+/**
+ * A download is aborted after 20 seconds without data. So an attempt that has run for longer than this limit must be receiving data, and is
+ * not stalled.
+ */
+const stalledDownloadMs = 25_000
+
+/** Whether a download has failed repeatedly, and receives no data. */
+export function isDownloadStalled({ bundles }: PeerState, bundle: string, now: Now): boolean {
+  const { attempt = 0, retryMonoMs = 0 } = bundles.get(bundle) ?? {}
+  return attempt > 1 && now.monoMs < retryMonoMs + stalledDownloadMs
 }
 
 /** Fetches the missing bundles of the custom scheduling functions in a schedule. */

@@ -1,11 +1,10 @@
 import { serviceTraitsOf } from '../../service-traits.js'
-import { awaitedPeersPerVersionMax } from '../../announcement/announcement.js'
 import { upgradeSharesState, type ClassUpgrade } from '../../descriptor/descriptor.js'
 import { formatDuration } from '../../format.js'
 import type { HostPlan } from '../../host-plan/host-plan.js'
-import { evaluateGatesForLoadingCode } from '../../gates/all-gates.js'
+import { findCodeGateWait } from '../../gates/all-gates.js'
 import { classAtVersion, findClassUpgrade } from '../../version-log/version-log.js'
-import { ensureClassBundles, ensureScheduleBundles } from './bundles.js'
+import { ensureClassBundles, ensureScheduleBundles, findDownloadWait } from './bundles.js'
 import { computeBackoffMs, isUpgradeFailurePermanent } from '../../config.js'
 import {
   buildHostPlan,
@@ -13,7 +12,7 @@ import {
   isRepairThatKeepsState,
   isServableBeforeUpgrade
 } from '../../hosting/goal.js'
-import { findUnrunnableVersion } from '../../hosting/programs.js'
+import { findUnrunnableVersion, findUnrunnableWait, listRequiredBundles } from '../../hosting/programs.js'
 import { rollbackTargetOf } from '../../state/history.js'
 import {
   failIntroduction,
@@ -22,10 +21,9 @@ import {
   maybeReloadSimulation
 } from '../../hosting/probation.js'
 import type { LoadOutcome } from '../../state/input.js'
-import type { PreflightStep } from '../../state/host-state.js'
-import { comparePhases, isFailurePhase, isStoppedPhase, isSwitchingPhase } from '../../phase.js'
-import { maybeMeasureMachineResources, recheckResourceShortage, runPreflightCheck } from './preflight.js'
-import { isInRestartLoop } from '../../hosting/supervise.js'
+import { comparePhases, isFailurePhase, isStoppedPhase, isSwitchingPhase, type Phase } from '../../phase.js'
+import { maybeMeasureMachineResources, recheckResourceShortage, requireResources } from './preflight.js'
+import { createHostDownWait, isInRestartLoop } from '../../hosting/supervise.js'
 import { recentCrashes } from '../../health/crashes.js'
 import { isStuckRollingBack } from '../trial/rollback.js'
 import {
@@ -42,7 +40,7 @@ import {
   wakeAtWallClockTime,
   type StepContext
 } from '../../state/step-context.js'
-import { embedReasonInSentence, reasonCodeOf, type ReasonOrText } from '../../reason.js'
+import { embedReasonInSentence } from '../../reason.js'
 import { isOffUpgradePath } from '../../state/upgrade-path.js'
 import { listMatchingPeers } from '../../gates/peer-queries.js'
 import { effectiveDeadlineMs } from '../../gates/schedule-gate.js'
@@ -60,6 +58,10 @@ import { findAnnouncedPhase, isReachable, isServingVersion } from '../../roster/
 import type { RemotePeerAttributes, WaveWaitReason } from '../../state/schedule-inputs.js'
 import { buildLocalPeerAttributes, scheduleThrottleMs } from '../schedule/schedule-inputs.js'
 import { buildSchedulePeerInputs, recordAwaitedPeers, totalWaitedMs } from '../schedule/schedule-peers.js'
+import type { Now } from '../../now.js'
+import { findReasonToStopVersion } from '../../state/stop.js'
+import { createGateWait, toWaitOfOtherStep, type Wait } from '../../state/wait.js'
+import { afterRetryDelay, findUnmetPrecondition, type Precondition, pursuePreconditions } from '../preconditions.js'
 
 /**
  * Moves each pending version from the phase `known` to `introduced`, so that the peer serves the version before upgrading to it (§2). The
@@ -101,7 +103,8 @@ function isUnloaded(context: StepContext, version: number): boolean {
   return skipsProbation(context, version) || needed.some(isSimulationUnloaded)
 }
 
-function isIntroductionComplete({ phase }: VersionProgress): boolean {
+/** Whether a version lets the peer introduce the next one. */
+export function isIntroductionComplete({ phase }: VersionProgress): boolean {
   if (phase === 'introduceFailed' || phase === 'halted' || phase === 'forked') return false
   return comparePhases(phase, 'introduced') >= 0
 }
@@ -113,8 +116,11 @@ function prefetchFrom(context: StepContext, version: number): void {
     const upgrade = state.lineage === undefined ? undefined : findClassUpgrade(state.log, state.lineage, above)
     // Fetch a version even before the operator approves it, because the author's peer may be offline by the time of the approval. Do not
     // fetch halted, forked or superseded versions.
-    const { phase, reason } = state.versions.get(above) ?? {}
-    const isWanted = phase === 'halted' ? reasonCodeOf(reason) === 'approval' : phase === 'known' && above > version
+    const { phase } = state.versions.get(above) ?? {}
+    const isWanted =
+      phase === 'halted'
+        ? findReasonToStopVersion(state, above)?.code === 'approval'
+        : phase === 'known' && above > version
     if (upgrade === undefined || !isWanted) continue
     ensureClassBundles(context, upgrade)
     ensureScheduleBundles(context, upgrade.schedule)
@@ -125,52 +131,22 @@ function advanceIntroduction(context: StepContext, progress: VersionProgress): v
   const { state, now } = context
   if (state.lineage === undefined) return
   const { version } = progress
-  const upgrade = findClassUpgrade(state.log, state.lineage, version)
+  const upgrade = upgradeOf(state, progress)
+  const mayLeave = (phase: Phase): boolean =>
+    progress.phase === phase && pursuePreconditions(context, progress, listPreconditions(progress)) === undefined
   maybeReloadSimulation(context, progress)
-  if (progress.phase === 'known') {
-    if (!checkMachine(context, progress, 'fetch')) return
+  if (mayLeave('known')) {
     progress.isRehearsed = upgrade !== undefined && changesOnlyFiles(state, upgrade)
     progress.probation.crashesBefore = recentCrashes(state, now.monoMs).length
     setPhase(context, version, upgrade === undefined ? 'introducing' : 'fetching')
   }
-  if (progress.phase === 'fetching' && upgrade !== undefined) {
-    const missing = ensureClassBundles(context, upgrade)
-    // Fetch the scheduling functions along with the class's bundles, but do not wait for them.
-    ensureScheduleBundles(context, upgrade.schedule)
-    progress.reason =
-      missing?.cause === undefined
-        ? 'its bundle is being fetched'
-        : embedReasonInSentence(
-            missing.cause,
-            clause => `its bundle could not be fetched: ${clause}; trying other peers`
-          )
-    if (missing === undefined)
-      setPhase(
-        context,
-        version,
-        'rehearsing',
-        progress.isRehearsed ? {} : { reason: 'loading its bundle in a test process' }
-      )
-  }
-  if (progress.phase === 'rehearsing' && progress.effect === undefined) {
-    // Wait if this peer refuses to run this or an earlier version. The rehearsal would fail, and the version would be wrongly blamed.
-    const refused = findUnrunnableVersion(state)
-    if (refused !== undefined && refused.version <= version)
-      progress.reason = `this peer cannot run version ${refused.version}`
-    else if (progress.isRehearsed) maybeBeginLoading(context, progress, upgrade)
-    else if (progress.neededConfig !== undefined)
-      progress.reason = embedReasonInSentence(
-        progress.neededConfig,
-        clause => `it waits for its configuration: ${clause}`
-      )
-    else if (isSourceVersionUncertain(state, version))
-      progress.reason = 'waiting for the switch to a superseded version to end'
-    else if (now.monoMs >= progress.retryMonoMs) startRehearsal(context, progress)
-    else wakeAtMonotonicTime(context, progress.retryMonoMs)
+  if (upgrade !== undefined && mayLeave('fetching')) setPhase(context, version, 'rehearsing')
+  if (mayLeave('rehearsing')) {
+    if (progress.isRehearsed) setPhase(context, version, 'introducing')
+    else startRehearsal(context, progress)
   }
   if (progress.phase === 'introducing') {
     maybeMarkBuildAsSlow(context, progress)
-    progress.reason = findLoadingBlocker(context, version) ?? describeHostRetryDelay(context)
     // If this peer has no code to load, or cannot load it, mark the version as introduced anyway. Peers of other classes wait for that
     // phase, even if the version does not change this peer's class.
     if (upgrade === undefined ? isBlockedByFailure(context, version) : skipsProbation(context, version)) {
@@ -178,7 +154,105 @@ function advanceIntroduction(context: StepContext, progress: VersionProgress): v
       setPhase(context, version, 'introduced')
     }
   }
-  if (progress.phase === 'probation') advanceProbation(context, progress, upgrade?.probationMs ?? 0)
+  if (progress.phase === 'probation' && isUnloaded(context, version)) progress.missedProbation = true
+  if (mayLeave('probation')) {
+    // Discard any pending probe. From now on, the probe calls the running version, to get a baseline for evaluating the new version.
+    progress.probe = { effect: undefined, nextMonoMs: 0, before: undefined }
+    setPhase(context, version, 'introduced')
+  }
+}
+
+/** Returns why a version does not leave its phase, from `known` to `probation`. */
+export function findIntroductionWait(state: PeerState, progress: VersionProgress, now: Now): Wait | undefined {
+  return progress.phase === 'introducing'
+    ? findHostLoadWait(state, progress, now)
+    : findUnmetPrecondition(state, progress, now, listPreconditions(progress))
+}
+
+function listPreconditions({ phase, isRehearsed }: VersionProgress): readonly Precondition[] {
+  if (phase === 'rehearsing') return isRehearsed ? beforeLoading : beforeTestLoad
+  return phase === 'known' ? beforeFetch : phase === 'fetching' ? afterFetch : afterProbation
+}
+
+const beforeFetch = [requireResources('fetch')]
+
+const afterFetch: readonly Precondition[] = [{ find: findBundleWait, work: fetchBundles }]
+
+const beforeTestLoad: readonly Precondition[] = [
+  { find: findTestLoadWait },
+  { find: findConfigWait },
+  { find: findSourceVersionWait },
+  afterRetryDelay(createRetryWait)
+]
+
+/** The peer loads a version into its host once the trust and health gates are open (P1), and its wave has begun (§2b). */
+const beforeLoading: readonly Precondition[] = [
+  { find: findTestLoadWait },
+  afterRetryDelay(createRetryWait),
+  { work: refreshLoadingChecks },
+  { find: findLoadingWait },
+  requireResources('introduce')
+]
+
+const afterProbation: readonly Precondition[] = [{ find: findProbationWait, work: wakeAtEndOfProbation }]
+
+function upgradeOf({ log, lineage }: PeerState, { version }: VersionProgress): ClassUpgrade | undefined {
+  return lineage && findClassUpgrade(log, lineage, version)
+}
+
+function findBundleWait(state: PeerState, progress: VersionProgress, now: Now): Wait | undefined {
+  const upgrade = upgradeOf(state, progress)
+  return upgrade && findDownloadWait(state, listRequiredBundles(state, upgrade), now, 'bundle')
+}
+
+/** Fetches the scheduling functions along with the class's bundles. The version does not wait for them. */
+function fetchBundles(context: StepContext, progress: VersionProgress): void {
+  const upgrade = upgradeOf(context.state, progress)
+  if (upgrade === undefined) return
+  ensureClassBundles(context, upgrade)
+  ensureScheduleBundles(context, upgrade.schedule)
+}
+
+function findTestLoadWait(state: PeerState, progress: VersionProgress): Wait | undefined {
+  if (progress.effect !== undefined)
+    return progress.attempt > 0
+      ? createRetryWait(progress)
+      : { code: 'testing', reason: 'loading its bundle in a test process' }
+  // Wait if this peer refuses to run this or an earlier version. The rehearsal would fail, and the version would be wrongly blamed.
+  const { version = Infinity } = findUnrunnableVersion(state) ?? {}
+  if (version > progress.version) return undefined
+  const own = version === progress.version ? findUnrunnableWait(state, version) : undefined
+  return own ?? { code: 'earlier', reason: `this peer cannot run version ${version}` }
+}
+
+function findConfigWait(_: PeerState, { neededConfig: cause }: VersionProgress): Wait | undefined {
+  const reason = cause && embedReasonInSentence(cause, clause => `it waits for its configuration: ${clause}`)
+  return reason && { code: 'config', reason, cause }
+}
+
+/** A single failed attempt needs no person, because the peer retries. */
+function createRetryWait({ isRehearsed, attempt, cause }: VersionProgress): Wait {
+  const reason = embedReasonInSentence(cause ?? 'no cause is known', clause =>
+    isRehearsed ? `an attempt failed: ${clause}` : `its rehearsal could not run: ${clause}; it is retried`
+  )
+  return { code: attempt > 1 ? 'rehearsal' : 'testing', reason, cause: reason }
+}
+
+function findProbationWait(state: PeerState, progress: VersionProgress, now: Now): Wait | undefined {
+  const { probationMs = 0 } = upgradeOf(state, progress) ?? {}
+  if (state.host.status === 'down') return createHostDownWait(state)
+  if (!isProbationExtended(progress) && now.monoMs >= progress.watchedMonoMs + probationMs) return undefined
+  return { code: 'probation', reason: `watching the new code for crashes for ${formatDuration(probationMs)}` }
+}
+
+function wakeAtEndOfProbation(context: StepContext, progress: VersionProgress): void {
+  const endMonoMs = progress.watchedMonoMs + (upgradeOf(context.state, progress)?.probationMs ?? 0)
+  if (!isProbationExtended(progress) && context.now.monoMs < endMonoMs) wakeAtMonotonicTime(context, endMonoMs)
+}
+
+/** A failed probe extends the probation, until a later probe succeeds or so many probes have failed that the version fails. */
+function isProbationExtended({ probation, missedProbation }: VersionProgress): boolean {
+  return probation.probes.missed > 0 && !probation.missedBefore && !missedProbation
 }
 
 /**
@@ -207,48 +281,54 @@ function isBlockedByFailure(context: StepContext, version: number): boolean {
   return isInRestartLoop(context) || isStuckRollingBack(context.state) || isSimulationDisabled(context.state, version)
 }
 
-/**
- * Begins to load the version into the host, once all of these conditions hold:
- *
- * - The trust and health gates are open (P1).
- * - This peer's wave has begun (§2b).
- * - The machine has enough resources.
- */
-function maybeBeginLoading(context: StepContext, progress: VersionProgress, upgrade: ClassUpgrade | undefined): void {
-  if (context.now.monoMs < progress.retryMonoMs) return wakeAtMonotonicTime(context, progress.retryMonoMs)
+function refreshLoadingChecks(context: StepContext, progress: VersionProgress): void {
+  const { state, now } = context
   recheckResourceShortage(context, progress, 'introduce')
-  const gate = findLoadingBlocker(context, progress.version)
-  const loads = gate === undefined && upgrade !== undefined && !skipsProbation(context, progress.version)
-  const wait = loads ? checkLoadingWave(context, progress, upgrade) : undefined
+  const upgrade = upgradeOf(state, progress)
+  if (upgrade && !findCodeGateWait(state, progress.version, now) && !skipsProbation(context, progress.version))
+    refreshLoadingWave(context, progress, upgrade)
   // While this peer cannot load the version anyway, reset the timeouts for the peers of earlier waves. Whatever blocks this peer probably
   // blocks those peers too, so they must not time out because of it.
-  if (!loads) progress.loading = undefined
-  progress.wait = wait && { kind: wait.kind, for: wait.waitsFor.slice(0, awaitedPeersPerVersionMax) }
-  const reason = gate ?? wait?.reason
-  if (reason !== undefined) progress.reason = embedReasonInSentence(reason, clause => `its rehearsal passed: ${clause}`)
-  else if (checkMachine(context, progress, 'introduce')) setPhase(context, progress.version, 'introducing')
+  else progress.loading = undefined
 }
 
-function findLoadingBlocker({ state, now }: StepContext, version: number): ReasonOrText | undefined {
-  const gates = evaluateGatesForLoadingCode(state, version, now).map(each => each.state)
-  return gates.find(each => !each.open)?.why
+function findLoadingWait(state: PeerState, progress: VersionProgress, now: Now): Wait | undefined {
+  const wait = toWaitOfOtherStep(findCodeGateWait(state, progress.version, now)) ?? findLoadingWaveWait(progress)
+  return wait && { ...wait, reason: embedReasonInSentence(wait.reason, clause => `its rehearsal passed: ${clause}`) }
 }
 
-/** Measures the machine, and returns whether it suffices for the next step. If not, records the shortage as the reason for the delay (R18). */
-function checkMachine(context: StepContext, progress: VersionProgress, step: PreflightStep): boolean {
-  const checked = runPreflightCheck(context, progress, step)
-  if (typeof checked === 'object') progress.reason = checked.lacks
-  return checked === 'clear'
+/** Returns the wait for the wave in which this peer loads a version (§2b). */
+export function findLoadingWaveWait(progress: VersionProgress): Wait | undefined {
+  if (progress.loading?.wait === undefined || isCheckWaivedByOperator(progress, 'turn')) return undefined
+  const { kind, reason, waitsFor: peers } = progress.loading.wait
+  return createGateWait('schedule', { code: kind === 'failures' ? kind : 'strategy', reason, peers, kind })
+}
+
+/** Returns what delays `reconcileHost`, which loads a version in the phase `introducing`. */
+function findHostLoadWait(state: PeerState, progress: VersionProgress, now: Now): Wait | undefined {
+  const { host } = state
+  const wait = toWaitOfOtherStep(findCodeGateWait(state, progress.version, now)) ?? findBundleWait(state, progress, now)
+  if (wait !== undefined) return wait
+  if (host.lastError !== undefined && (now.monoMs < host.retryMonoMs || progress.attempt > 0)) {
+    const delay = createHostDownWait(state, error => `its host process restarts after a delay: ${error}`)
+    return progress.attempt > 1 ? { ...delay, code: 'attempt' } : delay
+  }
+  if (host.status === 'down') return createHostDownWait(state)
+  if (!isTwinBeingBuilt(state, progress.version)) return undefined
+  const slow = progress.isBuildSlow ? '; this takes so long that other peers no longer wait for it' : ''
+  return { code: 'building', reason: `its state is being built while the old version runs${slow}` }
 }
 
 /**
- * Whether the peer is still cancelling a switch to a superseded version. The switch may succeed despite the cancellation. So until the
+ * Waits while the peer is still cancelling a switch to a superseded version. The switch may succeed despite the cancellation. So until the
  * switch ends, the peer does not know from which version its next upgrade will start (§4).
  */
-function isSourceVersionUncertain(state: PeerState, version: number): boolean {
+function findSourceVersionWait(state: PeerState, { version }: VersionProgress): Wait | undefined {
   const { versions, running } = state
   const between = [...versions.values()].filter(each => each.version > running && each.version < version)
   return between.some(each => isSwitchingPhase(each.phase) && isOffUpgradePath(state, each.version))
+    ? { code: 'earlier', reason: 'waiting for the switch to a superseded version to end' }
+    : undefined
 }
 
 function startRehearsal(context: StepContext, progress: VersionProgress): void {
@@ -291,34 +371,9 @@ export function recordTestLoadOutcome(context: StepContext, progress: VersionPro
   } else if (!isUpgradeFailurePermanent(context.state.config.timing, progress.attempt + 1, outcome)) {
     progress.attempt++
     progress.cause = outcome.cause
-    progress.reason = embedReasonInSentence(
-      outcome.cause,
-      clause => `its rehearsal could not run: ${clause}; it is retried`
-    )
     progress.retryMonoMs = context.now.monoMs + computeBackoffMs(context.state.config.timing, progress.attempt)
   } else {
     failIntroduction(context, progress.version, outcome.cause)
-  }
-}
-
-/** Returns a reason to wait if the host's last start failed and the retry delay has not passed yet. */
-function describeHostRetryDelay({ state: { host }, now }: StepContext): ReasonOrText | undefined {
-  if (now.monoMs >= host.retryMonoMs || host.lastError === undefined) return undefined
-  return embedReasonInSentence(host.lastError, clause => `its host process restarts after a delay: ${clause}`)
-}
-
-function advanceProbation(context: StepContext, progress: VersionProgress, probationMs: number): void {
-  const endsAt = progress.watchedMonoMs + probationMs
-  if (isUnloaded(context, progress.version)) progress.missedProbation = true
-  progress.reason = `watching the new code for crashes for ${formatDuration(probationMs)}`
-  const { probes, missedBefore } = progress.probation
-  // If a probe has failed, extend the probation. It then ends when a later probe succeeds, or when so many probes have failed that the version fails.
-  if (probes.missed > 0 && !missedBefore && !progress.missedProbation) return
-  if (context.now.monoMs < endsAt) wakeAtMonotonicTime(context, endsAt)
-  else if (context.state.host.status === 'up') {
-    // Discard any pending probe. From now on, the probe calls the running version, to get a baseline for evaluating the new version.
-    progress.probe = { effect: undefined, nextMonoMs: 0, before: undefined }
-    setPhase(context, progress.version, 'introduced')
   }
 }
 
@@ -354,17 +409,13 @@ export function recordSimulationStateBuilt(context: StepContext, plan: number, r
 }
 
 /**
- * Returns why this peer must not load a version yet, or undefined if this peer's wave has begun (§2b). Peers load a version in the same
+ * Decides whether this peer's wave has begun, and caches the decision in `progress.loading` (§2b). Peers load a version in the same
  * waves in which they upgrade, but each wave waits only for the probations of the earlier waves. So a bad module is noticed before it runs
  * in every host.
  */
-function checkLoadingWave(
-  context: StepContext,
-  progress: VersionProgress,
-  upgrade: ClassUpgrade
-): WaveWaitReason | undefined {
+function refreshLoadingWave(context: StepContext, progress: VersionProgress, upgrade: ClassUpgrade): void {
   const { state, now } = context
-  if (!isIntroducedInWaves(upgrade) || isCheckWaivedByOperator(progress, 'turn')) return undefined
+  if (!isIntroducedInWaves(upgrade) || isCheckWaivedByOperator(progress, 'turn')) return
   const loading = (progress.loading ??= {
     sinceMs: now.wallMs,
     waited: createPeerWaitTimes(),
@@ -374,16 +425,12 @@ function checkLoadingWave(
   const recheckMs = Math.max(1000, downloadGraceMs(context) / 3)
   const isOutdated = progress.evaluating !== state.rosterRevision
   const dueMonoMs = loading.decidedMonoMs + (isOutdated ? scheduleThrottleMs(state) : recheckMs)
-  if (loading.wait !== undefined && now.monoMs < dueMonoMs) {
-    wakeAtMonotonicTime(context, dueMonoMs)
-    return loading.wait
-  }
+  if (loading.wait !== undefined && now.monoMs < dueMonoMs) return wakeAtMonotonicTime(context, dueMonoMs)
   progress.evaluating = state.rosterRevision
   loading.decidedMonoMs = now.monoMs
   loading.wait = decideLoadingWave(context, progress, upgrade, loading)
   recordAwaitedPeers(state, loading.waited, loading.wait?.kind === 'peers' ? loading.wait.waitsFor : [], now.monoMs)
   wakeAtMonotonicTime(context, now.monoMs + recheckMs)
-  return loading.wait
 }
 
 /**

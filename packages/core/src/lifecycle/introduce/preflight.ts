@@ -2,25 +2,23 @@ import { serviceTraitsOf } from '../../service-traits.js'
 import { type ClassUpgrade, satisfiesNodeRequirement, type SystemRequirements } from '../../descriptor/descriptor.js'
 import { formatDuration, formatSize } from '../../format.js'
 import { type HostPlan, listPlanModules } from '../../host-plan/host-plan.js'
-import { findClassUpgrade, needsNewerInstar, versionEntryOf } from '../../version-log/version-log.js'
-import { ensureBundle } from './bundles.js'
+import { findClassUpgrade } from '../../version-log/version-log.js'
+import { ensureBundle, isDownloadStalled, selectMissingBundles } from './bundles.js'
 import { computeBackoffMs } from '../../config.js'
 import { buildHostPlan, listPlanBundles } from '../../hosting/goal.js'
-import { findRunBlocker } from '../../hosting/programs.js'
-import { committedInstarRelease } from '../../hosting/instar-releases.js'
+import { findUnrunnableWait } from '../../hosting/programs.js'
 import { rollbackTargetOf } from '../../state/history.js'
 import type { MachineMeasurement, PreflightStep, ResourceShortage } from '../../state/host-state.js'
 import { findFullRehearsalSummary } from './rehearse-state.js'
 import type { PeerState, VersionProgress } from '../../state/state.js'
 import { allocateEffectId, wakeAtMonotonicTime, type StepContext } from '../../state/step-context.js'
+import type { Now } from '../../now.js'
+import { publicTextOf } from '../../reason.js'
+import type { Wait } from '../../state/wait.js'
+import { type Precondition, pursuePreconditions } from '../preconditions.js'
 
 // The peer checks the machine's resources before it fetches, introduces or upgrades to a version. If resources are short, the peer waits
 // and reports the shortage. It repeats the check with backoff, so it notices freed disk space without a restart.
-
-/**
- * The result of a check of the machine. `clear`: there are enough resources for the step. `asked`: the measurement has not finished yet.
- */
-export type PreflightResult = 'clear' | 'asked' | { readonly lacks: string }
 
 const measurementValidMs = 5_000
 
@@ -30,16 +28,21 @@ const spareDiskBytes = 8 * 1024 * 1024
 /** The memory that one more host process needs with an empty state. */
 const hostMemoryBytes = 64 * 1024 * 1024
 
-/** Checks whether this machine has enough resources for the next step of a version, and records what is missing. */
+/** Returns the precondition that this machine has enough resources for a step of a version. */
+export function requireResources(step: PreflightStep): Precondition {
+  return {
+    find: (state, progress, now) => findMachineWait(state, progress, step, now),
+    work: (context, progress, wait) => handleMachineWait(context, progress, step, wait)
+  }
+}
+
+/** Checks whether this machine has enough resources for a step of a version, and records what is missing. */
 export function runPreflightCheck(
   context: StepContext,
   progress: VersionProgress,
   step: PreflightStep
-): PreflightResult {
-  const result = evaluatePreflight(context, progress, step)
-  // Clear a recorded resource shortage only if the check has passed for the same step that the shortage had blocked.
-  if (result === 'clear' && progress.lack?.step === step) progress.lack = undefined
-  return result
+): Wait | undefined {
+  return pursuePreconditions(context, progress, [requireResources(step)])
 }
 
 /**
@@ -50,34 +53,58 @@ export function recheckResourceShortage(context: StepContext, progress: VersionP
   if (progress.lack?.step === step) runPreflightCheck(context, progress, step)
 }
 
-function evaluatePreflight(context: StepContext, progress: VersionProgress, step: PreflightStep): PreflightResult {
-  const { state, now } = context
-  const { version } = progress
-  // If the version needs a newer Instar, report that instead of checking the resources. The operator must update Instar and restart the
-  // peer (§16). Ignore a release of Instar that is still on trial, because the peer may roll it back.
-  const [entry, release] = [versionEntryOf(state.log, version), committedInstarRelease(state)]
-  if (needsNewerInstar(entry, release))
-    return { lacks: `it needs Instar ${entry.descriptor.runtime}, and this peer runs ${release}: update Instar here` }
-  const upgrade = state.lineage === undefined ? undefined : findClassUpgrade(state.log, state.lineage, version)
-  const blocker = upgrade && findRunBlocker(state, version)
-  if (blocker !== undefined) return { lacks: blocker }
-  if (upgrade === undefined || !needsMachineCheck(upgrade, step)) return 'clear'
-  const { facts, measuredMonoMs } = state.machine
-  const lookAtMono = measuredMonoMs + remeasureDelayMs(state, progress.lack)
-  if (facts === undefined || now.monoMs >= lookAtMono) {
-    startMeasurement(context, version, step)
-    return progress.lack === undefined ? 'asked' : { lacks: progress.lack.words }
-  }
-  const lacking = [
+/** Returns the wait until this machine is known to have enough resources for a step of a version. */
+export function findMachineWait(
+  state: PeerState,
+  progress: VersionProgress,
+  step: PreflightStep,
+  now: Now
+): Wait | undefined {
+  const { version, lack } = progress
+  const unrunnable = findUnrunnableWait(state, version)
+  const upgrade = state.lineage && findClassUpgrade(state.log, state.lineage, version)
+  if (unrunnable !== undefined || upgrade === undefined || !needsMachineCheck(upgrade, step)) return unrunnable
+  const facts = findValidMeasurement(state, progress, now)
+  if (facts === undefined && lack === undefined) return { code: 'measuring', reason: 'its machine is being checked' }
+  const missing = selectMissingBundles(state, listBundlesForStep(state, version, step))
+  const lacking = facts && [
     ...listShortages(facts, upgrade, step, state, progress),
-    ...refetchMissingBundles(context, version, step)
+    ...missing.map(id => `the bundle ${id.slice(0, 12)}… is missing; fetching it again`)
   ]
-  if (lacking.length === 0) return 'clear'
-  const lacks = `this machine cannot run it now: ${lacking.join('; ')}; it is checked again within ${formatDuration(state.config.timing.lookEveryMs)}`
-  if (progress.lack?.measuredMonoMs !== measuredMonoMs)
-    progress.lack = { words: lacks, times: (progress.lack?.times ?? 0) + 1, step, measuredMonoMs }
+  if (lacking?.length === 0) return undefined
+  // During a new measurement, the result of the last one still counts.
+  const reason =
+    lacking === undefined
+      ? (lack?.words ?? '')
+      : `this machine cannot run it now: ${lacking.join('; ')}; it is checked again within ${formatDuration(state.config.timing.lookEveryMs)}`
+  return missing.some(id => isDownloadStalled(state, id, now))
+    ? { code: 'download', reason }
+    : { code: 'machine', reason, cause: reason }
+}
+
+/** Measures the machine, or records the result of a valid measurement. */
+function handleMachineWait(
+  context: StepContext,
+  progress: VersionProgress,
+  step: PreflightStep,
+  wait: Wait | undefined
+): void {
+  const { state, now } = context
+  const { version, lack } = progress
+  // Clear a recorded resource shortage only if the check has passed for the same step that the shortage had blocked.
+  if (wait === undefined && lack?.step === step) progress.lack = undefined
+  if (wait === undefined || findUnrunnableWait(state, version) !== undefined) return
+  if (findValidMeasurement(state, progress, now) === undefined) return startMeasurement(context, version, step)
+  for (const bundle of listBundlesForStep(state, version, step)) ensureBundle(context, bundle)
+  const { measuredMonoMs } = state.machine
+  if (lack?.measuredMonoMs !== measuredMonoMs)
+    progress.lack = { words: publicTextOf(wait.reason), times: (lack?.times ?? 0) + 1, step, measuredMonoMs }
   wakeAtMonotonicTime(context, measuredMonoMs + remeasureDelayMs(state, progress.lack))
-  return { lacks }
+}
+
+function findValidMeasurement(state: PeerState, { lack }: VersionProgress, now: Now): MachineMeasurement | undefined {
+  const { facts, measuredMonoMs } = state.machine
+  return now.monoMs < measuredMonoMs + remeasureDelayMs(state, lack) ? facts : undefined
 }
 
 /**
@@ -193,13 +220,8 @@ function requiredMemoryBytes({ needs }: ClassUpgrade): number {
   return Math.max(hostMemoryBytes, (needs?.memoryMiB ?? 0) * 1024 * 1024)
 }
 
-/** Refetches any incomplete bundles that the upgrade needs. Returns a short description for each such bundle. */
-function refetchMissingBundles(context: StepContext, version: number, step: PreflightStep): string[] {
-  if (step !== 'upgrade') return []
-  return listPlanBundles(buildPlanAfterUpgrade(context.state, version)).flatMap(id => {
-    const bundle = ensureBundle(context, id)
-    return bundle.status === 'ready' ? [] : [`the bundle ${id.slice(0, 12)}… is missing; fetching it again`]
-  })
+function listBundlesForStep(state: PeerState, version: number, step: PreflightStep): readonly string[] {
+  return step === 'upgrade' ? listPlanBundles(buildPlanAfterUpgrade(state, version)) : []
 }
 
 function buildPlanAfterUpgrade(state: PeerState, version: number): HostPlan {

@@ -1,8 +1,8 @@
 import { serviceTraitsOf } from '../../service-traits.js'
-import { evaluateHealthGate } from '../../gates/health-gate.js'
-import { evaluateProgramSettledGate } from '../../gates/schedule-gate.js'
-import { ensureProgramSettled, settledCheckPendingText } from '../../gates/settled-check.js'
-import { evaluateTrustGate } from '../../gates/trust-gate.js'
+import { findCodeGateWait } from '../../gates/all-gates.js'
+import { findBusyProgramWait } from '../../gates/schedule-gate.js'
+import { ensureProgramSettled, findSettledCheckWait } from '../../gates/settled-check.js'
+import { findTrustWait } from '../../gates/trust-gate.js'
 import { formatCount, formatDuration } from '../../format.js'
 import type { HostPlan, SwitchStage } from '../../host-plan/host-plan.js'
 import { findClassUpgrade } from '../../version-log/version-log.js'
@@ -16,7 +16,7 @@ import {
   needsRoundTripTest
 } from '../../hosting/goal.js'
 import { planLosslessRollback } from '../../hosting/extensions.js'
-import { findRunBlocker } from '../../hosting/programs.js'
+import { findRunBlocker, findUnrunnableWait } from '../../hosting/programs.js'
 import { rollbackTargetOf } from '../../state/history.js'
 import type { RehearsalOutcome, SwitchOutcome } from '../../state/input.js'
 import type { Now } from '../../now.js'
@@ -27,7 +27,7 @@ import {
 } from '../../state/rehearsal-summary.js'
 import { isCheckWaivedByOperator, type PeerState, type VersionProgress } from '../../state/state.js'
 import { findReasonToStopVersion } from '../../state/stop.js'
-import { isInRestartLoop } from '../../hosting/supervise.js'
+import { classifyHostWait, isInRestartLoop } from '../../hosting/supervise.js'
 import { allocateEffectId, setPhase, wakeAtMonotonicTime, type StepContext } from '../../state/step-context.js'
 import { omitUndefined } from '../../primitives/defined.js'
 import type { ClassUpgrade } from '../../descriptor/descriptor.js'
@@ -35,14 +35,21 @@ import type { DataCountRequest } from '../../health/data-count.js'
 import { resolveHealthPolicy } from '../../health/policy.js'
 import { isSwitchingPhase } from '../../phase.js'
 import type { InconclusiveRehearsalKind } from '../../health/inconclusive.js'
-import { ensureClassBundles } from './bundles.js'
+import { classifyDownloadWait, ensureClassBundles, selectMissingBundles } from './bundles.js'
 import { hasRehearsalFoundRegression } from '../../hosting/monitored-version.js'
 import { buildDataCountRequest, mergeTestResults, recordRehearsalResult } from '../../state/rehearsal-findings.js'
 import { buildSampleReplayRequest, findReasonToSkipReplay, type SampleReplayRequest } from '../../state/replays.js'
-import { createFailureReason, embedReasonInSentence, fullTextOf, type ReasonOrText } from '../../reason.js'
+import {
+  createFailureReason,
+  embedReasonInSentence,
+  fullTextOf,
+  publicTextOf,
+  type ReasonOrText
+} from '../../reason.js'
 import { createSkipReason, skipsEarlierVersion } from '../../state/skips.js'
-import { describeInconclusiveVersion } from '../../problems/command-blockers.js'
+import { findInconclusiveWait } from '../../problems/command-blockers.js'
 import { isReadyToUpgrade } from '../../problems/problems.js'
+import type { Wait } from '../../state/wait.js'
 
 // A transform can fail on a single entry among a million. So the peer first rehearses the whole transform on a copy of its real state (R13,
 // P2), while the host keeps serving. The stored result stays valid until the state's version changes.
@@ -65,55 +72,60 @@ const inconclusiveRetries = { retryMinMs: 60_000, retryMaxMs: 3_600_000 }
 /** After this many failed attempts to replay sampled reads, the peer upgrades without a replay. The upgrade may repair the cause of the failures. */
 const sampleAttemptsMax = 3
 
-/**
- * Starts a rehearsal of the version's transform if one is needed. Returns the reason why the upgrade must wait for that rehearsal. Returns
- * undefined if no rehearsal is needed, or if a gate blocks the upgrade anyway.
- */
-export function rehearseBeforeUpgrade(context: StepContext, progress: VersionProgress): ReasonOrText | undefined {
-  const reason = maybeRehearse(context, progress)
-  const doubt = describeInconclusiveVersion(context.state, progress)
-  if (doubt === undefined) return reason
-  // If the version is also stopped, for example by a halt, report the stop instead of the inconclusive rehearsal. Approving the rehearsal
-  // would not let a stopped version continue.
-  return (
-    findReasonToStopVersion(context.state, progress.version)?.reason ??
-    embedReasonInSentence(doubt, clause => `it is ${clause}`)
-  )
-}
-
-function maybeRehearse(context: StepContext, progress: VersionProgress): ReasonOrText | undefined {
+/** Starts a rehearsal of the version's transform if one is needed. */
+export function maybeRehearse(context: StepContext, progress: VersionProgress): void {
   const { state, now } = context
   const { version, rehearsal } = progress
-  const sample = findSampleRequest(state, progress)
-  if (!(sample ?? needsRehearsal(state, version)) || findValidRehearsal(state, progress) !== undefined) return undefined
-  // Skip the rehearsal if the host keeps crashing. Only a running host can copy the state, and a failed upgrade would disturb no calls
-  // anyway.
-  if (state.host.status === 'down' && isInRestartLoop(context)) return undefined
-  const upgrade = state.lineage && findClassUpgrade(state.log, state.lineage, version)
-  const subject = sample || upgrade?.transform === 'none' ? 'the new release' : 'its transform'
-  const onCopy = 'on a copy of the state'
-  const tried =
-    rehearsal.cause === undefined
-      ? undefined
-      : embedReasonInSentence(rehearsal.cause, clause => `${subject} could not be tried yet: ${clause}; it is retried`)
-  if (rehearsal.effect !== undefined) return tried ?? `testing ${subject} ${onCopy}`
-  if (now.monoMs < rehearsal.retryMonoMs) {
-    wakeAtMonotonicTime(context, rehearsal.retryMonoMs)
-    return tried
-  }
-  // Do not rehearse while one of these gates is closed. The caller reports the closed gate.
-  if (!evaluateTrustGate(state, version, now).open || !evaluateHealthGate(state, version, now).open) return tried
-  if (!evaluateProgramSettledGate(state, progress, now).open) return undefined
+  if (!lacksRehearsal(state, progress, now) || rehearsal.effect !== undefined) return
+  if (now.monoMs < rehearsal.retryMonoMs) return wakeAtMonotonicTime(context, rehearsal.retryMonoMs)
+  if (findCodeGateWait(state, version, now) ?? findBusyProgramWait(state, progress, now)) return
   // Fetch the bundles again if necessary. If a release was halted since the first download, a migration step may now have to come from a
   // different release.
+  const upgrade = state.lineage && findClassUpgrade(state.log, state.lineage, version)
   if (upgrade !== undefined) ensureClassBundles(context, upgrade)
   const plan = buildRehearsalPlans(state, version, now)
-  if ('refused' in plan) return tried ?? `${subject} has yet to be tried ${onCopy}: ${plan.refused}`
-  if (!ensureProgramSettled(context, progress)) return tried ?? settledCheckPendingText
+  if ('refused' in plan || !ensureProgramSettled(context, progress)) return
   rehearsal.effect = allocateEffectId(context)
   const { stateVersion: _, ...plans } = plan
+  const sample = findSampleRequest(state, progress)
   context.effects.push({ effect: 'rehearseState', id: rehearsal.effect, version, ...plans, ...sample })
-  return tried ?? `testing ${subject} ${onCopy}`
+}
+
+/** Returns the wait for the rehearsal on a copy of the state. Returns undefined if none is needed, or if a closed gate prevents it. */
+export function findRehearsalWait(state: PeerState, progress: VersionProgress, now: Now): Wait | undefined {
+  const { version, rehearsal } = progress
+  const inconclusive = findInconclusiveWait(state, progress)
+  if (inconclusive !== undefined || !lacksRehearsal(state, progress, now)) return inconclusive
+  const upgrade = state.lineage && findClassUpgrade(state.log, state.lineage, version)
+  const subject = !needsRehearsal(state, version) || upgrade?.transform === 'none' ? 'the new release' : 'its transform'
+  const reason =
+    rehearsal.cause &&
+    embedReasonInSentence(rehearsal.cause, clause => `${subject} could not be tried yet: ${clause}; it is retried`)
+  // A single failed attempt needs no person, because the peer retries.
+  const retry: Wait | undefined = reason && {
+    code: rehearsal.attempt > 1 ? 'rehearsal' : 'testing',
+    reason,
+    cause: reason
+  }
+  const testing: Wait = retry ?? { code: 'testing', reason: `testing ${subject} on a copy of the state` }
+  if (rehearsal.effect !== undefined) return testing
+  if (now.monoMs < rehearsal.retryMonoMs || findCodeGateWait(state, version, now) !== undefined) return retry
+  if (findBusyProgramWait(state, progress, now) !== undefined) return undefined
+  const plan = buildRehearsalPlans(state, version, now)
+  if ('refused' in plan) {
+    const refusal = `${subject} has yet to be tried on a copy of the state: ${plan.refused}`
+    return findUnrunnableWait(state, version) ?? retry ?? { code: plan.code, reason: refusal }
+  }
+  const settled = findSettledCheckWait(state, progress, now)
+  return retry ?? (settled === undefined ? testing : { ...settled, code: 'testing' })
+}
+
+function lacksRehearsal(state: PeerState, progress: VersionProgress, now: Now): boolean {
+  const isNeeded = needsRehearsal(state, progress.version) || findSampleRequest(state, progress) !== undefined
+  // Skip the rehearsal if the host keeps crashing. Only a running host can copy the state, and a failed upgrade would disturb no calls
+  // anyway.
+  const isImpossible = state.host.status === 'down' && isInRestartLoop({ state, now })
+  return isNeeded && !isImpossible && findValidRehearsal(state, progress) === undefined
 }
 
 /** Whether the upgrade or its rollback runs the author's code over the whole state. */
@@ -177,7 +189,7 @@ export function buildRehearsalPlans(
   state: Readonly<PeerState>,
   version: number,
   now: Now
-): RehearsalHostPlans | { readonly refused: string } {
+): RehearsalHostPlans | { readonly refused: string; readonly code: Wait['code'] } {
   const { lineage, running, host } = state
   if (lineage === undefined) return refused('it has not joined the network yet')
   if (version <= running) return refused(`version ${running} runs here already`)
@@ -188,20 +200,22 @@ export function buildRehearsalPlans(
   if (blocker !== undefined) return refused(blocker)
   const stop = findReasonToStopVersion(state, version)
   if (stop !== undefined) return refused(stop.reason)
-  const trust = evaluateTrustGate(state, version, now)
-  if (!trust.open) return refused(trust.reason)
-  if (host.status !== 'up' || host.stateVersion === undefined) return refused('its host is down')
+  const trust = findTrustWait(state, version, now)
+  if (trust !== undefined) return refused(publicTextOf(trust.reason))
+  if (host.status !== 'up' || host.stateVersion === undefined)
+    return refused('its host is down', classifyHostWait(state))
   if (host.switching !== undefined) return refused('its host process is being replaced')
   const progress = state.versions.get(version)
   if (progress?.skippedFor !== undefined) return refused(createSkipReason(progress.skippedFor).words)
-  const settled = progress && evaluateProgramSettledGate(state, progress, now)
-  if (settled?.open === false) return refused(settled.reason)
+  const settled = progress && findBusyProgramWait(state, progress, now)
+  if (settled !== undefined) return refused(publicTextOf(settled.reason))
   const plan = buildUpgradePlan(state, version)
   const before = rollbackTargetOf(state, version)
   const back = upgrade.back === 'transform' ? buildReverseTransformPlan(state, version, before) : undefined
   const needed = [...listPlanBundles(plan), ...(back === undefined ? [] : listPlanBundles(back))]
-  const missing = needed.find(bundle => state.bundles.get(bundle)?.status !== 'ready')
-  if (missing !== undefined) return refused(`bundle ${missing.slice(0, 12)}… is not here yet`)
+  const [missing] = selectMissingBundles(state, needed)
+  if (missing !== undefined)
+    return refused(`bundle ${missing.slice(0, 12)}… is not here yet`, classifyDownloadWait(state, needed, now))
   const roundTrip =
     needsRoundTripTest(upgrade) && plan.steps.length === 1 && !skipsEarlierVersion(state, version)
       ? buildRoundTripPlans(state, plan, upgrade)
@@ -224,8 +238,8 @@ function buildRoundTripPlans(state: Readonly<PeerState>, plan: HostPlan, upgrade
   }
 }
 
-function refused(reason: string): { readonly refused: string } {
-  return { refused: reason }
+function refused(reason: string, code: Wait['code'] = 'testing') {
+  return { refused: reason, code }
 }
 
 /** Stores the result of a rehearsal, whether it ran automatically or at an operator's request. */
@@ -271,7 +285,7 @@ export function recordStateRehearsal(context: StepContext, progress: VersionProg
   } else if (isReadyToUpgrade(progress)) {
     const { cause } = outcome
     const withOutput = `its rehearsal on a copy of the state failed: ${fullTextOf(cause)}`
-    setPhase(context, version, 'failed', { cause, reason: { ...cause, withOutput } })
+    setPhase(context, version, 'failed', { cause: { ...cause, withOutput } })
   }
 }
 
@@ -337,33 +351,18 @@ export function cancelUnneededRehearsals(context: StepContext): void {
   }
 }
 
-/** Extends a status text with how long calls will have to wait during the upgrade (§8). */
-export function withExpectedPause(
-  state: Readonly<PeerState>,
-  progress: VersionProgress,
-  reason: ReasonOrText
-): ReasonOrText {
-  const pause = describeExpectedPause(state, progress).reason
-  return pause === undefined ? reason : embedReasonInSentence(reason, clause => `${clause}; ${pause}`)
-}
-
 /** Describes how long calls will wait during the upgrade, if a rehearsal has measured that pause. The peer announces the text in advance. */
-export function describeExpectedPause(
-  state: Readonly<PeerState>,
-  progress: VersionProgress
-): { readonly reason?: string } {
+export function describeExpectedPause(state: Readonly<PeerState>, progress: VersionProgress): string | undefined {
   const passed = findFullRehearsalSummary(state, progress)
-  if (passed === undefined) return {}
-  if (passed.overlaps === true) return { reason: 'calls will not wait, because the releases overlap' }
+  if (passed === undefined) return undefined
+  if (passed.overlaps === true) return 'calls will not wait, because the releases overlap'
   const pause = formatDuration(Math.max(1, passed.pauseMs))
   const reason =
     passed.skipped === undefined
       ? `calls will wait about ${pause}, based on a rehearsal with ${describeRehearsedData(passed)}`
       : `calls will wait ${pause} for the snapshot, and an unknown time for the rest, because the rehearsal was skipped`
   const { whyNoOverlap } = passed
-  return {
-    reason: whyNoOverlap === undefined ? reason : `${reason}; the releases cannot overlap, because ${whyNoOverlap}`
-  }
+  return whyNoOverlap === undefined ? reason : `${reason}; the releases cannot overlap, because ${whyNoOverlap}`
 }
 
 function describeRehearsedData({ entries, files }: StateRehearsalSummary): string {

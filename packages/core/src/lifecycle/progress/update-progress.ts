@@ -1,14 +1,7 @@
-// Stores, restores and announces the progress of updates of Instar.
+// Stores and restores the progress of updates of Instar.
 
-import {
-  type AnnouncementContent,
-  buildAnnouncedReasonFields,
-  type ReasonFormatter,
-  updatesPerAnnouncementMax
-} from '../../announcement/announcement.js'
 import { chainIdPrefixOf } from '../../version-log/version-log.js'
-import { committedInstarRelease } from '../../hosting/instar-releases.js'
-import { isFailurePhase, isStoppedPhase, isSwitchingOrOnTrial, type Phase } from '../../phase.js'
+import { isFailurePhase, isSwitchingOrOnTrial, type Phase } from '../../phase.js'
 import { omitUndefined } from '../../primitives/defined.js'
 import type { JournalEntry } from '../../state/journal-entries.js'
 import { isVersionOnHold } from '../../state/stop.js'
@@ -24,10 +17,8 @@ import type { InstarUpdateTask, LauncherReport } from '../../state/update.js'
 import { fromStoredReason, fullTextOf, type Reason, toStoredReason } from '../../reason.js'
 import { buildAnnouncementFieldsAboutResume } from '../../gates/peer-queries.js'
 import { isSwitchBlockedLocally } from '../../gates/schedule-gate.js'
-import { findInconclusiveReason } from '../../hosting/monitored-version.js'
 import { isUpgradeUnfinished } from '../../hosting/availability.js'
 import type { Now } from '../../now.js'
-import { findProblemNeedingIntervention } from '../../problems/problems.js'
 
 /** Returns the progress of an update, and creates it if there is none. */
 export function ensureUpdateProgress({ state, now }: StepContext, version: number): InstarUpdateProgress {
@@ -53,7 +44,7 @@ export function setUpdatePhase(
   cause?: Reason
 ): void {
   if (progress.phase === phase) return
-  Object.assign(progress, { phase, cause, reason: cause, wait: undefined, sinceWallMs: now.wallMs })
+  Object.assign(progress, { phase, cause, sinceWallMs: now.wallMs })
   Object.assign(progress, {
     isRehearsed: false,
     schedule: undefined,
@@ -126,6 +117,7 @@ export function restoreUpdates(
       approved: approve,
       goNow,
       passesPause: passPause,
+      reason,
       ...record
     } = entry
     const approval = new Set(
@@ -133,8 +125,8 @@ export function restoreUpdates(
     )
     if (record.chainId !== chainIdPrefixOf(log, record.version)) continue
     const empty = createVersionProgress(record.version, record.phase, context.now.wallMs)
-    const cause = fromStoredReason(record.cause, record.reason)
-    update.versions.set(record.version, { ...empty, ...record, approval, cause, reason: cause, isUpdate: true })
+    const cause = fromStoredReason(record.cause, reason)
+    update.versions.set(record.version, { ...empty, ...record, approval, cause, isUpdate: true })
   }
   if (launch.unstarted !== undefined && launch.unstarted <= log.length) {
     const words = `it was committed, but then failed to start twice, so the peer runs Instar ${context.state.config.instar} again`
@@ -151,45 +143,10 @@ export function restoreUpdates(
 }
 
 /** Starts a task for an update of Instar, unless another task is running or the retry delay has not passed. */
-export function maybeStartUpdateTask(
-  context: StepContext,
-  progress: InstarUpdateProgress,
-  task: InstarUpdateTask
-): void {
+export function maybeStartUpdateTask(context: StepContext, progress: VersionProgress, task: InstarUpdateTask): void {
   const { update } = context.state
   if (update.work !== undefined) return
   if (context.now.monoMs < progress.retryMonoMs) return wakeAtMonotonicTime(context, progress.retryMonoMs)
   update.work = { id: allocateEffectId(context), task }
   context.effects.push({ effect: 'updateInstar', ...update.work })
-}
-
-/** Returns the `updates` field of this peer's announcement. Undefined if the peer has not opted in to updates of Instar. */
-export function buildAnnouncedUpdates(
-  state: PeerState,
-  now: Now,
-  format: ReasonFormatter
-): AnnouncementContent['updates'] {
-  if (state.config.updates === undefined) return undefined
-  const versions = [...state.update.versions.values()]
-    .sort((a, b) => Number(isStoppedPhase(a.phase)) - Number(isStoppedPhase(b.phase)) || b.version - a.version)
-    .slice(0, updatesPerAnnouncementMax)
-    .map(progress => {
-      const { version, chainId, phase, reason, wait, afterResume } = progress
-      const isExcused = progress.isExcused ?? progress.trial?.doubt?.isExcused
-      const isBlocked = isUpdateBlocked(state, progress, now) || undefined
-      return {
-        version,
-        chainId,
-        phase,
-        ...buildAnnouncedReasonFields(format, reason, findInconclusiveReason(progress)),
-        ...omitUndefined({
-          wait,
-          afterResume,
-          isExcused,
-          isBlocked,
-          needs: findProblemNeedingIntervention(state, progress, now)
-        })
-      }
-    })
-  return { committed: committedInstarRelease(state), versions }
 }

@@ -1,8 +1,8 @@
 import { invariant } from '../../errors.js'
 import type { ClassUpgrade } from '../../descriptor/descriptor.js'
 import { adjustDeadlineForThisPeerMs } from '../../gates/schedule-gate.js'
-import { evaluateTrustGate } from '../../gates/trust-gate.js'
-import { formatShortPeerIds } from '../../state/gate.js'
+import { findTrustWait } from '../../gates/trust-gate.js'
+import { formatShortPeerIds, type Wait } from '../../state/wait.js'
 import { hasService, type RosterEntry } from '../../roster/entry.js'
 import { listMatchingPeers } from '../../gates/peer-queries.js'
 import type { Sequence } from '../../roster/sorted-list.js'
@@ -26,7 +26,7 @@ import {
 } from '../../state/step-context.js'
 import { omitUndefined } from '../../primitives/defined.js'
 import { formatCount, formatDuration } from '../../format.js'
-import type { Reason } from '../../reason.js'
+import { publicTextOf, type Reason } from '../../reason.js'
 import { isVersionOfOtherChannel, isVersionSkippedByThisPeer } from '../../state/upgrade-path.js'
 import { channelOf } from '../../version-log/channels.js'
 import type { AdmittedPeerSnapshot } from '../../roster/roster-queries.js'
@@ -56,7 +56,6 @@ export function retireVersions(context: StepContext): void {
     state.versions.set(version, progress)
     const status = computeRetirementStatus(state, version, context.now, listPathUpgrades(state))
     if (status.reason !== undefined) {
-      progress.reason = status.reason
       if (status.notAfterMs !== undefined) wakeAtWallClockTime(context, status.notAfterMs)
       if (status.quietLeftMs !== undefined && status.quietLeftMs > 0)
         wakeAtMonotonicTime(context, context.now.monoMs + status.quietLeftMs)
@@ -66,6 +65,13 @@ export function retireVersions(context: StepContext): void {
     retireVersion(context, version, fault && { ...fault.cause, code: 'retiredAfterFailure' })
     state.quiet.delete(version)
   }
+}
+
+/** Returns why the peer still serves a version, if it is the next one to be retired. */
+export function findRetirementWait(state: PeerState, version: number, now: Now): Wait | undefined {
+  if (version !== state.lowest || version >= lowestRunnableVersion(state)) return undefined
+  const { reason, peers } = computeRetirementStatus(state, version, now, listPathUpgrades(state))
+  return reason === undefined ? undefined : { code: 'retirement', reason, peers }
 }
 
 /** Retires all versions below `low` at once, although callers may still need them. */
@@ -89,7 +95,7 @@ export function retireByOperatorCommand(context: StepContext, newest: number): v
   for (const progress of state.versions.values()) {
     const { version, phase } = progress
     if (version > newest || findFaultThatRetiredVersion(state, version) === undefined) continue
-    progress.cause = progress.reason = reason
+    progress.cause = reason
     const chainId = chainIdPrefixOf(state.log, version) ?? ''
     entries.push({ type: 'phase', version, chainId, phase, cause: reason.words, reason })
   }
@@ -102,7 +108,7 @@ export function retireByOperatorCommand(context: StepContext, newest: number): v
  */
 function retireVersion(context: StepContext, version: number, cause?: Reason): void {
   if (isVersionSkippedByThisPeer(context.state, version)) context.entries.push({ type: 'served', low: version + 1 })
-  else setPhase(context, version, 'retired', omitUndefined({ cause, reason: cause }))
+  else setPhase(context, version, 'retired', omitUndefined({ cause }))
   context.state.lowest = version + 1
 }
 
@@ -176,8 +182,8 @@ function computeRetirementStatus(
     peers: behind,
     ...omitUndefined({ usedAtMs, notAfterMs })
   }
-  const trust = evaluateTrustGate(state, state.running, now)
-  if (!trust.open) return { ...known, reason: `it is still served: ${trust.reason}` }
+  const trust = findTrustWait(state, state.running, now)
+  if (trust !== undefined) return { ...known, reason: `it is still served: ${publicTextOf(trust.reason)}` }
   if (notAfterMs !== undefined && now.wallMs >= notAfterMs) return { ...known, reason: undefined }
   if (behind.length > 0) {
     const peers = formatCount(behind.length, 'peer')

@@ -8,13 +8,13 @@ import { effectivePolicy } from '../../state/policy.js'
 import { isCheckWaivedByOperator, type PeerState, type VersionProgress } from '../../state/state.js'
 import { buildSchedulePeerInputs, listAwaitedPeersFromSamples, upgradeStartTimeoutMs } from './schedule-peers.js'
 import { findClassNameUsedInRollOut, findRollOutSettings, type RollOutSettings } from '../../state/roll-out-settings.js'
-import { evaluateHealthGate, isPausedBySchedule } from '../../gates/health-gate.js'
-import { evaluatePeerReadinessGate } from '../../gates/schedule-gate.js'
-import { evaluateTrustGate } from '../../gates/trust-gate.js'
+import { findHealthWait, isPausedBySchedule } from '../../gates/health-gate.js'
+import { findPeerReadinessWait } from '../../gates/schedule-gate.js'
+import { findTrustWait } from '../../gates/trust-gate.js'
 import { nextUpgradeVersion } from '../../hosting/goal.js'
 import type { StepContext } from '../../state/step-context.js'
 import { isUpdateBlocked } from '../progress/update-progress.js'
-import { isUpgradeBlockedLocally } from '../../problems/problems.js'
+import { isUpgradeBlockedLocally } from '../local-blockers.js'
 
 /** Collects everything that the schedule of a version may read (R15). Reads only its arguments. */
 export function buildScheduleInputs(
@@ -106,9 +106,9 @@ export function accumulateRollOutPauseTime(
   if (progress?.readyMs === undefined) return
   const { version } = progress
   const isOpen =
-    evaluateTrustGate(state, version, now).open &&
-    evaluateHealthGate(state, version, now, progress).open &&
-    evaluatePeerReadinessGate(state, progress, now).open
+    findTrustWait(state, version, now) === undefined &&
+    findHealthWait(state, version, now, progress) === undefined &&
+    findPeerReadinessWait(state, progress, now) === undefined
   const isFree =
     isOpen &&
     !(progress.isUpdate ? isUpdateBlocked(state, progress, now) : isUpgradeBlockedLocally(state, version, now))

@@ -6,6 +6,7 @@ import type { PeerState, VersionProgress } from '../../state/state.js'
 import { allocateEffectId, progressOf, wakeAtMonotonicTime, type StepContext } from '../../state/step-context.js'
 import { resolveTrialHealthPolicy } from '../../state/policy.js'
 import { resolveHealthPolicyForVersionOrUpdate } from '../../state/roll-out-settings.js'
+import type { Wait } from '../../state/wait.js'
 
 /**
  * Sends the health probe that the descriptor defines (§15). The probe's target depends on the phase:
@@ -17,7 +18,7 @@ import { resolveHealthPolicyForVersionOrUpdate } from '../../state/roll-out-sett
  * For an update of Instar, it calls the running version before the restart and during the trial.
  */
 export function sendDueProbes(context: StepContext): void {
-  for (const progress of listProbedVersions(context)) maybeProbe(context, progress)
+  for (const progress of listProbedVersions(context.state)) maybeProbe(context, progress)
 }
 
 function maybeProbe(context: StepContext, progress: VersionProgress): void {
@@ -55,7 +56,7 @@ function maybeProbe(context: StepContext, progress: VersionProgress): void {
  * - the service's version on trial, or the next version if there is no trial
  * - each update of Instar that has passed its rehearsal or is on trial
  */
-function listProbedVersions({ state }: StepContext): readonly VersionProgress[] {
+function listProbedVersions(state: PeerState): readonly VersionProgress[] {
   const updates = [...state.update.versions.values()].filter(each => each.phase === 'trial' || each.isRehearsed)
   const running = state.versions.get(state.running)
   if (running?.phase === 'trial') return [running, ...updates]
@@ -73,18 +74,18 @@ function probesSimulation(state: PeerState, { version, phase, probe }: VersionPr
 }
 
 /**
- * Whether the upgrade must wait until the peer has probed the running version. Without that baseline, a probe that fails in both versions
+ * Returns the wait until the peer has probed the running version. Without that baseline, a probe that fails in both versions
  * would roll back a harmless version. The wait ends when the probe has finished, even if the probe has failed.
  */
-export function lacksProbeBaseline(context: StepContext, progress: VersionProgress): boolean {
-  const { state } = context
-  if (
-    progress.probe.before !== undefined ||
-    state.host.status !== 'up' ||
-    !listProbedVersions(context).includes(progress)
-  )
-    return false
-  return resolveHealthPolicyForVersionOrUpdate(state, progress).probe !== undefined
+export function findProbeBaselineWait(state: PeerState, progress: VersionProgress): Wait | undefined {
+  const isMissing =
+    progress.probe.before === undefined &&
+    state.host.status === 'up' &&
+    listProbedVersions(state).includes(progress) &&
+    resolveHealthPolicyForVersionOrUpdate(state, progress).probe !== undefined
+  return isMissing
+    ? { code: 'asking', reason: 'it probes the running version first, to compare the two versions' }
+    : undefined
 }
 
 /**

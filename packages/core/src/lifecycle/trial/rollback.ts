@@ -12,7 +12,7 @@ import { findReasonToStopVersion } from '../../state/stop.js'
 import { appendTrialEntry, toCompactTrialEntry } from './trial-journal.js'
 import { resolveTrialHealthPolicy } from '../../state/policy.js'
 import { setPhase, type StepContext } from '../../state/step-context.js'
-import { embedReasonInSentence, fullTextOf, publicTextOf, type Reason, type ReasonOrText } from '../../reason.js'
+import { fullTextOf, publicTextOf, type Reason, type ReasonOrText } from '../../reason.js'
 import { recordFirstStartState } from './first-start.js'
 import { setUpdatePhase } from '../progress/update-progress.js'
 import { autoRollbackCutoffWhileInconclusiveMs } from '../../health/inconclusive.js'
@@ -37,15 +37,11 @@ export function beginRollback(context: StepContext, version: number, cause: Reas
   // A version that did not change the class can always be rolled back, because only the version number changes.
   if (!canRollBack(state, version)) {
     progress.cause = cause
-    progress.reason = embedReasonInSentence(
-      cause,
-      clause => `the upgrade cannot be rolled back, so it runs until another version replaces it: ${clause}`
-    )
     return
   }
   // Reset the restart backoff, so that the old version starts at once even if the new version has kept crashing.
   resetCrashCounts(context)
-  setPhase(context, version, 'rollingBack', { cause, reason: cause })
+  setPhase(context, version, 'rollingBack', { cause })
 }
 
 /**
@@ -61,7 +57,7 @@ export function handleRollbackFailure(context: StepContext, cause: Reason, isRes
   const isRetried = !hasAbandonedRollback(state)
   const withOutput = `${stripFullStop(fullTextOf(first))}; the rollback failed: ${stripFullStop(fullTextOf(cause))}${isRetried ? '; it is retried' : ''}`
   const reason = { code: 'rollbackFailed', words: `${publicTextOf(first)}; the rollback failed` } as const
-  progress.reason = { ...reason, withOutput }
+  progress.rollbackFailure = { ...reason, withOutput }
   if (isRetried) return
   const { version, phase, attempt } = progress
   const chainId = chainIdPrefixOf(state.log, version) ?? ''

@@ -4,12 +4,13 @@ import { formatHintToRaiseTimeout } from '../../time-limits.js'
 import { formatDuration, stripFullStop } from '../../format.js'
 import type { Now } from '../../now.js'
 import { serviceTraitsOf } from '../../service-traits.js'
-import { evaluateHealthGate } from '../../gates/health-gate.js'
-import { evaluateTrustGate } from '../../gates/trust-gate.js'
+import { findHealthWait } from '../../gates/health-gate.js'
+import { findTrustWait } from '../../gates/trust-gate.js'
 import { findClassUpgrade } from '../../version-log/version-log.js'
 import {
   evaluateHealth,
   findTrialCommitBlocker,
+  hasManyErrorsButTooFewCalls,
   resetTrialCallCounts,
   wasPreviousVersionInCrashLoop,
   type TrialMonitor
@@ -28,12 +29,11 @@ import {
   publicTextOf,
   reasonCodeOf,
   toStoredReason,
-  type Reason,
-  type ReasonOrText
+  type Reason
 } from '../../reason.js'
 import { findRollOutSettings, resolveHealthPolicyForVersionOrUpdate } from '../../state/roll-out-settings.js'
 import { describeFirstStartInterruptions, firstStartWaitReason, recordFirstStartState } from './first-start.js'
-import { describeInconclusiveVersion, findApprovalBlocker } from '../../problems/command-blockers.js'
+import { findApprovalBlocker, findInconclusiveWait } from '../../problems/command-blockers.js'
 import {
   beginRollback,
   canRollBack,
@@ -44,6 +44,8 @@ import {
   rollsBackAutomatically
 } from './rollback.js'
 import { acceptFailingRoute, countInconclusiveTime } from './health-signals.js'
+import { createHostDownWait } from '../../hosting/supervise.js'
+import { toWaitOfOtherStep, type Wait } from '../../state/wait.js'
 
 /**
  * Decides the outcome of the current trial (§15).
@@ -64,13 +66,10 @@ export function advanceTrial(context: StepContext): void {
   if (progress.trial === trial && (progress.firstStart ?? 'running') !== 'running')
     handleInterruption(context, progress, trial)
   if (progress.trial !== trial) return
-  const missing = findCommitBlocker(state, progress, trial, now)
-  if (missing === undefined) {
+  if (findCommitWait(state, progress, trial, now) === undefined) {
     setPhase(context, state.running, 'committed')
     return startMonitoringAfterCommit(context, state.running, trial)
   }
-  const rollbackBlocker = findAutoRollbackBlocker(state, progress.version, trial)
-  progress.reason = rollbackBlocker === undefined ? missing : withRollbackBlocker(rollbackBlocker, missing)
   maybePersistTrialDuration(context, progress, trial)
   const { timeoutMs, idleCommitMs } = resolveTrialHealthPolicy(state, progress.version)
   for (const atMs of [timeoutMs, idleCommitMs].map(ms => trial.begunMonoMs + ms))
@@ -91,13 +90,17 @@ function handleInterruption(context: StepContext, progress: VersionProgress, wat
   else holdTrial(context, progress, watch, cause)
 }
 
-function withRollbackBlocker(rollbackBlocker: ReasonOrText, missing: ReasonOrText): ReasonOrText {
+/** Returns why the service's version on trial is not committed. The reason also says if the peer would not roll it back by itself. */
+export function findTrialWait(state: PeerState, progress: VersionProgress, now: Now): Wait | undefined {
+  const { version, trial } = progress
+  const wait = trial && findCommitWait(state, progress, trial, now)
+  const blocker = trial && findAutoRollbackBlocker(state, version, trial)
+  if (wait === undefined || blocker === undefined) return wait
   const lead = 'it does not roll back by itself'
-  const code = reasonCodeOf(missing) ?? reasonCodeOf(rollbackBlocker)
-  const words = `${lead}: ${publicTextOf(rollbackBlocker)}; ${publicTextOf(missing)}`
-  return code === undefined
-    ? words
-    : { code, words, withOutput: `${lead}: ${fullTextOf(rollbackBlocker)}; ${fullTextOf(missing)}` }
+  const code = reasonCodeOf(wait.reason) ?? reasonCodeOf(blocker)
+  const words = `${lead}: ${publicTextOf(blocker)}; ${publicTextOf(wait.reason)}`
+  const withOutput = `${lead}: ${fullTextOf(blocker)}; ${fullTextOf(wait.reason)}`
+  return { ...wait, reason: code === undefined ? words : { code, words, withOutput } }
 }
 
 /** Marks a trial as failed if it is unhealthy or has timed out. A failure can start a rollback, so the caller must check the phase afterwards. */
@@ -108,10 +111,10 @@ export function evaluateTrial(context: StepContext, progress: VersionProgress, w
   // A version that does not change the class cannot be unhealthy.
   const cause = findRollOutSettings(state, progress) === undefined || isKept ? undefined : evaluateHealth(watch, policy)
   if (cause !== undefined) failTrial(context, progress, cause)
-  if (progress.phase !== 'trial' || describeFailedTrial(state, progress, watch) !== undefined) return
+  if (progress.phase !== 'trial' || findFailedTrialWait(state, progress, watch, now) !== undefined) return
   const stableMonoMs = progress.watchedMonoMs + stableMsOf(state, progress)
   if (now.monoMs < stableMonoMs) wakeAtMonotonicTime(context, stableMonoMs)
-  const missing = findLocalCommitBlocker(state, progress, watch, now)
+  const missing = findLocalCommitWait(state, progress, watch, now)
   if (missing === undefined && findInconclusiveReason(progress) !== undefined && !watch.wasInTime) {
     watch.wasInTime = true
     appendTrialEntry(context, progress.version, { wasInTime: true })
@@ -119,68 +122,74 @@ export function evaluateTrial(context: StepContext, progress: VersionProgress, w
   const isLate = policy.timeoutMs > 0 && now.monoMs - watch.begunMonoMs >= policy.timeoutMs
   if (missing === undefined || !isLate || isKept || watch.wasInTime) return
   const words = `it could not be committed within ${formatDuration(policy.timeoutMs)} ${formatHintToRaiseTimeout('limitFactor', 'the timeout of --health')}`
-  failTrial(context, progress, { code: 'trialTimeout', words, withOutput: `${words}: ${fullTextOf(missing)}` })
+  failTrial(context, progress, { code: 'trialTimeout', words, withOutput: `${words}: ${fullTextOf(missing.reason)}` })
 }
 
-/** Explains why a version on trial cannot be committed yet. Returns undefined if it is ready. */
-export function findCommitBlocker(
+/** Returns why a version or an update on trial cannot be committed yet. Returns undefined if it is ready. */
+export function findCommitWait(
   state: PeerState,
   progress: VersionProgress,
   watch: TrialMonitor,
   now: Now
-): ReasonOrText | undefined {
-  const doubt = describeInconclusiveVersion(state, progress)
+): Wait | undefined {
   return (
-    describeFailedTrial(state, progress, watch) ??
-    (doubt && embedReasonInSentence(doubt, clause => `it is ${clause}`)) ??
-    findLocalCommitBlocker(state, progress, watch, now) ??
-    (progress.firstStart && embedReasonInSentence(firstStartWaitReason, clause => `not committed yet: ${clause}`)) ??
-    findExternalCommitBlocker(state, progress, now)
+    findFailedTrialWait(state, progress, watch, now) ??
+    findInconclusiveWait(state, progress) ??
+    findLocalCommitWait(state, progress, watch, now) ??
+    toWaitOfOtherStep(findFurtherCommitWait(state, progress, now), 'not committed yet: ')
   )
 }
+
+/** A database outage needs a person only after this time. A shorter outage is probably a restart, which ends by itself. */
+const outageMsMax = 60_000
 
 /**
  * Returns what a failed trial is waiting for: a database, or the operator's decision. A failed version must not be committed even if it
  * cannot be rolled back, because other peers would count the commit as a success.
  */
-function describeFailedTrial(
+function findFailedTrialWait(
   state: PeerState,
   { version }: VersionProgress,
-  watch: TrialMonitor
-): ReasonOrText | undefined {
-  if (watch.outage !== undefined) return describeOutage(watch.outage.silent)
-  return watch.failure === undefined || rollsBackAutomatically(state, version, watch)
-    ? undefined
-    : describeHeldTrial(state, version, watch.failure)
-}
-
-function describeOutage(silent: string | undefined): string {
-  return silent === undefined
-    ? 'the peer checks whether its databases answer'
-    : `it waits for its database ${silent}, which does not answer; its trial then begins afresh`
+  watch: TrialMonitor,
+  now: Now
+): Wait | undefined {
+  const { outage, failure } = watch
+  if (outage !== undefined) {
+    const reason =
+      outage.silent === undefined
+        ? 'the peer checks whether its databases answer'
+        : `it waits for its database ${outage.silent}, which does not answer; its trial then begins afresh`
+    return {
+      code: 'database',
+      reason,
+      cause: outage.silent,
+      endsByItself: now.monoMs - outage.sinceMonoMs <= outageMsMax
+    }
+  }
+  if (failure === undefined || rollsBackAutomatically(state, version, watch)) return undefined
+  return { code: 'failed', reason: describeHeldTrial(state, version, failure) }
 }
 
 /** Returns the first condition for a commit that the trial at this peer has not met yet, such as its minimum duration. */
-function findLocalCommitBlocker(
+function findLocalCommitWait(
   state: PeerState,
   progress: VersionProgress,
   watch: TrialMonitor,
   now: Now
-): ReasonOrText | undefined {
+): Wait | undefined {
   // The host must be up, with one exception: an update of Instar may be committed if the service already kept crashing before the update.
   if (state.host.status !== 'up' && !(progress.isUpdate && wasPreviousVersionInCrashLoop(watch)))
-    return embedReasonInSentence(state.host.lastError ?? 'it is starting', clause => `host process is down: ${clause}`)
+    return createHostDownWait(state, error => `host process is down: ${error}`)
   const stableMs = stableMsOf(state, progress)
   if (now.monoMs < progress.watchedMonoMs + stableMs)
-    return `its trial must last ${formatDuration(stableMs)} before the commit`
+    return { code: 'trial', reason: `its trial must last ${formatDuration(stableMs)} before the commit` }
   if (findRollOutSettings(state, progress) === undefined || isCheckWaivedByOperator(progress, 'health'))
     return undefined
-  const evidence = findTrialCommitBlocker(
-    watch,
-    resolveHealthPolicyForVersionOrUpdate(state, progress),
-    now.monoMs - watch.begunMonoMs
-  )
-  return evidence && embedReasonInSentence(evidence, clause => `not committed yet: ${clause}`)
+  const policy = resolveHealthPolicyForVersionOrUpdate(state, progress)
+  const evidence = findTrialCommitBlocker(watch, policy, now.monoMs - watch.begunMonoMs)
+  if (evidence === undefined) return undefined
+  const reason = embedReasonInSentence(evidence, clause => `not committed yet: ${clause}`)
+  return { code: hasManyErrorsButTooFewCalls(watch, policy) ? 'verdict' : 'trial', reason, cause: reason }
 }
 
 function stableMsOf(state: PeerState, progress: VersionProgress): number {
@@ -191,20 +200,16 @@ function stableMsOf(state: PeerState, progress: VersionProgress): number {
 }
 
 /**
- * Returns an external reason that blocks the commit: the operator's hold, expired trust documents, or failures at other peers. The trial
- * does not time out while it waits for these, because a peer never rolls back on another peer's report.
+ * Returns the waits in which a trial does not time out: the program's first start, the operator's hold, failures at other peers, and expired
+ * trust documents. A peer never rolls back on another peer's report.
  */
-function findExternalCommitBlocker(state: PeerState, progress: VersionProgress, now: Now): string | undefined {
-  const { version } = progress
+function findFurtherCommitWait(state: PeerState, progress: VersionProgress, now: Now): Wait | undefined {
+  const { version, firstStart } = progress
+  if (firstStart !== undefined) return { code: 'trial', reason: firstStartWaitReason }
   const held = findHeldVersionOnPath(state, version)
-  if (held !== undefined) {
-    const back = canRollBack(state, version) ? `, and \`instar halt --local ${version}\` rolls it back` : ''
-    return `not committed yet: ${findOperatorRestriction(state, held)?.reason}${back}`
-  }
-  const gate = [evaluateHealthGate(state, version, now, progress), evaluateTrustGate(state, version, now)].find(
-    each => !each.open
-  )
-  return gate === undefined ? undefined : `not committed yet: ${gate.reason}`
+  if (held === undefined) return findHealthWait(state, version, now, progress) ?? findTrustWait(state, version, now)
+  const back = canRollBack(state, version) ? `, and \`instar halt --local ${version}\` rolls it back` : ''
+  return { code: 'hold', reason: `${findOperatorRestriction(state, held)?.reason}${back}` }
 }
 
 /**

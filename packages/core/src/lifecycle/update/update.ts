@@ -11,43 +11,49 @@
 // runs that release of Instar or a newer one.
 
 import { computeBackoffMs } from '../../config.js'
-import { isMoreThanOneMinorVersionAhead } from '../../descriptor/runtime.js'
 import { listMatchingPeers } from '../../gates/peer-queries.js'
-import { requestSlot } from '../../gates/limit-gate.js'
+import {
+  findGroupLimitWaitForInstarUpdate,
+  findSlotWait,
+  requestSlot,
+  updateTrialWait
+} from '../../gates/limit-gate.js'
 import { crashLoopThreshold, recentCrashes } from '../../health/crashes.js'
 import { createTrialMonitor, emptyCallStats, type TrialMonitor } from '../../health/evaluate-health.js'
-import { listPendingUpdates, type PublishedUpdate } from '../../hosting/instar-releases.js'
+import { findUpdateStop, listPendingUpdates } from '../../hosting/instar-releases.js'
 import { isUpdatingInstar, isUpgradeUnfinished } from '../../hosting/availability.js'
-import { type Phase, isFailurePhase } from '../../phase.js'
-import type { GateState } from '../../state/gate.js'
+import { isFailurePhase, isSwitchingPhase } from '../../phase.js'
+import type { Wait } from '../../state/wait.js'
 import type { CoreEvent, LoadOutcome } from '../../state/input.js'
 import { findReasonToStopInstarUpdate, isVersionOnHold } from '../../state/stop.js'
-import type { InstarUpdateProgress, PeerState } from '../../state/state.js'
+import type { InstarUpdateProgress, PeerState, VersionProgress } from '../../state/state.js'
 import { type StepContext, wakeAtMonotonicTime } from '../../state/step-context.js'
 import { classesAtVersion, findInstarUpdate } from '../../version-log/version-log.js'
 import { formatDuration } from '../../format.js'
-import { ensureBundle } from '../introduce/bundles.js'
-import { maybeEvaluateSchedule, toAnnouncedWait } from '../upgrade/upgrade.js'
+import { ensureBundle, findDownloadWait } from '../introduce/bundles.js'
+import { findHostSwitchWait, maybeEvaluateSchedule } from '../upgrade/upgrade.js'
 import { ensureUpdateProgress, maybeStartUpdateTask, setUpdatePhase } from '../progress/update-progress.js'
-import {
-  createFailureReason,
-  embedReasonInSentence,
-  type Reason,
-  reasonCodeOf,
-  type ReasonOrText
-} from '../../reason.js'
-import { ensureProgramSettled } from '../../gates/settled-check.js'
+import { createFailureReason, embedReasonInSentence, type Reason } from '../../reason.js'
+import { ensureProgramSettled, findSettledCheckWait } from '../../gates/settled-check.js'
 import { formatHintToRaiseTimeout } from '../../time-limits.js'
-import { findFirstClosedGate } from '../../gates/all-gates.js'
-import { evaluateHealthGate } from '../../gates/health-gate.js'
+import { findUpgradeGateWait } from '../../gates/all-gates.js'
+import { findHealthWait } from '../../gates/health-gate.js'
 import { scheduleOf } from '../../gates/schedule-gate.js'
 import { findInconclusiveReason } from '../../hosting/monitored-version.js'
 import { accumulateRollOutPauseTime } from '../schedule/schedule-inputs.js'
-import { lacksProbeBaseline } from '../trial/probe.js'
+import { findProbeBaselineWait } from '../trial/probe.js'
 import { recordTrialCallStats } from '../trial/health-signals.js'
-import { evaluateTrial, findCommitBlocker } from '../trial/trial.js'
+import { evaluateTrial, findCommitWait } from '../trial/trial.js'
 import { omitUndefined } from '../../primitives/defined.js'
 import { hasService } from '../../roster/entry.js'
+import type { Now } from '../../now.js'
+import {
+  afterRetryDelay,
+  findUnmetPrecondition,
+  type Precondition,
+  pursuePreconditions,
+  withFailedAttempt
+} from '../preconditions.js'
 
 /** Advances the pending updates of Instar. Call it before `reconcileSlots`. */
 export function advanceInstarUpdates(context: StepContext): void {
@@ -56,96 +62,67 @@ export function advanceInstarUpdates(context: StepContext): void {
   if (launch.trial !== undefined) return evaluateCandidate(context, ensureUpdateProgress(context, launch.trial.version))
   const pending = listPendingUpdates(state)
   for (const version of versions.keys()) if (!pending.some(each => each.version === version)) versions.delete(version)
-  const { platform } = state.config.updates ?? {}
-  if (platform === undefined || isUpdatingInstar(state)) return
-  const next = pending.findLast(each => findUpdateBlocker(state, each, platform) === undefined)
-  for (const update of pending) {
-    const progress = ensureUpdateProgress(context, update.version)
+  if (state.config.updates === undefined || isUpdatingInstar(state)) return
+  for (const { version } of pending) {
+    const progress = ensureUpdateProgress(context, version)
     if (isFailurePhase(progress.phase)) continue
-    if (update === next) prepareUpdate(context, progress, update, update.files[platform] ?? '')
-    else {
-      const { phase, reason } = describeOtherUpdate(next, findUpdateBlocker(state, update, platform))
-      setUpdatePhase(context, progress, phase)
-      progress.reason = reason
-    }
+    const stop = findUpdateStop(state, version)
+    if (stop === undefined) prepareUpdate(context, progress)
+    else setUpdatePhase(context, progress, stop.phase)
   }
 }
 
-interface UpdateStatus {
-  readonly phase: Phase
-  readonly reason: string
+/** Returns why an update of Instar does not advance. */
+export function findUpdateWait(state: PeerState, progress: VersionProgress, now: Now): Wait | undefined {
+  const { version, phase, trial } = progress
+  if (phase === 'trial') {
+    const wait = trial && (findUpdateCheckWait(state, version) ?? findCommitWait(state, progress, trial, now))
+    // The trial of an update needs no person, because a later release rolls a stalled one back.
+    return wait && { ...wait, code: 'trial' }
+  }
+  if (isFailurePhase(phase) || isSwitchingPhase(phase)) return undefined
+  const stop = findUpdateStop(state, version)
+  if (stop !== undefined) return { code: 'stopped', reason: stop.reason }
+  if (isUpdatingInstar(state)) return updateTrialWait
+  if (phase === 'fetching') return findDownloadWait(state, [archiveOf(state, version).bundle], now, 'archive')
+  const wait = phase === 'waiting' ? findUnmetPrecondition(state, progress, now, beforeRestart) : undefined
+  // For a version of the service, the status names the peers at which it has failed. For an update, it shows this reason.
+  return wait?.code === 'failures' ? { ...wait, cause: wait.reason } : withFailedAttempt(wait, progress)
 }
 
-function findUpdateBlocker(
-  state: PeerState,
-  { version, release, files }: PublishedUpdate,
-  platform: string
-): UpdateStatus | undefined {
-  const stop = findReasonToStopInstarUpdate(state, version)
-  if (stop !== undefined) return stop
-  if (files[platform] === undefined)
-    return { phase: 'halted', reason: `Instar ${release} has no archive for ${platform}` }
-  if (!isMoreThanOneMinorVersionAhead(release, state.config.instar)) return undefined
-  return { phase: 'known', reason: `the peer must first run the series after Instar ${state.config.instar}` }
-}
+/** The conditions for the restart with a new release. Even the rehearsal waits for the gates, because it runs outside the sandbox. */
+const beforeRestart: readonly Precondition[] = [
+  afterRetryDelay(({ cause = 'no cause is known' }) => ({
+    code: 'retry',
+    reason: embedReasonInSentence(cause, clause => `this machine cannot install it now: ${clause}`)
+  })),
+  { work: maybeEvaluateSchedule },
+  { find: findUpgradeGateWait },
+  // Do not stop here merely because too many members of a group are down. `requestSlot` must still run below, or this peer would lose its
+  // position in the queue of members that want to go down.
+  { find: (state, _, now) => (isUpgradeUnfinished(state) ? findGroupLimitWaitForInstarUpdate(state, now) : undefined) },
+  {
+    find: findUpdateRehearsalWait,
+    work: (context, progress, wait) =>
+      wait &&
+      maybeStartUpdateTask(context, progress, { step: 'rehearse', ...archiveOf(context.state, progress.version) })
+  },
+  { find: findProbeBaselineWait },
+  { find: findHostSwitchWait },
+  { find: ({ update }) => update.work && { code: 'asking', reason: 'another step of an update is running' } },
+  { find: (state, _, now) => findSlotWait(state, 'restart', now), work: context => requestSlot(context, 'restart') },
+  { find: findSettledCheckWait, work: ensureProgramSettled }
+]
 
-/** Returns the phase and the reason to show for a pending update of Instar that is not the next one to be installed. */
-function describeOtherUpdate(next: PublishedUpdate | undefined, blocker: UpdateStatus | undefined): UpdateStatus {
-  if (blocker === undefined)
-    return { phase: 'superseded', reason: `the update of version ${next?.version} replaces it` }
-  if (blocker.phase !== 'known' || next !== undefined) return blocker
-  return { phase: 'halted', reason: `${blocker.reason}, which no version delivers: install it by hand` }
-}
-
-/**
- * Fetches the new release of Instar, and restarts the peer once all gates are open. Even the rehearsal waits for the gates, because it runs
- * outside the sandbox.
- */
-function prepareUpdate(
-  context: StepContext,
-  progress: InstarUpdateProgress,
-  update: PublishedUpdate,
-  bundle: string
-): void {
+/** Fetches the new release of Instar, and restarts the peer once all preconditions hold. */
+function prepareUpdate(context: StepContext, progress: InstarUpdateProgress): void {
   const { state, now } = context
-  const { version, release } = update
-  const { status, cause } = ensureBundle(context, bundle)
+  const archive = archiveOf(state, progress.version)
+  const { status } = ensureBundle(context, archive.bundle)
   setUpdatePhase(context, progress, status === 'ready' ? 'waiting' : 'fetching')
-  if (status !== 'ready') {
-    progress.reason =
-      cause === undefined
-        ? 'its archive is being fetched'
-        : embedReasonInSentence(cause, clause => `its archive could not be fetched: ${clause}`)
-    return
-  }
-  const isOpen = (gate: GateState): boolean => {
-    // Do not announce a wait whose only cause is that the schedule is still being evaluated. Such a wait is short.
-    if (!gate.open && reasonCodeOf(gate.why) !== 'evaluating')
-      Object.assign(progress, { reason: gate.why, wait: toAnnouncedWait(gate) })
-    return gate.open
-  }
+  if (status !== 'ready') return
   accumulateRollOutPauseTime(context, progress)
-  if (now.monoMs < progress.retryMonoMs) {
-    const why = progress.cause ?? 'no cause is known'
-    Object.assign(progress, {
-      reason: embedReasonInSentence(why, clause => `this machine cannot install it now: ${clause}`),
-      wait: undefined
-    })
-    return wakeAtMonotonicTime(context, progress.retryMonoMs)
-  }
-  maybeEvaluateSchedule(context, progress)
-  // Do not return merely because too many members of a group are down (the `limit` gate). `requestSlot` must still run below, or this peer
-  // would lose its position in the queue of members that want to go down.
-  const gate = findFirstClosedGate(state, progress, now)
-  if (gate !== undefined && (gate.gate !== 'limit' || isUpgradeUnfinished(state)) && !isOpen(gate)) return
-  if (!progress.isRehearsed) {
-    Object.assign(progress, { reason: `Instar ${release} is tested on a copy of the peer's data`, wait: undefined })
-    return maybeStartUpdateTask(context, progress, { step: 'rehearse', version, release, bundle })
-  }
-  if (lacksProbeBaseline(context, progress)) return
-  if (state.host.switching !== undefined || state.update.work !== undefined || !isOpen(requestSlot(context, 'restart')))
-    return
-  if (!ensureProgramSettled(context, progress)) return
+  if (pursuePreconditions(context, progress, beforeRestart) !== undefined) return
   progress.before = {
     hadContact: listFetchSources(context).length > 0,
     wasServing: state.host.status === 'up' && recentCrashes(state, now.monoMs).length === 0,
@@ -153,7 +130,18 @@ function prepareUpdate(
     ...state.update.calls
   }
   setUpdatePhase(context, progress, 'activating')
-  maybeStartUpdateTask(context, progress, { step: 'restart', version, release, bundle })
+  maybeStartUpdateTask(context, progress, { step: 'restart', ...archive })
+}
+
+function archiveOf({ log, config }: PeerState, version: number) {
+  const { release = '', files } = findInstarUpdate(log, version) ?? {}
+  return { version, release, bundle: files?.[config.updates?.platform ?? ''] ?? '' }
+}
+
+function findUpdateRehearsalWait(state: PeerState, { version, isRehearsed }: VersionProgress): Wait | undefined {
+  if (isRehearsed) return undefined
+  const reason = `Instar ${archiveOf(state, version).release} is tested on a copy of the peer's data`
+  return { code: state.update.work === undefined ? 'asking' : 'testing', reason }
 }
 
 /** Commits or rolls back the trial of an update. It runs in the process of the new release. */
@@ -266,14 +254,14 @@ function maybeCommit(context: StepContext, progress: InstarUpdateProgress, stabl
   const watch = refreshTrialMonitor(context, progress)
   evaluateTrial(context, progress, watch)
   if (progress.phase !== 'trial') return
-  const missing = runUpdateChecks(context, progress) ?? findCommitBlocker(state, progress, watch, now)
-  if (missing === undefined) return maybeStartUpdateTask(context, progress, { step: 'commit', version })
-  progress.reason = missing
+  if (findUpdateCheckWait(state, version) !== undefined) startUpdateCheck(context, progress)
+  else if (findCommitWait(state, progress, watch, now) === undefined)
+    return maybeStartUpdateTask(context, progress, { step: 'commit', version })
   // An inconclusive trial or a paused roll-out stays stalled until a person acts. So roll a stalled update back if a later release is
   // waiting for it. Otherwise the later release would be stalled too.
   const isStalled =
     findInconclusiveReason(progress) !== undefined ||
-    !evaluateHealthGate(state, version, now, progress).open ||
+    findHealthWait(state, version, now, progress) !== undefined ||
     now.monoMs >= progress.watchedMonoMs + stableMs + trialOvertimeMs
   const waiting = isStalled ? findWaitingVersion(state, version) : undefined
   if (waiting === undefined) return
@@ -281,21 +269,27 @@ function maybeCommit(context: StepContext, progress: InstarUpdateProgress, stabl
   setUpdatePhase(context, progress, 'rollingBack', { code: 'replaced', words })
 }
 
-/** Starts the checks that only an update of Instar needs. Returns the reason to wait if one has not passed yet. */
-function runUpdateChecks(context: StepContext, progress: InstarUpdateProgress): ReasonOrText | undefined {
+/** Returns the wait for the checks that only an update of Instar needs. */
+function findUpdateCheckWait(state: PeerState, version: number): Wait | undefined {
+  if (needsListenerCheck(state)) return { code: 'trial', reason: "it sends the service's check through each listener" }
+  if (state.update.versions.get(version)?.before?.hadContact !== true || state.update.hasProof) return undefined
+  const reason = 'it must sync with another member and fetch from it, to prove that it could receive its own repair'
+  return { code: 'trial', reason }
+}
+
+function needsListenerCheck({ host, update }: PeerState): boolean {
+  return host.status === 'up' && !update.areListenersChecked
+}
+
+function startUpdateCheck(context: StepContext, progress: InstarUpdateProgress): void {
   const { state } = context
-  const { version, before } = progress
-  if (state.host.status === 'up' && !state.update.areListenersChecked) {
-    maybeStartUpdateTask(context, progress, { step: 'checkListeners', version })
-    return "it sends the service's check through each listener"
-  }
-  if (before?.hadContact !== true || state.update.hasProof) return undefined
+  const { version } = progress
+  if (needsListenerCheck(state)) return maybeStartUpdateTask(context, progress, { step: 'checkListeners', version })
   const asked = listFetchSources(context).filter(({ peer }) => state.asked.has(peer))
   // Skip members that have moved past every version that this peer knows, because they may have deleted all bundles that this peer could
   // request. Members can be that far ahead, because this peer does not yet store versions that need the release of Instar that is on trial.
   const sources = asked.filter(({ peer }) => (state.roster.get(peer)?.announcement.floor ?? 0) <= state.log.length)
   if (asked.length > 0) maybeStartUpdateTask(context, progress, { step: 'prove', version, sources })
-  return 'it must sync with another member and fetch from it, to prove that it could receive its own repair'
 }
 
 /** Returns a version that is waiting for the trial of this update to end: a later update of Instar, or a version of the service. */

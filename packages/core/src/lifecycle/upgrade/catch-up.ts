@@ -1,26 +1,23 @@
 import { serviceTraitsOf } from '../../service-traits.js'
 import { canSkipUpgradeWhileCatchingUp, isExtension, type ClassUpgrade } from '../../descriptor/descriptor.js'
 import { formatDuration } from '../../format.js'
-import { type GateState, openGateState } from '../../state/gate.js'
-import { evaluateHealthGate } from '../../gates/health-gate.js'
-import { requestSlot } from '../../gates/limit-gate.js'
+import { isBriefWait, toWaitOfOtherStep, type Wait } from '../../state/wait.js'
+import { findCodeGateWait } from '../../gates/all-gates.js'
 import {
-  evaluateConnectivityGate,
-  evaluateOperatorPolicyGate,
-  evaluateStrategyGate,
+  findConnectivityWait,
+  findOperatorPolicyWait,
+  findStrategyWait,
   mayBypassStrategy
 } from '../../gates/schedule-gate.js'
-import { evaluateTrustGate } from '../../gates/trust-gate.js'
 import { countAdmittedPeersInOwnClass, isPeerInSameRollOut, listMatchingPeers } from '../../gates/peer-queries.js'
 import { chainIdPrefixOf, findClassUpgrade } from '../../version-log/version-log.js'
-import { findUnavailableBundle } from '../../hosting/programs.js'
-import { ensureClassBundles } from '../introduce/bundles.js'
+import { findUnavailableBundle, listRequiredBundles } from '../../hosting/programs.js'
+import { classifyDownloadWait, ensureClassBundles, selectMissingBundles } from '../introduce/bundles.js'
 import { buildHostPlan, hostGoalForVersion, needsRoundTripTest } from '../../hosting/goal.js'
 import type { Now } from '../../now.js'
-import { runPreflightCheck } from '../introduce/preflight.js'
+import { findMachineWait, runPreflightCheck } from '../introduce/preflight.js'
 import { comparePhases, isFailurePhase, isStoppedPhase, isSwitchingPhase } from '../../phase.js'
-import { announcementWaitMs, awaitAnnouncements, runsStandalone } from '../join.js'
-import { isInRestartLoop } from '../../hosting/supervise.js'
+import { announcementWaitMs, awaitAnnouncements, lacksFreshAnnouncements, runsStandalone } from '../join.js'
 import type { MultiVersionUpgrade, PeerState, VersionProgress } from '../../state/state.js'
 import {
   allocateEffectId,
@@ -30,8 +27,8 @@ import {
   type StepContext,
   wakeAtMonotonicTime
 } from '../../state/step-context.js'
-import { maybeEvaluateSchedule } from './upgrade.js'
-import type { ReasonOrText } from '../../reason.js'
+import { findHostDownWait, findHostSwitchWait, maybeEvaluateSchedule, slotForUpgrade } from './upgrade.js'
+import { findUnmetPrecondition, type Precondition, pursuePreconditions } from '../preconditions.js'
 import { announcesVersionSkip } from '../../roster/entry.js'
 
 // A peer that has fallen behind upgrades through several versions in one host switch (§14). Such a *multi-version upgrade* is stored in the
@@ -57,48 +54,73 @@ export function advanceMultiVersionUpgrade(context: StepContext): boolean {
     cancelPlannedUpgrade(context)
     return false
   }
-  if (!runsStandalone(state) && awaitAnnouncements(context)) {
-    progressOf(state, to).reason =
-      `it asks the other peers for their versions, for at most ${formatDuration(announcementWaitMs)}`
-    return true
-  }
+  if (!runsStandalone(state) && awaitAnnouncements(context)) return true
   const walk =
     state.walk?.to === to && state.walk.from === state.running ? state.walk : beginMultiVersionUpgrade(context, to)
-  const waitsFor = prepareMultiVersionUpgrade(context, walk)
-  const last = progressOf(state, to)
-  if (waitsFor !== undefined) last.reason = waitsFor
-  else if (state.host.switching === undefined && (state.host.status === 'up' || isInRestartLoop(context))) {
-    walk.isBegun = true
-    context.entries.push({ type: 'walk', from: walk.from, version: to, chainId: chainIdPrefixOf(state.log, to) ?? '' })
-    setPhase(context, to, 'preparing')
-  }
+  for (const { progress } of listVersionSteps(state, to)) progress.loading = undefined
+  if (pursuePreconditions(context, progressOf(state, to), listPreconditions(state, walk)) !== undefined) return true
+  walk.isBegun = true
+  context.entries.push({ type: 'walk', from: walk.from, version: to, chainId: chainIdPrefixOf(state.log, to) ?? '' })
+  setPhase(context, to, 'preparing')
   return true
 }
 
-/** Prepares a multi-version upgrade. Returns a description of what is still missing, or undefined if the host switch can begin. */
-function prepareMultiVersionUpgrade(context: StepContext, walk: MultiVersionUpgrade): ReasonOrText | undefined {
-  const { state, now } = context
+/** Returns the wait of a version while the peer prepares a multi-version upgrade. Its last version reports what is still missing. */
+export function findMultiVersionWait(state: PeerState, progress: VersionProgress, now: Now): Wait | undefined {
+  const { walk, isWalking } = state
+  const { version } = progress
+  if (!isWalking) return undefined
+  if (!walk?.isBegun && !runsStandalone(state) && lacksFreshAnnouncements(state, now)) {
+    const reason = `it asks the other peers for their versions, for at most ${formatDuration(announcementWaitMs)}`
+    return { code: 'announcements', reason }
+  }
+  if (walk === undefined) return undefined
+  if (version < walk.to) return createPartOfSwitchWait(walk.to)
+  if (version > walk.to) return { code: 'earlier', reason: `it waits for version ${walk.to}` }
+  return toWaitOfOtherStep(findUnmetPrecondition(state, progress, now, listPreconditions(state, walk)))
+}
+
+/** Returns the wait of a version that is committed together with the later version `to`. */
+export function createPartOfSwitchWait(to: number): Wait {
+  return { code: 'multiVersion', reason: `it is part of one switch to version ${to}` }
+}
+
+/** Returns the conditions for the switch of a multi-version upgrade, in the order in which the peer works on them. */
+function listPreconditions(state: PeerState, walk: MultiVersionUpgrade): readonly Precondition[] {
   const steps = listVersionSteps(state, walk.to)
-  for (const { progress } of steps) {
-    progress.reason = `it is part of one switch to version ${walk.to}`
-    progress.loading = progress.wait = undefined
-  }
-  // `filter` calls `ensureClassBundles` for every step, and does not stop at the first missing bundle. So all bundles are fetched in parallel.
   const run = steps.filter(each => each === steps.at(-1) || !canSkipUpgradeWhileCatchingUp(each.upgrade))
-  const missing = run.filter(each => ensureClassBundles(context, each.upgrade) !== undefined)
-  if (missing.length > 0) return `${missing.length} of the ${run.length} bundles needed for it are being fetched`
-  const checked = run.map(each => runPreflightCheck(context, each.progress, 'upgrade'))
-  const lacking = checked.find(each => typeof each === 'object')
-  if (lacking !== undefined) return lacking.lacks
-  if (checked.includes('asked')) return 'its machine is being checked'
-  if (!walk.isRehearsed) {
-    if (now.monoMs < walk.retryMonoMs) wakeAtMonotonicTime(context, walk.retryMonoMs)
-    else if (walk.effect === undefined) startRehearsal(context, walk)
-    return `the ${steps.length} upgrades leading to it are tried in a test process`
-  }
-  const gates = steps.map(({ progress, upgrade }) => evaluateCatchUpGate(state, progress, upgrade, now))
-  const gate = gates.find(each => !each.open) ?? requestSlot(context, walk.to)
-  return gate.open ? undefined : gate.why
+  return [
+    {
+      find(_, __, now) {
+        const missing = run
+          .map(({ upgrade }) => selectMissingBundles(state, listRequiredBundles(state, upgrade)))
+          .filter(bundles => bundles.length > 0)
+        const reason = `${missing.length} of the ${run.length} bundles needed for it are being fetched`
+        return missing.length === 0 ? undefined : { code: classifyDownloadWait(state, missing.flat(), now), reason }
+      },
+      work: context => run.forEach(({ upgrade }) => ensureClassBundles(context, upgrade))
+    },
+    {
+      find(_, __, now) {
+        const waits = run.flatMap(({ progress }) => findMachineWait(state, progress, 'upgrade', now) ?? [])
+        return waits.find(each => !isBriefWait(each)) ?? waits[0]
+      },
+      work: context => run.forEach(({ progress }) => runPreflightCheck(context, progress, 'upgrade'))
+    },
+    {
+      find: () =>
+        walk.isRehearsed
+          ? undefined
+          : { code: 'testing', reason: `the ${steps.length} upgrades leading to it are tried in a test process` },
+      work: (context, _, wait) => wait && maybeStartRehearsal(context, walk)
+    },
+    ...steps.map(({ progress, upgrade }): Precondition => ({
+      find: (_, __, now) => findCatchUpWait(state, progress, upgrade, now)
+    })),
+    slotForUpgrade,
+    { find: findHostSwitchWait },
+    { find: findHostDownWait }
+  ]
 }
 
 /** Whether a switch or a trial is in progress. If so, no other upgrade begins (§4). */
@@ -184,8 +206,8 @@ function canIncludeVersion(context: StepContext, progress: VersionProgress): boo
   if (oneByOne !== undefined && version >= oneByOne.first && version <= oneByOne.last) return false
   if (isFailurePhase(phase) || isStoppedPhase(phase)) return false
   // If the machine lacked resources for this version before, repeat the full check for an upgrade. Otherwise the check for a download is enough here.
-  if (typeof runPreflightCheck(context, progress, progress.lack === undefined ? 'fetch' : 'upgrade') === 'object')
-    return false
+  const machine = runPreflightCheck(context, progress, progress.lack === undefined ? 'fetch' : 'upgrade')
+  if (machine !== undefined && !isBriefWait(machine)) return false
   const upgrade = state.lineage === undefined ? undefined : findClassUpgrade(state.log, state.lineage, version)
   if (serviceTraitsOf(upgrade).takesSnapshot || state.hasExec === true) return false
   // A version with a `settled` check must finish its work in progress before the next version starts. So such a version cannot be part of a
@@ -193,19 +215,17 @@ function canIncludeVersion(context: StepContext, progress: VersionProgress): boo
   if ([upgrade, state.host.plan?.object].some(each => serviceTraitsOf(each).hasSettledCheck)) return false
   // The schedule option `beforeLast` makes the last member of a group wait before it installs this version. So the version needs a separate upgrade.
   if (upgrade?.schedule.beforeLast !== undefined) return false
-  const gates = [
-    evaluateTrustGate(state, version, now),
-    evaluateHealthGate(state, version, now),
-    evaluateOperatorPolicyGate(state, progress, upgrade?.schedule, now)
-  ]
-  if (gates.some(each => !each.open) || !isCommittedByMajority(state, version, now)) return false
+  const gate = findCodeGateWait(state, version, now) ?? findOperatorPolicyWait(state, progress, upgrade?.schedule, now)
+  if (gate !== undefined || !isCommittedByMajority(state, version, now)) return false
   if (upgrade === undefined) return true
   if (!canSkipUpgradeWhileCatchingUp(upgrade) && findUnavailableBundle(state, upgrade) !== undefined) return false
   maybeEvaluateSchedule(context, progress)
   // Include a version that waits only for a `rolling` schedule, because that wait ends by itself. Exclude a version that waits for an
   // approval or a date.
   const isRolling = upgrade.schedule.strategy.type === 'rolling'
-  return isRolling || progress.schedule?.decision !== 'wait' || evaluateCatchUpGate(state, progress, upgrade, now).open
+  return (
+    isRolling || progress.schedule?.decision !== 'wait' || findCatchUpWait(state, progress, upgrade, now) === undefined
+  )
 }
 
 /**
@@ -227,30 +247,17 @@ export function isCommittedByMajority(state: PeerState, version: number, now: No
   return committed.length > countAdmittedPeersInOwnClass(state, version, now) / 2
 }
 
-/** Like `evaluateScheduleGate`, but does not check that all other peers serve the version. The first peer to upgrade already checked that (§1). */
-function evaluateCatchUpGate(
+/** Like `findScheduleWait`, but does not check that all other peers serve the version. The first peer to upgrade already checked that (§1). */
+export function findCatchUpWait(
   state: PeerState,
   progress: VersionProgress,
   { schedule }: ClassUpgrade,
   now: Now
-): GateState {
+): Wait | undefined {
   const strategy = mayBypassStrategy(state, progress, schedule, now)
-    ? openGateState
-    : evaluateStrategyGate(state, progress, now)
-  return strategy.open ? evaluateConnectivityGate(state, progress, now) : strategy
-}
-
-/**
- * Checks whether a version's schedule allows the multi-version upgrade that includes this version. Returns undefined if no such upgrade
- * includes the version.
- */
-export function evaluateScheduleInMultiVersionUpgrade(
-  state: PeerState,
-  progress: VersionProgress,
-  now: Now
-): GateState | undefined {
-  const step = listVersionSteps(state, state.walk?.to ?? 0).find(each => each.progress === progress)
-  return step && evaluateCatchUpGate(state, progress, step.upgrade, now)
+    ? undefined
+    : findStrategyWait(state, progress, now)
+  return strategy ?? findConnectivityWait(state, progress, now)
 }
 
 function beginMultiVersionUpgrade(context: StepContext, to: number): MultiVersionUpgrade {
@@ -284,13 +291,13 @@ function cancelPlannedUpgrade(context: StepContext): void {
   const { walk } = state
   if (walk === undefined) return
   if (walk.effect !== undefined) context.effects.push({ effect: 'cancelRehearsal', id: walk.effect })
-  for (const { progress } of listVersionSteps(state, walk.to))
-    if (progress.phase === 'known') progress.reason = undefined
   state.walk = undefined
 }
 
-function startRehearsal(context: StepContext, walk: MultiVersionUpgrade): void {
-  const { state } = context
+function maybeStartRehearsal(context: StepContext, walk: MultiVersionUpgrade): void {
+  const { state, now } = context
+  if (now.monoMs < walk.retryMonoMs) return wakeAtMonotonicTime(context, walk.retryMonoMs)
+  if (walk.effect !== undefined) return
   walk.effect = allocateEffectId(context)
   context.effects.push({
     effect: 'rehearse',

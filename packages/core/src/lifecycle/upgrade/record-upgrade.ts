@@ -87,7 +87,7 @@ export function recordRollback(context: StepContext, version: number): void {
     version: state.running,
     chainId: chainIdPrefixOf(state.log, state.running) ?? ''
   })
-  setPhase(context, version, 'rolledBack', omitUndefined({ cause, reason: cause }))
+  setPhase(context, version, 'rolledBack', omitUndefined({ cause }))
   const isUndone = progress.firstStart === 'undone'
   // If the rollback keeps the data, keep the version's first start marked as interrupted. The data may be only partly migrated, and the
   // next upgrade attempt could skip the rest of the migration (R25).

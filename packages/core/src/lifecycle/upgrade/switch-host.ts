@@ -3,14 +3,13 @@ import { formatDuration } from '../../format.js'
 import { isSameJson } from '../../codec/json.js'
 import { omitUndefined } from '../../primitives/defined.js'
 import { seemsToUseNoPort } from '../../descriptor/program.js'
-import { evaluateHealthGate } from '../../gates/health-gate.js'
+import { findCodeGateWait } from '../../gates/all-gates.js'
 import { requestSlot } from '../../gates/limit-gate.js'
 import { planSwitchPreconditions, recordSettledCheck } from '../../gates/settled-check.js'
-import { evaluateTrustGate } from '../../gates/trust-gate.js'
 import type { HostPlan, SwitchStage } from '../../host-plan/host-plan.js'
 import { classAtVersion, findClassUpgrade } from '../../version-log/version-log.js'
 import { ensureBundle } from '../introduce/bundles.js'
-import { computeBackoffMs, isUpgradeFailurePermanent, type Timing } from '../../config.js'
+import { computeBackoffMs, isUpgradeFailurePermanent } from '../../config.js'
 import { isTwinBeingBuilt } from '../introduce/introduce.js'
 import { buildHostPlan, isSameHostPlan, listPlanBundles } from '../../hosting/goal.js'
 import { failIntroduction } from '../../hosting/probation.js'
@@ -41,7 +40,8 @@ import {
   isMultiVersionUpgradeStopped
 } from './multi-version-upgrade.js'
 import { detectRehearsalFalseAlarm } from '../introduce/rehearse-state.js'
-import { createFailureReason, embedReasonInSentence, fullTextOf, type ReasonOrText } from '../../reason.js'
+import { createFailureReason, embedReasonInSentence, fullTextOf } from '../../reason.js'
+import type { Wait } from '../../state/wait.js'
 
 /**
  * Starts or replaces the host process whenever a phase change alters the versions that it must serve. Only one `switchHost` effect runs at
@@ -74,7 +74,7 @@ export function reconcileHost(context: StepContext): void {
   if (needsUnrunnableVersion(state, plan)) return
   const missing = listPlanBundles(plan).filter(bundle => ensureBundle(context, bundle).status !== 'ready')
   if (missing.length > 0) return
-  if (restartsForConfig(state, goal, plan) && !requestSlot(context, 'restart').open) return
+  if (restartsForConfig(state, goal, plan) && requestSlot(context, 'restart') !== undefined) return
   startHostSwitch(context, goal, plan)
 }
 
@@ -100,8 +100,7 @@ function applyGatesToGoal(context: StepContext): DesiredHostVersions | undefined
   if (goal === undefined) return undefined
   const introducing = state.versions.get(goal.high)
   if (introducing?.phase !== 'introducing' || goal.high === goal.object) return goal
-  const isOpen = evaluateTrustGate(state, goal.high, now).open && evaluateHealthGate(state, goal.high, now).open
-  return isOpen ? goal : { ...goal, high: Math.max(goal.object, goal.high - 1) }
+  return findCodeGateWait(state, goal.high, now) ? { ...goal, high: Math.max(goal.object, goal.high - 1) } : goal
 }
 
 function startHostSwitch(context: StepContext, goal: DesiredHostVersions, planned: HostPlan): void {
@@ -163,11 +162,7 @@ function handleGoalReached(context: StepContext, goal: DesiredHostVersions): voi
   for (const progress of [...state.versions.values()]) {
     const { version, phase } = progress
     if (phase === 'introducing' && version <= goal.high && version > goal.object) {
-      if (isTwinBeingBuilt(state, version)) {
-        const slow = progress.isBuildSlow ? '; this takes so long that other peers no longer wait for it' : ''
-        progress.reason = `its state is being built while the old version runs${slow}`
-        continue
-      }
+      if (isTwinBeingBuilt(state, version)) continue
       progress.watchedMonoMs = context.now.monoMs
       progress.attempt = 0
       // Skip the probation if the version has no future simulation object. Without one, none of the new code runs before the upgrade, so
@@ -200,11 +195,14 @@ export function recordSwitchStage(
   if (switching.purpose !== 'upgrade' || switching.version === undefined) return
   const phase = phaseOfStage[stage]
   if (phase !== undefined) setPhase(context, switching.version, phase)
-  else if (awaitsTransfers === true) {
-    const limit = formatDuration(switching.plan.patience?.transfersMs ?? 0)
-    progressOf(context.state, switching.version).reason =
-      `it lets running uploads and downloads finish, for at most ${limit}`
-  }
+  switching.awaitsTransfers = phase === undefined && (awaitsTransfers ?? switching.awaitsTransfers) === true
+}
+
+/** Returns the wait of a switch for the uploads and downloads that the old program still serves. */
+export function findTransferWait({ host: { switching } }: PeerState, version: number): Wait | undefined {
+  if (switching?.version !== version || switching.awaitsTransfers !== true) return undefined
+  const limit = formatDuration(switching.plan.patience?.transfersMs ?? 0)
+  return { code: 'busy', reason: `it lets running uploads and downloads finish, for at most ${limit}` }
 }
 
 export function handleSwitchOutcome(context: StepContext, outcome: SwitchOutcome): void {
@@ -408,14 +406,9 @@ function handleUpgradeFailure(context: StepContext, version: number, outcome: Sw
     Object.assign(progress.rehearsal, { passed: undefined, cause, retryMonoMs })
   }
   if (isUpgradeFailurePermanent(timing, ++progress.attempt, outcome))
-    return setPhase(context, version, 'failed', { cause, reason: cause })
+    return setPhase(context, version, 'failed', { cause })
   const delayMs = computeBackoffMs(timing, progress.attempt)
   progress.retryMonoMs = context.now.monoMs + delayMs
   setPhase(context, version, 'introduced', { cause })
-  setPhase(context, version, 'waiting', { reason: describeUpgradeRetry(timing, progress.attempt, cause) })
-}
-
-export function describeUpgradeRetry(timing: Timing, attempt: number, cause: ReasonOrText): ReasonOrText {
-  const pause = formatDuration(computeBackoffMs(timing, attempt))
-  return embedReasonInSentence(cause, clause => `attempt ${attempt} failed: ${clause}; it is retried after ${pause}`)
+  setPhase(context, version, 'waiting')
 }

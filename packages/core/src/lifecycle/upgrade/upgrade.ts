@@ -1,33 +1,30 @@
-import { type AnnouncedWaitReason, awaitedPeersPerVersionMax } from '../../announcement/announcement.js'
-import { omitUndefined } from '../../primitives/defined.js'
 import { formatDuration } from '../../format.js'
 import { listSchedulingFunctions, type Schedule } from '../../descriptor/schedule.js'
 import {
   effectiveDeadlineMs,
+  evaluationWait,
   mayBypassStrategy,
   nextMaintenanceWindowMs,
   scheduleOf
 } from '../../gates/schedule-gate.js'
-import { findFirstClosedGate } from '../../gates/all-gates.js'
+import { findUpgradeGateWait } from '../../gates/all-gates.js'
 import { hasWaves } from '../../gates/waves.js'
-import { requestSlot } from '../../gates/limit-gate.js'
-import { ensureProgramSettled, settledCheckPendingText } from '../../gates/settled-check.js'
-import { type ClosedGate } from '../../state/gate.js'
+import { findSlotWait, requestSlot } from '../../gates/limit-gate.js'
+import { ensureProgramSettled, findSettledCheckWait } from '../../gates/settled-check.js'
+import { type Wait } from '../../state/wait.js'
 import type { ScheduleDecision } from '../../state/schedule-inputs.js'
-import { takeFirst } from '../../roster/sorted-list.js'
 import { listVersionsSupersededBy } from '../../state/upgrade-path.js'
 import { computeBackoffMs } from '../../config.js'
 import { awaitAnnouncements } from '../join.js'
-import { describeUpgradeRetry } from './switch-host.js'
 import { nextUpgradeVersion } from '../../hosting/goal.js'
 import type { ScheduleOutcome } from '../../state/input.js'
 import type { Now } from '../../now.js'
-import { describeExpectedPause, rehearseBeforeUpgrade, withExpectedPause } from '../introduce/rehearse-state.js'
+import { describeExpectedPause, findRehearsalWait, maybeRehearse } from '../introduce/rehearse-state.js'
 import { ensureScheduleBundles } from '../introduce/bundles.js'
-import { maybeMeasureMachineResources, recheckResourceShortage, runPreflightCheck } from '../introduce/preflight.js'
+import { maybeMeasureMachineResources, recheckResourceShortage, requireResources } from '../introduce/preflight.js'
 import { recordUpgradeTo } from './record-upgrade.js'
-import { isInRestartLoop } from '../../hosting/supervise.js'
-import { lacksProbeBaseline } from '../trial/probe.js'
+import { createHostDownWait, isInRestartLoop } from '../../hosting/supervise.js'
+import { findProbeBaselineWait } from '../trial/probe.js'
 import { isStuckRollingBack, maybeRollBackBeforeRepair } from '../trial/rollback.js'
 import type { PeerState, VersionProgress } from '../../state/state.js'
 import {
@@ -43,89 +40,112 @@ import { recordAwaitedPeers } from '../schedule/schedule-peers.js'
 import { embedReasonInSentence, type ReasonOrText } from '../../reason.js'
 import { findRollOutSettings } from '../../state/roll-out-settings.js'
 import { findOperatorRestriction } from '../../state/stop.js'
+import { explainBlockByEarlierVersion } from '../../problems/command-blockers.js'
+import { isReadyToUpgrade } from '../../problems/problems.js'
+import {
+  afterRetryDelay,
+  findUnmetPrecondition,
+  type Precondition,
+  pursuePreconditions,
+  withFailedAttempt
+} from '../preconditions.js'
 
-/**
- * Begins the upgrade to the next version if all four checks (trust, health, limit and schedule) allow it. Otherwise records the reason for
- * the delay (§1, R16, R18).
- */
+/** The precondition that the peer's groups let it go down (R17). */
+export const slotForUpgrade: Precondition = {
+  find: (state, { version }, now) => findSlotWait(state, version, now),
+  work: (context, { version }) => requestSlot(context, version)
+}
+
+/** The conditions for the switch to the next version, in the order in which the peer works on them (§1). */
+const beforeSwitch: readonly Precondition[] = [
+  { find: findRunningVersionWait },
+  afterRetryDelay(createRetryWait),
+  { work: maybeEvaluateSchedule },
+  // A machine that lacks resources starts no other work while the schedule is being evaluated.
+  {
+    find: (_, { lack, effect }) => (lack && effect !== undefined ? { ...evaluationWait, code: 'measuring' } : undefined)
+  },
+  { work: maybeRehearse },
+  {
+    find: (state, progress, now) =>
+      findRehearsalWait(state, progress, now) ?? findGateWaitWithPause(state, progress, now),
+    work: (context, progress, wait) => wait && recheckResourceShortage(context, progress, 'upgrade')
+  },
+  // A host process that can no longer write cannot build the new state. Do not even try the upgrade, because repeated attempts would keep
+  // the peer from replacing that process.
+  {
+    find: ({ host }) =>
+      host.isSpent ? { code: 'host', reason: 'the host process cannot write, and is replaced first' } : undefined
+  },
+  { find: findHostSwitchWait },
+  { find: findHostDownWait },
+  { find: findProbeBaselineWait },
+  // Check the machine's resources late, so that the measurement is fresh. A shortage during the switch would make the upgrade fail.
+  requireResources('upgrade'),
+  slotForUpgrade,
+  { find: findSettledCheckWait, work: ensureProgramSettled }
+]
+
+/** Begins the upgrade to the next version once all of its preconditions hold (§1, R16). */
 export function maybeBeginUpgrade(context: StepContext): void {
   const { state, now } = context
   const version = nextUpgradeVersion(state)
   if (version === undefined || state.lineage === undefined) return
   const progress = progressOf(state, version)
-  if (progress.phase !== 'introduced' && progress.phase !== 'waiting') return
-  const waitBecause = (reason: ReasonOrText): void => setPhase(context, version, 'waiting', { reason })
-  // During a trial, only a version that repairs the running one is allowed to replace it (§4).
-  const isRepair = listVersionsSupersededBy(state, version).includes(state.running)
-  const runs = state.versions.get(state.running)?.phase
-  if (runs === 'trial' && !isRepair)
-    return waitBecause(`it waits until the trial of version ${state.running} has ended here`)
-  // During a rollback, upgrade only to a version that fixes the running one, and only after a rollback attempt has failed.
-  if (runs === 'rollingBack' && !(isRepair && isStuckRollingBack(state)))
-    return waitBecause(`it waits until version ${state.running}, which failed its trial, is rolled back`)
-  if (now.monoMs < progress.retryMonoMs) {
-    wakeAtMonotonicTime(context, progress.retryMonoMs)
-    return waitBecause(describeUpgradeRetry(state.config.timing, progress.attempt, progress.cause ?? 'unknown'))
-  }
-  maybeEvaluateSchedule(context, progress)
-  // Keep reporting the resource shortage while the schedule is being evaluated, so that the status text does not flicker.
-  if (progress.lack !== undefined && progress.effect !== undefined) return
-  const rehearsal = rehearseBeforeUpgrade(context, progress)
-  const closed = findFirstClosedGate(state, progress, now)
-  const gate = closed?.gate === 'limit' ? undefined : closed
-  const reason = rehearsal ?? (gate === undefined ? undefined : withExpectedPause(state, progress, gate.why))
-  if (reason !== undefined) {
-    recheckResourceShortage(context, progress, 'upgrade')
-    const wait = rehearsal === undefined && gate !== undefined ? { wait: toAnnouncedWait(gate) } : {}
-    setPhase(context, version, 'waiting', { reason, ...wait })
-    return
-  }
-  const { host } = state
-  // A host process that can no longer write cannot build the new state. Do not even try the upgrade, because repeated attempts would keep
-  // the peer from replacing that process.
-  if (host.isSpent) return waitBecause('the host process cannot write, and is replaced first')
-  if (host.switching === undefined && host.status === 'down' && !isInRestartLoop(context)) {
-    const cause = host.lastError ?? 'it is starting'
-    return waitBecause(
-      embedReasonInSentence(cause, clause => `the host process is down: ${clause}; the upgrade waits for it`)
-    )
-  }
-  if (host.switching !== undefined) return
-  if (lacksProbeBaseline(context, progress))
-    return waitBecause('it probes the running version first, to compare the two versions')
-  beginUpgrade(context, progress)
+  if (!isReadyToUpgrade(progress)) return
+  const wait = pursuePreconditions(context, progress, beforeSwitch)
+  if (wait?.code === 'measuring' || wait?.code === 'switching') return
+  if (wait !== undefined) return setPhase(context, version, 'waiting')
+  if (scheduleOf(state, version) === undefined) return recordUpgradeTo(context, version)
+  if (maybeRollBackBeforeRepair(context, version)) return
+  setPhase(context, version, 'preparing')
+  // The restart backoff applies only to the old version's host, so the new version's host starts immediately.
+  if (state.host.status === 'down') state.host.retryMonoMs = now.monoMs
 }
 
-/**
- * Begins an upgrade as soon as all of these conditions hold:
- *
- * - The machine has enough resources.
- * - The peer's groups have given it permission to go down.
- * - The program has no work in progress.
- */
-function beginUpgrade(context: StepContext, progress: VersionProgress): void {
-  const { state, now } = context
-  const { host } = state
-  const { version } = progress
-  // Check the machine's resources late, so that the measurement is fresh. A shortage during the switch would make the upgrade fail.
-  const checked = runPreflightCheck(context, progress, 'upgrade')
-  if (checked === 'asked') return
-  if (checked !== 'clear') {
-    setPhase(context, version, 'waiting', { reason: checked.lacks })
-    return
-  }
-  if (scheduleOf(state, version) === undefined) {
-    recordUpgradeTo(context, version)
-    return
-  }
-  const limit = requestSlot(context, version)
-  if (!limit.open) return setPhase(context, version, 'waiting', { reason: limit.why, wait: toAnnouncedWait(limit) })
-  if (!ensureProgramSettled(context, progress))
-    return setPhase(context, version, 'waiting', { reason: settledCheckPendingText })
-  if (maybeRollBackBeforeRepair(context, version)) return
-  setPhase(context, version, 'preparing', describeExpectedPause(state, progress))
-  // The restart backoff applies only to the old version's host, so the new version's host starts immediately.
-  if (host.status === 'down') host.retryMonoMs = now.monoMs
+/** Returns why the peer does not begin the switch to its next version, for which it is ready (R18). */
+export function findUpgradeWait(state: PeerState, progress: VersionProgress, now: Now): Wait | undefined {
+  return withFailedAttempt(findUnmetPrecondition(state, progress, now, beforeSwitch), progress)
+}
+
+/** During a trial, only a repair may replace the running version. During a rollback, a repair must also wait until an attempt has failed (§4). */
+function findRunningVersionWait(state: PeerState, { version }: VersionProgress): Wait | undefined {
+  const { running, versions } = state
+  const phase = versions.get(running)?.phase
+  if (phase !== 'trial' && phase !== 'rollingBack') return undefined
+  const isRepair = listVersionsSupersededBy(state, version).includes(running)
+  if (isRepair && (phase === 'trial' || isStuckRollingBack(state))) return undefined
+  const reason =
+    phase === 'trial'
+      ? `it waits until the trial of version ${running} has ended here`
+      : `it waits until version ${running}, which failed its trial, is rolled back`
+  return { code: 'earlier', reason: explainBlockByEarlierVersion(state, version) ?? reason }
+}
+
+function createRetryWait({ attempt, cause }: VersionProgress, { config }: PeerState): Wait {
+  const delay = formatDuration(computeBackoffMs(config.timing, attempt))
+  const frame = (clause: string) => `attempt ${attempt} failed: ${clause}; it is retried after ${delay}`
+  return { code: 'retry', reason: embedReasonInSentence(cause ?? 'unknown', frame) }
+}
+
+/** Returns the wait of the first closed gate. Its texts also say how long calls will have to wait during the upgrade (§8). */
+function findGateWaitWithPause(state: PeerState, progress: VersionProgress, now: Now): Wait | undefined {
+  const wait = findUpgradeGateWait(state, progress, now)
+  const pause = wait && describeExpectedPause(state, progress)
+  if (wait === undefined || pause === undefined) return wait
+  const extend = (text: ReasonOrText) => embedReasonInSentence(text, clause => `${clause}; ${pause}`)
+  return { ...wait, reason: extend(wait.reason), cause: wait.cause && extend(wait.cause) }
+}
+
+/** Returns the wait until the host process has finished its current switch. */
+export function findHostSwitchWait({ host }: PeerState): Wait | undefined {
+  return host.switching && { code: 'switching', reason: 'its host process is being replaced' }
+}
+
+/** Returns the wait for a host process that is down. During a restart loop, the peer upgrades without one. */
+export function findHostDownWait(state: PeerState, _: VersionProgress, now: Now): Wait | undefined {
+  if (state.host.status === 'up' || isInRestartLoop({ state, now })) return undefined
+  return createHostDownWait(state, error => `the host process is down: ${error}; the upgrade waits for it`)
 }
 
 /** Evaluates the schedule again when an input changes, or at the time that the schedule's last decision requested (R15). */
@@ -211,7 +231,6 @@ export function recordScheduleDecision(
       kind = 'condition',
       untilMs
     } = outcome.decision.decision === 'wait' ? outcome.decision : {}
-    const cause = { kind, ...omitUndefined({ untilMs }) }
     const lookAgainAtMs = nextEvaluationMs(outcome.decision, wallMs)
     const lookAgainMonoMs = monoMs + Math.max(0, lookAgainAtMs - wallMs)
     const schedule = findRollOutSettings(context.state, progress)?.schedule
@@ -221,7 +240,7 @@ export function recordScheduleDecision(
     const keptUntilMonoMs = monoMs + (hasFunction ? decisionCacheMs(context.state, decision) : 0)
     const times = { lookAgainAtMs, lookAgainMonoMs, keptUntilMonoMs }
     const peers = { waitsFor, blockedBy, counts: progress.evaluatingCounts }
-    progress.schedule = { decision, reason, ...times, ...peers, failuresCount: 0, rosterRevision, cause }
+    progress.schedule = { decision, reason, ...times, ...peers, failuresCount: 0, rosterRevision, kind, untilMs }
     // Tracking how long this peer waits for each other peer is costly. It only serves to time out slow peers in the schedule's `members`
     // input. So track nothing if the schedule has no such input.
     const isCounted =
@@ -248,7 +267,7 @@ export function recordScheduleDecision(
       failuresCount,
       rosterRevision,
       waitsFor: [],
-      cause: { kind: 'condition' }
+      kind: 'condition'
     }
   }
 }
@@ -261,26 +280,14 @@ export function recordScheduleDecision(
 function waitsOnlyForStrategy({ state, now }: StepContext, progress: VersionProgress): boolean {
   if (progress.rehearsal.effect !== undefined) return false
   // A planned multi-version upgrade (`state.walk`) has already passed all other checks, so only the schedule's strategy can still delay it.
-  return (state.walk !== undefined && !progress.isUpdate) || findFirstClosedGate(state, progress, now)?.rule === 'R15'
+  return (
+    (state.walk !== undefined && !progress.isUpdate) || findUpgradeGateWait(state, progress, now)?.code === 'strategy'
+  )
 }
 
 function canHaveMembers(state: PeerState, progress: VersionProgress): boolean {
   const schedule = findRollOutSettings(state, progress)?.schedule
   return state.config.groups.length > 0 || (schedule !== undefined && hasWaves(schedule.strategy))
-}
-
-/**
- * Converts the reason for a blocked upgrade to the form used in announcements. Other peers use it to trace which peer is waiting for which
- * (R18).
- */
-export function toAnnouncedWait({ waitsFor, cause: { kind, untilMs } }: ClosedGate): AnnouncedWaitReason {
-  return {
-    kind,
-    ...omitUndefined({
-      untilMs: untilMs === undefined || untilMs < 0 ? undefined : Math.round(untilMs),
-      for: waitsFor.length === 0 ? undefined : takeFirst(waitsFor, awaitedPeersPerVersionMax)
-    })
-  }
 }
 
 /** The delay before a schedule is evaluated again, if its decision contains neither `untilMs` nor `lookAgainMs`. */

@@ -106,7 +106,7 @@ function findFailureNotification(
  * download or for other peers causes no event. Such a wait either ends soon, or is reported separately as a problem.
  */
 function findWaitNotification(state: Readonly<PeerState>, progress: VersionProgress): VersionNotification | undefined {
-  const { version, phase, wait, reason } = progress
+  const { version, phase, isUpdate } = progress
   if (!isNotYetInstalled(state, progress) || phase === 'superseded') return undefined
   const waits = (kind: string, clause: string): VersionNotification => ({
     kind,
@@ -118,9 +118,9 @@ function findWaitNotification(state: Readonly<PeerState>, progress: VersionProgr
     return { kind, news: { ...news, approval } }
   }
   if (stop !== undefined) return stop.scope === 'unapproved' ? undefined : waits('stop', `waits: ${stop.reason}`)
-  return wait?.kind === 'time'
-    ? waits('time', `waits: ${fullTextOf(reason) ?? 'its scheduled time has not been reached'}`)
-    : undefined
+  const announced = isUpdate ? state.announcedWithOutput?.updates : state.announcedWithOutput
+  const { wait, reason } = announced?.versions.find(each => each.version === version) ?? {}
+  return wait?.kind === 'time' ? waits('time', `waits: ${reason}`) : undefined
 }
 
 /**

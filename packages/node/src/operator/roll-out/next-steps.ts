@@ -7,6 +7,7 @@ import {
   findOperatorRestriction,
   findSnapshotRevert,
   findSupersedingVersion,
+  findWait,
   hasChannels,
   hasJoined,
   isNotYetInstalled,
@@ -99,7 +100,8 @@ function* listActionCandidates(
   if (!isPending) return
   if (scope === 'version') yield ['resume', 'Resume', 'This peer releases the hold, and follows the schedule again.']
   if (toVersionState(phase) !== 'waiting' || scope || findHaltOrFork(state, version, state.halted.get(version))) return
-  if (approval || (progress.wait?.kind === 'approval' && problems.every(each => each.code !== 'lapsed')))
+  const wait = findWait(state, progress, now)
+  if (approval || (wait?.kind === 'approval' && wait.code !== 'lapsed'))
     yield ['approve', 'Approve', 'This peer upgrades when its other checks pass.']
   if (!progress.approval.has('goNow'))
     yield ['goNow', 'Upgrade now', 'This peer waits neither for the schedule nor for a maintenance window.', risky]

@@ -1,7 +1,7 @@
 import { once } from 'node:events'
 import { isDeepStrictEqual } from 'node:util'
 import {
-  evaluateGroupLimitGate,
+  findGroupLimitWait,
   firstStartWaitReason,
   fullTextOf,
   InstarError,
@@ -140,8 +140,8 @@ function explainPendingConfig(state: Readonly<PeerState>): string | undefined {
   if (host.status === 'up' && host.plan?.configChanges === host.configChanges) return undefined
   if (host.switching !== undefined) return 'The service is restarting.'
   if (mayBeMigratingData(state)) return `It restarts later, because ${firstStartWaitReason.words}.`
-  const limit = evaluateGroupLimitGate(state, 'restart', sampleClocks())
-  if (host.status === 'up' && host.lastError === undefined && !limit.open)
-    return `It restarts with the new values when its group allows that: ${fullTextOf(limit.why)}.`
+  const limit = findGroupLimitWait(state, 'restart', sampleClocks())
+  if (host.status === 'up' && host.lastError === undefined && limit !== undefined)
+    return `It restarts with the new values when its group allows that: ${fullTextOf(limit.reason)}.`
   return fullTextOf(host.lastError) ?? 'No host process has started with the stored values.'
 }

@@ -7,21 +7,13 @@ import {
   describeFinding,
   describeInstarUpdate,
   effectivePolicy,
-  evaluateDowntimeGate,
   findClassUpgrade,
-  type Finding,
-  findHaltOrFork,
-  findOperatorCommandBlocker,
-  findOperatorRestriction,
-  findRollOutSettings,
   findSnapshotRevert,
   formatDuration,
   formatMigrationStepNames,
   InstarError,
-  isBlockingFinding,
-  isNotYetInstalled,
-  lacksScheduleApproval,
   listDeclaredDataLosses,
+  listOpenLosses,
   listProgramChangeWarnings,
   needsOperatorConsent,
   needsRoundTripTest,
@@ -29,9 +21,9 @@ import {
   type PeerState,
   planMigrationStepsForPeer,
   planVersionSkips,
-  toVersionState,
   versionEntryOf,
-  type VersionProgress
+  type VersionProgress,
+  waitsForApproval
 } from '@instar/core'
 import type { AwaitedApproval } from '../schema/approval.js'
 import { listDisplayedVersions } from './update-progress.js'
@@ -115,28 +107,6 @@ export function assertApprovalIsCurrent(
       'BadInput',
       `The version ${version} that you have seen no longer waits for your approval: see \`instar status\`.`
     )
-}
-
-function listOpenLosses(progress: VersionProgress | undefined): Finding[] {
-  return progress?.rehearsal.passed?.count?.findings.filter(isBlockingFinding) ?? []
-}
-
-function waitsForApproval(state: Readonly<PeerState>, progress: VersionProgress): boolean {
-  const { version, phase, isUpdate } = progress
-  const isPending = toVersionState(phase) === 'waiting' || (phase === 'halted' && !isUpdate)
-  if (!isPending || !isNotYetInstalled(state, progress) || findHaltOrFork(state, version, state.halted.get(version)))
-    return false
-  if ((findOperatorRestriction(state, version)?.scope ?? 'unapproved') !== 'unapproved') return false
-  if (findOperatorCommandBlocker(state, 'approve', version) !== undefined) return false
-  const revert = findSnapshotRevert(state, version)
-  if (revert !== undefined) return !revert.isApproved && revert.hasSnapshot !== false
-  const schedule = findRollOutSettings(state, progress)?.schedule
-  return (
-    needsOperatorConsent(state, version) ||
-    listOpenLosses(progress).length > 0 ||
-    (schedule !== undefined && lacksScheduleApproval(state, progress, schedule)) ||
-    !evaluateDowntimeGate(state, progress).open
-  )
 }
 
 /**

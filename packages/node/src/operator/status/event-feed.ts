@@ -1,7 +1,7 @@
 import { fullTextOf, omitUndefined, type PeerState, type Phase, reasonCodeOf, setAndEvictOldest } from '@instar/core'
 import type { ControlEvent } from '../schema/events.js'
 import type { NeighbourStatus, PeerStatus } from '../schema/status.js'
-import { listDisplayedVersions } from './update-progress.js'
+import { explainDisplayedVersion, listDisplayedVersions } from './update-progress.js'
 import { toDisplayPhase } from './format-status.js'
 
 /** All changes within this interval are combined into one status event. */
@@ -76,10 +76,16 @@ export class ControlEventFeed {
   }
 
   #reportPhases(areReasonsDue: boolean): void {
-    for (const { version, phase: own, reason: why } of listDisplayedVersions(this.#init.state())) {
+    const state = this.#init.state()
+    const now = { wallMs: this.#init.wallMs(), monoMs: this.#init.monoMs() }
+    for (const progress of listDisplayedVersions(state)) {
+      const { version, phase: own } = progress
+      const reported = this.#phases.get(version)
+      // This method runs after each event, so compute a reason only if it is needed. Users see some halted versions as waiting.
+      if (!areReasonsDue && reported?.phase === own && own !== 'halted') continue
+      const why = explainDisplayedVersion(state, progress, now)
       const phase = toDisplayPhase({ phase: own, code: reasonCodeOf(why) })
       const reason = fullTextOf(why)
-      const reported = this.#phases.get(version)
       if (reported?.phase === phase && (reported.reason === reason || !areReasonsDue)) continue
       if (reported?.phase === phase) this.#reasonsDueMs = this.#init.monoMs() + reasonsEveryMs
       this.#phases.set(version, { phase, reason })

@@ -2,8 +2,6 @@ import {
   type Announcement,
   buildOperatorAdvice,
   compareByPeerId,
-  describeUpgradeDeadline,
-  findFirstClosedGate,
   findHaltOrFork,
   findInstarUpdate,
   followsSameChannel,
@@ -13,7 +11,6 @@ import {
   listAnnouncedProblems,
   listInconclusivePeersCausingPause,
   listLocalProblems,
-  listOverdueVersions,
   listPeersWithAlarmingFailures,
   listVersionBundles,
   type Now,
@@ -22,8 +19,6 @@ import {
   selectWaitsForStuckPeers,
   stripFullStop,
   takeFirst,
-  toIsoTime,
-  type VersionProgress,
   type WaitForPeer
 } from '@instar/core'
 import type { BundleFetchProgress } from '@instar/network'
@@ -31,24 +26,9 @@ import { countCohortPeers, splitIntoCohorts, type PeerCohort } from './cohorts.j
 import { formatRevokeFailedPeersCommand, peerFractionWarningThreshold } from './silent-peers.js'
 import type { ProblemRecord } from '../schema/problem.js'
 
-/** The status may start warning about a pending upgrade this long before the upgrade's deadline. */
-const deadlineWarningMs = 86_400_000
-
 /** Lists the problems that keep upgrades from progressing. With `isOwnOnly`, problems at other peers are left out. */
 export function listRollOutProblems(state: Readonly<PeerState>, now: Now, { isOwnOnly = false } = {}): ProblemRecord[] {
-  const versions = [...state.versions.values(), ...state.update.versions.values()]
-  const problems = [
-    ...listLocalProblems(state, now).filter(({ code }) => !isOwnOnly || (code !== 'failures' && code !== 'documents')),
-    ...versions.flatMap(progress => listDeadlineWarnings(state, progress, now, isOwnOnly)),
-    ...listOverdueVersions(state, now)
-      .filter(({ version }) => !isOwnOnly || isWaitCausedLocally(state, version, now))
-      .map(({ version, sinceMs, reason }): Problem => ({
-        code: 'overdue',
-        version,
-        at: toIsoTime(sinceMs),
-        cause: reason
-      }))
-  ]
+  const problems = listLocalProblems(state, now, isOwnOnly)
   const shared = isOwnOnly ? [] : state.log.slice(Math.max(0, state.running - 1))
   return [
     ...problems.filter(each => each.cause !== undefined).map(each => toProblemRecord(state, each)),
@@ -61,13 +41,6 @@ export function toProblemRecord(state: Readonly<PeerState>, problem: Problem): P
   const { code, version, endsByItself = false } = problem
   const { text, remedies } = buildOperatorAdvice(state, problem)
   return { code, version, endsByItself, text, remedies }
-}
-
-/** Whether the cause of a wait lies at this peer, for example in its operator's policy. */
-function isWaitCausedLocally(state: Readonly<PeerState>, version: number, now: Now): boolean {
-  const progress = state.versions.get(version)
-  const gate = progress && findFirstClosedGate(state, progress, now)
-  return gate?.gate === 'schedule' && gate.cause.kind !== 'failures' && gate.cause.kind !== 'peers'
 }
 
 /** Reports each bundle whose download makes no progress, with the command that uploads it by hand. */
@@ -123,8 +96,7 @@ function findBlockedMembers(state: Readonly<PeerState>, cohorts: readonly PeerCo
 }
 
 function findAnnouncedBlocker({ peer, versions }: Announcement) {
-  // Skip versions that are waiting for a precondition of the upgrade, such as the schedule. Their announced reason describes that
-  // precondition, not a local problem.
+  // Skip versions that wait at a gate. Instar 0.5.0 can announce a local problem for them, together with the reason of that gate.
   const problems = versions.filter(each => each.wait === undefined).flatMap(listAnnouncedProblems)
   const problem = problems.find(each => isLocalBlockerCode(each.code))
   return problem && { ...problem, peer }
@@ -165,29 +137,4 @@ function listRemoteFailureProblems(state: Readonly<PeerState>, version: number, 
  */
 function sanitiseAnnouncedReason(reason = 'no cause is known'): string {
   return stripFullStop(reason).replaceAll('`', "'").replaceAll('. ', '; ')
-}
-
-/** Warns that a pending upgrade is near its deadline, and explains what will happen at the deadline (R16). */
-function listDeadlineWarnings(
-  state: Readonly<PeerState>,
-  progress: VersionProgress,
-  now: Now,
-  isOwnOnly: boolean
-): Problem[] {
-  const deadline = describeUpgradeDeadline(state, progress, now)
-  if (deadline === undefined) return []
-  const { version, atMs, then, needsApproval } = deadline
-  const leftMs = atMs - now.wallMs
-  // Warn only shortly before the deadline. After the deadline, `listOverdueVersions` reports the upgrade instead.
-  if (leftMs <= 0 || leftMs > deadlineWarningMs) return []
-  const details = { version, at: toIsoTime(atMs), cause: then }
-  if (needsApproval) return [{ code: 'due', ...details }]
-  const { phase, readyMs = now.wallMs } = progress
-  // Warn only in the second half of the wait for the deadline. Otherwise a short deadline would cause an immediate warning.
-  if (phase !== 'waiting' || now.wallMs - readyMs < leftMs) return []
-  const gate = findFirstClosedGate(state, progress, now)
-  // The deadline overrides only the schedule, so warn only if the schedule would block the upgrade past the deadline.
-  if (gate?.gate !== 'schedule' || (gate.cause.untilMs ?? Infinity) <= atMs) return []
-  if (isOwnOnly && !isWaitCausedLocally(state, version, now)) return []
-  return [{ code: 'deadlineNear', ...details, endsByItself: true }]
 }

@@ -1,16 +1,13 @@
 import {
-  areOldAndNewVersionsDown,
   buildChannelField,
   buildTrialReport,
   chainIdPrefixOf,
   classAtVersion,
-  createSkipReason,
   describeCodeKeptForMember,
   describeCrashLoop,
   describeMissingUpgradePath,
   detectCrashLoop,
   effectivePolicy,
-  findApprovalBlocker,
   findClassLineage,
   findDivergedVersion,
   findFailureAfterCommit,
@@ -73,7 +70,7 @@ import type { StateRehearsalCoordinator } from '../../engine/state-rehearsals.js
 import { describeNeededOldVersion } from './needed-versions.js'
 import { describeSupersededVersion, toDisplayPhase } from './format-status.js'
 import { listHaltAndForkProblems } from './halts-and-forks.js'
-import { listDisplayedVersions, toVersionInUseField } from './update-progress.js'
+import { explainDisplayedVersion, listDisplayedVersions, toVersionInUseField } from './update-progress.js'
 import { describeAwaitedApproval } from './awaited-approval.js'
 import { toProblemRecords, type ProblemRecord } from '../schema/problem.js'
 
@@ -225,7 +222,7 @@ function buildVersionStatus(
   const pause = from.pausesMs.get(version)
   const shown = describeProgress(state, progress, from)
   const trial = buildTrialReport(state, version, now.monoMs)
-  const { phase, reason } = resolveDisplayPhase(state, progress)
+  const { phase, reason, code } = formatVersionPhase(state, progress, now)
   const { passed } = progress.rehearsal
   const listed = findInstarUpdate(state.log, version) === undefined ? state.announced : state.announced?.updates
   const announced = listed?.versions.find(each => each.version === version)
@@ -242,7 +239,7 @@ function buildVersionStatus(
     ...omitUndefined({
       source: splitReleaseNotes(versionEntryOf(state.log, version).descriptor.notes).source,
       reason,
-      code: progress.skippedFor === undefined ? reasonCodeOf(progress.reason ?? progress.cause) : 'skipped',
+      code,
       doubt: fullTextOf(findInconclusiveReason(progress)),
       instar: findInstarUpdate(state.log, version)?.release
     }),
@@ -263,29 +260,23 @@ function buildVersionStatus(
 }
 
 /**
- * Returns the phase and reason of a version as users see them. These can differ from the core's state. For example, the core keeps a
- * replaced version as committed while that version still serves callers, but users see it as superseded.
+ * Returns the phase of a version as users see it, with its reason. The core keeps a replaced version as committed while that version still
+ * serves callers, but users see it as superseded.
  */
-export function resolveDisplayPhase(
+export function formatVersionPhase(
   state: Readonly<PeerState>,
-  { version, phase, reason, cause, skippedFor, pastFailure }: VersionProgress
-): Pick<VersionStatus, 'phase' | 'reason'> {
-  if (skippedFor !== undefined) {
-    const failure = pastFailure && cause ? `, because it has failed here: ${fullTextOf(cause)}` : ''
-    return { phase, reason: createSkipReason(skippedFor).words + failure }
-  }
-  const { log, running } = state
-  const failure = areOldAndNewVersionsDown(state, version) ? cause : undefined
-  // If the version is waiting for an approval that the peer would refuse, show the reason for that refusal instead. For example, an earlier
-  // version may have to be installed first.
-  const blocker = reasonCodeOf(reason) === 'approval' ? findApprovalBlocker(state, version) : undefined
+  progress: VersionProgress,
+  now: Now
+): Pick<VersionStatus, 'phase' | 'reason' | 'code'> {
+  const { version, phase } = progress
   const replaced =
-    phase === 'committed' && version < running
-      ? describeSupersededVersion(log, version, followedChannel(state))
+    phase === 'committed' && version < state.running
+      ? describeSupersededVersion(state.log, version, followedChannel(state))
       : undefined
   if (replaced !== undefined) return { phase: 'superseded', reason: replaced }
-  const why = fullTextOf(failure ?? blocker ?? reason ?? cause)
-  return { phase: toDisplayPhase({ phase, code: reasonCodeOf(reason) }), reason: why }
+  const reason = explainDisplayedVersion(state, progress, now)
+  const code = reasonCodeOf(reason)
+  return { phase: toDisplayPhase({ phase, code }), reason: fullTextOf(reason), code }
 }
 
 /** Copies the report of a trial. The types of the control API need mutable arrays. */

@@ -7,10 +7,12 @@ import {
   committedInstarRelease,
   createVersionProgress,
   effectiveRunningVersion,
+  explainPhase,
   findFirstUnsupportedVersion,
   findInstarUpdate,
   findReasonToStopInstarUpdate,
   findSupersedingVersion,
+  findWait,
   followedChannel,
   getAnnouncedUpdateProgress,
   hasJoined,
@@ -20,7 +22,9 @@ import {
   isVersionOfOtherChannel,
   listPendingUpdates,
   listPublishedUpdates,
+  type Now,
   type PeerState,
+  type ReasonOrText,
   selectChannelToJoin,
   takesPartInRollOut,
   versionEntryOf,
@@ -38,7 +42,6 @@ export function listDisplayedVersions(state: Readonly<PeerState>): VersionProgre
   )
   const pending = listPendingUpdates(state)
   for (const update of listPublishedUpdates(state.log)) {
-    const { announced = { instar: state.config.instar } } = state
     const { version } = update
     const passed = shown.get(version)
     const createdMs = Date.parse(versionEntryOf(state.log, version).descriptor.createdAt)
@@ -55,11 +58,30 @@ export function listDisplayedVersions(state: Readonly<PeerState>): VersionProgre
       continue
     }
     const own = state.config.updates && state.update.versions.get(version)
-    const { phase, reason } =
-      findReasonToStopInstarUpdate(state, version) ?? getAnnouncedUpdateProgress(announced, update)
-    shown.set(version, own ?? { ...createVersionProgress(version, phase, passed?.sinceWallMs ?? createdMs), reason })
+    const { phase } = describeUntrackedUpdate(state, update)
+    shown.set(version, own ?? createVersionProgress(version, phase, passed?.sinceWallMs ?? createdMs))
   }
   return [...shown.values()].sort((a, b) => a.version - b.version)
+}
+
+/** Returns why a version of `listDisplayedVersions` is in its phase. */
+export function explainDisplayedVersion(
+  state: Readonly<PeerState>,
+  progress: VersionProgress,
+  now: Now
+): ReasonOrText | undefined {
+  const update = progress.isUpdate
+    ? undefined
+    : listPendingUpdates(state).find(each => each.version === progress.version)
+  return update
+    ? describeUntrackedUpdate(state, update).reason
+    : explainPhase(state, progress, findWait(state, progress, now))
+}
+
+/** Describes a pending update that the core does not track, because the peer has not opted in. */
+function describeUntrackedUpdate(state: Readonly<PeerState>, update: { version: number; release: string }) {
+  const { announced = { instar: state.config.instar } } = state
+  return findReasonToStopInstarUpdate(state, update.version) ?? getAnnouncedUpdateProgress(announced, update)
 }
 
 /**

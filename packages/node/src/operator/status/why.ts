@@ -1,5 +1,4 @@
 import {
-  buildOperatorAdvice,
   buildTrialReport,
   cannotReachVersionInChannel,
   channelOf,
@@ -13,42 +12,35 @@ import {
   describeUpgradeDeadline,
   effectiveRunningVersion,
   explainWhyNotAdmitted,
-  findApprovalBlocker,
   findClassUpgrade,
   findDivergedVersion,
   findGroupWithoutFreeSlot,
-  findHaltOfServiceVersion,
-  findInstarUpdate,
   findOperatorRestriction,
   findUnrunnableVersion,
   followedChannel,
   formatDuration,
   fullTextOf,
-  type GateState,
   hasService,
   InstarError,
   isFailurePhase,
-  isOffUpgradePath,
-  isStoppedPhase,
   listApplicableGates,
-  listPeersAwaitedBySchedule,
   listPendingUpdates,
   listWaitsForPeers,
+  type NamedGate,
   newestVersionInChannel,
   type Now,
   omitUndefined,
   type PeerAdmission,
   type PeerState,
-  planVersionSkips,
   previousVersionOnUpgradePath,
-  reasonCodeOf,
   rollbackTargetOf,
   silenceDurationMs,
   skipsEarlierVersion,
   takeFirst,
   usesChannels,
   versionEntryOf,
-  type VersionProgress
+  type VersionProgress,
+  type Wait
 } from '@instar/core'
 import type { MethodFault } from '@instar/host'
 import { explainRollbackFallback } from '@instar/program'
@@ -56,7 +48,7 @@ import { isNewPeerAwaitingFirstSync } from './admission-status.js'
 import type { FacadeSummary, FaultSummary, GateExplanation, VersionExplanation, WhyReport } from '../schema/why.js'
 import { formatLeaveGroupCommand } from './group-status.js'
 import { formatMinuteRoundedUp, formatRevokeFailedPeersCommand } from './silent-peers.js'
-import { resolveDisplayPhase, toTrialStatus } from './status.js'
+import { formatVersionPhase, toTrialStatus } from './status.js'
 import { listAnnouncedVersionsAndUpdates, listDisplayedVersions } from './update-progress.js'
 import { buildWaitChain, toWaitEndTimeField } from './wait-chain.js'
 import { resolveAnnouncedWaitReason, toDisplayPhase } from './format-status.js'
@@ -181,7 +173,7 @@ function explainOwnVersion(
   limit: number
 ): VersionExplanation {
   const { version } = progress
-  const { phase, reason } = resolveDisplayPhase(state, progress)
+  const { phase, reason } = formatVersionPhase(state, progress, now)
   const { title } = versionEntryOf(state.log, version).descriptor
   const back = describeRollbackCausesAndLosses(state, progress)
   const trial = buildTrialReport(state, version, now.monoMs)
@@ -192,79 +184,32 @@ function explainOwnVersion(
     phase,
     ...back,
     ...omitUndefined({ trial: trial && toTrialStatus(trial) }),
-    summary: describeBlockingVersion(state, progress) ?? reason ?? `It is ${describePhase(phase)}.`,
+    summary: reason ?? `It is ${describePhase(phase)}.`,
     ...omitUndefined({ deadline: deadline && { at: new Date(deadline.atMs).toISOString(), then: deadline.then } }),
-    gates: listApplicableGates(state, progress, now).map(gate => ({
-      ...explainGate(gate.name, withAllAwaitedPeers(state, progress, gate.state, now), progress, limit),
-      ...(gate.state.open || (gate.name !== 'schedule' && gate.state.cause.kind !== 'failures')
-        ? {}
-        : buildWaitChain(state, version, takeFirst(gate.state.waitsFor, 1)[0], now)),
-      ...describeEndOfWait(state, version, gate.state, now)
-    }))
+    gates: listApplicableGates(state, progress, now).map(gate => explainGate(state, version, gate, now, limit))
   }
-}
-
-/** Describes the earlier version that keeps `version` from being installed, if there is one. Peers install versions in order (R4). */
-function describeBlockingVersion(
-  state: Readonly<PeerState>,
-  { version, phase, reason }: VersionProgress
-): string | undefined {
-  // An update of Instar waits for no earlier version.
-  if (
-    version <= state.running ||
-    isStoppedPhase(phase) ||
-    isFailurePhase(phase) ||
-    findInstarUpdate(state.log, version)
-  )
-    return undefined
-  for (let earlier = state.running; earlier < version; earlier++) {
-    const progress = state.versions.get(earlier)
-    if (progress === undefined || progress.phase === 'committed' || isOffUpgradePath(state, earlier)) continue
-    if (planVersionSkips(state, version).get(earlier) === version && findApprovalBlocker(state, version) === undefined)
-      return `Version ${earlier} comes first. \`instar peer approve ${version}\` skips it.`
-    const hasFailed = isFailurePhase(progress.phase) || progress.trial?.failure !== undefined
-    const cause = hasFailed ? 'has failed here' : findHaltOfServiceVersion(state, earlier) && 'is halted'
-    if (cause !== undefined) return buildOperatorAdvice(state, { code: 'blocksLater', version: earlier, cause }).text
-    if (earlier > state.running && reason === undefined && state.walk === undefined)
-      return `Version ${earlier} comes first (${fullTextOf(progress.reason) ?? describePhase(progress.phase)}).`
-  }
-  return undefined
-}
-
-/**
- * A schedule's decision lists only a sample of the peers that it waits for. This function lists all of them, so that one `instar member
- * revoke --blocking` command can exclude them.
- */
-function withAllAwaitedPeers(
-  state: Readonly<PeerState>,
-  progress: VersionProgress,
-  gate: GateState,
-  now: Now
-): GateState {
-  if (gate.open || gate.rule !== 'R15' || progress.schedule?.decision !== 'wait') return gate
-  return { ...gate, waitsFor: listPeersAwaitedBySchedule(state, progress, now) }
 }
 
 function explainGate(
-  gate: GateExplanation['gate'],
-  state: GateState,
-  progress: VersionProgress,
+  state: Readonly<PeerState>,
+  version: number,
+  { name: gate, wait, lookAgainAtMs = Infinity }: NamedGate,
+  now: Now,
   limit: number
 ): GateExplanation {
-  if (state.open) return { gate, open: true, reason: 'open', waitsForCount: 0, waitsFor: [] }
-  // The upgrade may be waiting for the program's `settled` check, which fails while the program has work in progress. In that case, omit
-  // the time of the schedule's next evaluation, because the peer polls that check at a shorter interval.
-  const isScheduled = gate === 'schedule' && reasonCodeOf(state.why) !== 'unsettled'
-  const lookAgainAtMs = (isScheduled ? progress.schedule?.lookAgainAtMs : undefined) ?? Infinity
+  if (wait === undefined) return { gate, open: true, reason: 'open', waitsForCount: 0, waitsFor: [] }
+  const { kind, peers = [] } = wait
   return {
     gate,
     open: false,
-    reason: fullTextOf(state.why),
-    kind: state.cause.kind,
-    ...toWaitEndTimeField(state.cause),
-    waitsForCount: state.waitsFor.length,
-    waitsFor: takeFirst(state.waitsFor, limit),
-    ...(Number.isFinite(lookAgainAtMs) && { lookAgainAt: new Date(lookAgainAtMs).toISOString() })
+    reason: fullTextOf(wait.reason),
+    ...omitUndefined({ kind }),
+    ...toWaitEndTimeField(wait),
+    waitsForCount: peers.length,
+    waitsFor: takeFirst(peers, limit),
+    ...(Number.isFinite(lookAgainAtMs) && { lookAgainAt: new Date(lookAgainAtMs).toISOString() }),
+    ...((gate === 'schedule' || kind === 'failures') && buildWaitChain(state, version, takeFirst(peers, 1)[0], now)),
+    ...describeEndOfWait(state, version, wait, now)
   }
 }
 
@@ -272,19 +217,18 @@ function explainGate(
 function describeEndOfWait(
   state: Readonly<PeerState>,
   version: number,
-  gate: GateState,
+  { gate, code, peers: awaited = [] }: Wait,
   now: Now
 ): Pick<GateExplanation, 'ends'> {
-  if (gate.open) return {}
-  const peers = [...gate.waitsFor]
+  const peers = [...awaited]
   if (peers.length === 0 || peers.includes(state.config.peer)) return {}
-  const full = gate.gate === 'limit' ? findGroupWithoutFreeSlot(state, now) : undefined
+  const full = gate === 'limit' ? findGroupWithoutFreeSlot(state, now) : undefined
   if (full !== undefined)
     return {
       ends: `no deadline ends this wait; if they are permanently lost, ${formatLeaveGroupCommand(full.group, peers)} lets the roll-out continue without them`
     }
-  if (gate.gate === 'health')
-    return gate.cause.kind === 'failures'
+  if (gate === 'health')
+    return code === 'failures'
       ? { ends: `if their reports are false, ${formatRevokeFailedPeersCommand(version, peers)} excludes all of them` }
       : {}
   const waits = listWaitsForPeers(state, now).filter(each => each.version === version)

@@ -4,8 +4,8 @@ import { comparePhases, isSwitchingOrOnTrial } from '../phase.js'
 import type { PeerState, VersionProgress } from '../state/state.js'
 import { announcesBlockedUpgrade, findAnnouncedPhase, isLive, isReachable, type RosterEntry } from '../roster/entry.js'
 import { findClassUpgrade } from '../version-log/version-log.js'
-import { findFirstClosedGate } from './all-gates.js'
-import { effectiveDeadlineMs, scheduleOf } from './schedule-gate.js'
+import { findWait } from '../lifecycle/find-wait.js'
+import { effectiveDeadlineMs } from '../gates/schedule-gate.js'
 
 /** Another peer that this peer must wait for before it can load a version (§2b) or upgrade to it (§1). */
 export interface WaitForPeer {
@@ -63,27 +63,26 @@ interface AwaitedPeers {
 function findAwaitedPeers(state: Readonly<PeerState>, progress: VersionProgress, now: Now): AwaitedPeers {
   const { introduceGraceMs, unreachableAfterMs } = state.config.timing
   const wallMsOf = (monoMs: number): number => now.wallMs + Math.max(0, monoMs - now.monoMs)
-  const { phase, version, loading } = progress
+  const { version, loading } = progress
   const upgrade = state.lineage && findClassUpgrade(state.log, state.lineage, version)
-  if (upgrade !== undefined && loading?.wait?.kind === 'peers') {
+  const { code, peers: ahead = [] } = findWait(state, progress, now) ?? {}
+  if (upgrade === undefined || (code !== 'strategy' && code !== 'readiness'))
+    return { ahead: [], untilMs: () => now.wallMs }
+  const deadlineMs = effectiveDeadlineMs(state, upgrade.schedule, version)
+  if (loading !== undefined) {
     const untilMs = ({ announcement: { peer } }: RosterEntry): number => {
       const monoMs = (loading.waited.sinceMonoMs.get(peer) ?? now.monoMs) + introduceGraceMs + upgrade.probationMs
       // If this peer is still waiting although the timeout has passed, all peers of an earlier roll-out stage must be unavailable. Such a
       // wait lasts until the deadline.
-      return loading.decidedMonoMs > monoMs ? effectiveDeadlineMs(state, upgrade.schedule, version) : wallMsOf(monoMs)
+      return loading.decidedMonoMs > monoMs ? deadlineMs : wallMsOf(monoMs)
     }
-    return { ahead: loading.wait.waitsFor, untilMs }
+    return { ahead, untilMs }
   }
-  const schedule = phase === 'introduced' || phase === 'waiting' ? scheduleOf(state, version) : undefined
-  const gate = schedule === undefined ? undefined : findFirstClosedGate(state, progress, now)
-  if (schedule === undefined || gate?.gate !== 'schedule' || gate.cause.kind === 'failures')
-    return { ahead: [], untilMs: () => now.wallMs }
-  const deadlineMs = effectiveDeadlineMs(state, schedule, version)
   // The timeout depends on why this peer waits. It is `unreachableAfterMs` if the schedule's strategy demands the wait (R15). It is
   // `introduceGraceMs` if other peers do not serve the version yet (§1).
-  const timeoutMs = gate.rule === 'R15' ? unreachableAfterMs : introduceGraceMs
+  const timeoutMs = code === 'strategy' ? unreachableAfterMs : introduceGraceMs
   return {
-    ahead: gate.waitsFor,
+    ahead,
     untilMs(entry) {
       const there = findAnnouncedPhase(entry.announcement, version)
       // The wait for a silent peer normally ends after a timeout. It lasts until the deadline instead in two cases:
