@@ -67,6 +67,18 @@ it('updates a member without a service, which loads no code of the service and d
   expect([peer.state.host.plan, peer.state.bundles.get(classUpgrade(2).bundle)?.status]).toEqual([undefined, 'ready'])
 })
 
+it('begins a waiting upgrade of the service as soon as an update is committed', () => {
+  const { simulation, peer, publish } = start()
+  publish(update('0.1.0'))
+  simulation.run(() => progressAt(peer)?.phase === 'trial')
+  publish(serviceRelease)
+  simulation.run(() => peer.waitOf(3)?.code === 'slot')
+  simulation.run(() => committedInstarRelease(peer.state) === '0.1.0')
+  const committedMs = simulation.nowMs
+  simulation.run(() => peer.state.running === 3)
+  expect(simulation.nowMs - committedMs).toBeLessThan(1000)
+})
+
 it('refuses an update that also changes a class', () => {
   const verdictOf = (over: Partial<Descriptor>) =>
     parseDescriptor(encodeDescriptor(descriptor(createVersionLog(1), over))).verdict

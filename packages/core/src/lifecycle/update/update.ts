@@ -61,7 +61,12 @@ export function advanceInstarUpdates(context: StepContext): void {
   const { versions, launch } = state.update
   if (launch.trial !== undefined) return evaluateCandidate(context, ensureUpdateProgress(context, launch.trial.version))
   const pending = listPendingUpdates(state)
-  for (const version of versions.keys()) if (!pending.some(each => each.version === version)) versions.delete(version)
+  for (const version of versions.keys()) {
+    if (pending.some(each => each.version === version)) continue
+    versions.delete(version)
+    // Run the earlier rules again, because an upgrade of the service may have waited for this update.
+    context.changesCount++
+  }
   if (state.config.updates === undefined || isUpdatingInstar(state)) return
   for (const { version } of pending) {
     const progress = ensureUpdateProgress(context, version)
