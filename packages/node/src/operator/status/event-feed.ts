@@ -1,7 +1,16 @@
-import { fullTextOf, omitUndefined, type PeerState, type Phase, reasonCodeOf, setAndEvictOldest } from '@instar/core'
+import {
+  fullTextOf,
+  omitUndefined,
+  type PeerState,
+  type Phase,
+  reasonCodeOf,
+  setAndEvictOldest,
+  type ReasonOrText,
+  type VersionProgress
+} from '@instar/core'
 import type { ControlEvent } from '../schema/events.js'
 import type { NeighbourStatus, PeerStatus } from '../schema/status.js'
-import { explainDisplayedVersion, listDisplayedVersions } from './update-progress.js'
+import { listDisplayedVersions } from './update-progress.js'
 import { toDisplayPhase } from './format-status.js'
 
 /** All changes within this interval are combined into one status event. */
@@ -16,6 +25,7 @@ const trackedPeersMax = 1000
 export interface ControlEventFeedInit {
   readonly state: () => Readonly<PeerState>
   readonly status: () => PeerStatus
+  readonly explain: (progress: VersionProgress) => ReasonOrText | undefined
   readonly wallMs: () => number
   readonly monoMs: () => number
 }
@@ -76,14 +86,12 @@ export class ControlEventFeed {
   }
 
   #reportPhases(areReasonsDue: boolean): void {
-    const state = this.#init.state()
-    const now = { wallMs: this.#init.wallMs(), monoMs: this.#init.monoMs() }
-    for (const progress of listDisplayedVersions(state)) {
+    for (const progress of listDisplayedVersions(this.#init.state())) {
       const { version, phase: own } = progress
       const reported = this.#phases.get(version)
       // This method runs after each event, so compute a reason only if it is needed. Users see some halted versions as waiting.
       if (!areReasonsDue && reported?.phase === own && own !== 'halted') continue
-      const why = explainDisplayedVersion(state, progress, now)
+      const why = this.#init.explain(progress)
       const phase = toDisplayPhase({ phase: own, code: reasonCodeOf(why) })
       const reason = fullTextOf(why)
       if (reported?.phase === phase && (reported.reason === reason || !areReasonsDue)) continue

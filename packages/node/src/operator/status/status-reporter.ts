@@ -41,7 +41,7 @@ import { describeStalledCalls, listDeadLetterProblems, listOutboxProblems } from
 import { buildPeerStatus, listVersionStatuses, type StatusSources } from './status.js'
 import { buildTrustStatus, type TrustRenewalStatusSource } from './trust-status.js'
 import { listSandboxWarnings, listSharedDatabaseWarnings, listUpgradeWarnings } from './upgrade-warnings.js'
-import { findInstarTooOldProblem } from './update-progress.js'
+import { explainDisplayedVersion, findInstarTooOldProblem } from './update-progress.js'
 import { toProblemRecords } from '../schema/problem.js'
 
 export interface StatusReporterInit {
@@ -91,7 +91,13 @@ export class StatusReporter {
   constructor(init: StatusReporterInit) {
     const { engine, host, log } = init
     this.#init = init
-    this.#feed = new ControlEventFeed({ state: () => engine.state, status: () => this.status(), wallMs, monoMs })
+    this.#feed = new ControlEventFeed({
+      state: () => engine.state,
+      status: () => this.status(),
+      explain: progress => explainDisplayedVersion(engine.state, progress, sampleClocks()),
+      wallMs,
+      monoMs
+    })
     this.#hostStats = new HostStatsCache({
       host: { stats: init.hostStats, callCount: () => host.callCount() },
       onUpdate: () => this.#feed.statusChanged(),

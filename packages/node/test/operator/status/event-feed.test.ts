@@ -7,13 +7,14 @@ import { ControlEventFeed } from '../../../src/operator/status/event-feed.js'
 /** Creates an event feed with one listener. The test can change the status of the peer. */
 function watchedFeed() {
   const events: ControlEvent[] = []
-  const peer = { status: sampleStatus, looks: 0, versions: new Map<number, object>() }
+  const peer = { status: sampleStatus, looks: 0, versions: new Map<number, object>(), reason: '' }
   const feed = new ControlEventFeed({
     state: () => ({ log: [], versions: peer.versions, roster: new Map() }) as never,
     status: () => {
       peer.looks++
       return peer.status
     },
+    explain: () => peer.reason,
     wallMs: () => 0,
     monoMs: () => 0
   })
@@ -58,7 +59,8 @@ test('another peer causes an event when its version or phase changes, and not wh
 test('each new phase is reported at once, and changes of the reason only at a limited rate', async () => {
   const { peer, feed, shows } = watchedFeed()
   const wait = (phase: string, reason: string): void => {
-    peer.versions.set(2, { version: 2, phase, reason })
+    peer.versions.set(2, { version: 2, phase })
+    peer.reason = reason
     feed.changed()
   }
   for (let missing = 100; missing > 0; missing--) wait('waiting', `${missing} peers do not serve it yet`)
