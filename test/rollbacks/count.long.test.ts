@@ -11,7 +11,7 @@ import { cascadingDeleteScript, sqlScript, startForum } from './forum.js'
 const options = { ...needs('bubblewrap'), timeout: 400_000 }
 const noComments = 'comments: 1,204 rows before, 0 after'
 const noUploads = 'data/uploads: 20 files before, 0 after'
-const deleteUploads = "fs.rmSync('uploads', { recursive: true })"
+const deleteUploads = "fs.rmSync('uploads', { recursive: true, force: true })"
 
 test('each kind of loss stops its release before the switch', options, async () => {
   const { author, peer, toRelease } = await startForum()
@@ -34,9 +34,9 @@ test('each kind of loss stops its release before the switch', options, async () 
 test('a release may rename and split tables, move files, and purge what each start purges', options, async () => {
   const purge = sqlScript('CREATE TABLE IF NOT EXISTS online (id); DELETE FROM online')
   const { author, toRelease } = await startForum(sqlScript('INSERT INTO online SELECT i FROM n'), purge)
-  const script = `${purge}; fs.renameSync('uploads', 'pictures'); ${sqlScript(`DELETE FROM sessions;
+  const script = `${purge}; if (!fs.existsSync('pictures')) { fs.renameSync('uploads', 'pictures'); ${sqlScript(`DELETE FROM sessions;
     ALTER TABLE comments RENAME TO replies;
-    CREATE TABLE addresses AS SELECT id, email FROM posts; ALTER TABLE posts DROP COLUMN email`)}`
+    CREATE TABLE addresses AS SELECT id, email FROM posts; ALTER TABLE posts DROP COLUMN email`)} }`
   await author.succeed(toRelease(script))
   expect(await author.succeed('status')).toContain('3 tables, 1,304 rows, 20 files')
 })

@@ -76,7 +76,8 @@ function listFolders({ folders }: DataInventory, gaps: readonly InventoryGap[]):
   return [...folders].filter(([path]) => !isInGap(path, gaps))
 }
 
-function isInGap(path: string, gaps: readonly InventoryGap[]): boolean {
+/** Whether a table or folder lies in a part of the data that was not counted. */
+export function isInGap(path: string, gaps: readonly InventoryGap[]): boolean {
   return gaps.some(({ name }) => name === '' || path === name || path.startsWith(`${name}/`))
 }
 

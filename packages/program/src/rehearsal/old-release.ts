@@ -6,7 +6,6 @@ import {
   addOmittedRoutesToResult,
   createSkippedReplay,
   defaultReplayTiming,
-  isUpgradeAtFault,
   reclassifyLockOutIfTokensExpired,
   recordReplayBaselines,
   type ReadRequestBaseline,
@@ -16,6 +15,7 @@ import {
 import type { ServerInventory } from '../count/server-inventory.js'
 import {
   assertNoCopyBlocker,
+  ignoreReleaseFailure,
   mayRunOldReleaseOnCopy,
   recreateRehearsalCopy,
   withOldReleaseOnCopy,
@@ -112,12 +112,4 @@ async function recordResponses(init: RehearsalContext): Promise<OldReleaseBaseli
 
 function withoutReplay(why: string): OldReleaseBaseline {
   return { baselines: [], replay: createSkippedReplay(why) }
-}
-
-/** Returns undefined if the release itself fails on the copy. A problem of the machine, such as a full disk, is still thrown. */
-function ignoreReleaseFailure<T>({ signal }: RehearsalContext, work: Promise<T>): Promise<T | undefined> {
-  return work.catch((thrown: unknown) => {
-    if (!isUpgradeAtFault(thrown, signal)) throw thrown
-    return undefined
-  })
 }

@@ -2,11 +2,18 @@
 
 import { InstarError, listPlanPrograms, rehearsalCommandOf, useAndClose } from '@instar/core'
 import { type ScratchFolderManager, symlinkSafeFs } from '@instar/disk'
-import { RehearsalNotRunError, type SampledRead, type ServedHostPlan, type StateRehearsalRequest } from '@instar/driver'
+import {
+  isUpgradeAtFault,
+  RehearsalNotRunError,
+  type SampledRead,
+  type ServedHostPlan,
+  type StateRehearsalRequest
+} from '@instar/driver'
 import type { OverlayLayers } from '@instar/sandbox'
 import type { ConfigValues } from '@instar/simulator-runtime'
 import { pickMetaOfCurrentState } from '@instar/simulator-runtime/host'
 import type { Logger } from 'pino'
+import { findStateFolder } from '../files/directories.js'
 import { ProgramRunner } from '../processes/program-runner.js'
 import { StateRecord } from '../switch/state-record.js'
 import { createVersionJob } from '../switch/switch-steps.js'
@@ -79,6 +86,20 @@ export async function recreateRehearsalCopy(init: RehearsalContext): Promise<str
 }
 
 /**
+ * Gives the copy the old release's data again, after the new release has run on it. The snapshot of the rehearsed switch holds exactly the
+ * data from before the migration. If that snapshot does not cover all data, the live data is copied again.
+ */
+export async function resetCopyToOldRelease(init: RehearsalContext): Promise<void> {
+  const { plan, serving, overlays, databaseCopies, stateDirectory, signal } = init
+  const space = serving.meta.spaces.object
+  const isCovered =
+    !overlays?.size && databaseCopies.length === 0 && plan.steps.every(each => each.program?.replicated !== true)
+  if (isCovered && (await findStateFolder(stateDirectory, space)) !== undefined)
+    await createRehearsalRunner(init).activateStateFiles({ space, keep: [space] }, signal)
+  else assertNoCopyBlocker(await recreateRehearsalCopy(init))
+}
+
+/**
  * Throws `Stopped` if the data could not be copied again, so that the peer retries the rehearsal later. Skipping the rehearsal instead
  * would let a release pass although it has just failed.
  */
@@ -138,4 +159,12 @@ export async function withOldReleaseOnCopy<T>(
   } finally {
     await runner.stop()
   }
+}
+
+/** Returns undefined if the release itself fails on the copy. A problem of the machine, such as a full disk, is still thrown. */
+export function ignoreReleaseFailure<T>({ signal }: RehearsalContext, work: Promise<T>): Promise<T | undefined> {
+  return work.catch((thrown: unknown) => {
+    if (!isUpgradeAtFault(thrown, signal)) throw thrown
+    return undefined
+  })
 }

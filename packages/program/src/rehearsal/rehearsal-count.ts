@@ -1,14 +1,23 @@
 // Counts the data on a rehearsal's copy, before and after the migration (docs/concepts/health.md#the-count). Each count has two phases.
 // Database servers are queried while the release still runs. The files are counted after it has stopped.
+//
+// 1. The old release runs on the copy, and the data is counted.
+// 2. The new release migrates the copy, runs, and stops. It then starts a second time, and the data is counted again.
+// 3. If data is missing, or the second start has failed, the *control* follows: the old release runs twice on the data of step 1, for as
+//    long as the new one has run. The new release is blamed only for what the old release does better.
 
 import { setTimeout as delay } from 'node:timers/promises'
 import {
   formatDuration,
+  InstarError,
   isDeclaredLoss,
+  listProgramProcesses,
   listUndeclaredLosses,
   type DataCount,
   type DataCountRequest
 } from '@instar/core'
+import { isUpgradeAtFault } from '@instar/driver'
+import { lowerToControl } from '../count/control-baseline.js'
 import {
   findAbandonedDatabases,
   isLargeEnoughToDetectLoss,
@@ -22,7 +31,24 @@ import { listGapsForCrashedServers, takeServerInventory, type ServerInventory } 
 import type { ProgramRunner } from '../processes/program-runner.js'
 import { isInFirstStart } from '../supervisor/queries.js'
 import { createVersionJob, runSettledCheck } from '../switch/switch-steps.js'
-import type { RehearsalContext } from './rehearsal-copy.js'
+import {
+  ignoreReleaseFailure,
+  mayRunOldReleaseOnCopy,
+  resetCopyToOldRelease,
+  withOldReleaseOnCopy,
+  type RehearsalContext
+} from './rehearsal-copy.js'
+
+/** What the peer has seen of the new release on the copy, while that release was running. */
+export interface NewReleaseObservation {
+  readonly servers: ServerInventory
+  /** How long each run of the release has lasted. The first run includes the migration. */
+  readonly runsMs: readonly number[]
+  /** The limits of this observation, as clauses for the count's `gaps`. */
+  readonly notes: readonly string[]
+  /** Set if the release has finished its first start, but has not become ready at its second one. */
+  readonly restartFailure?: InstarError
+}
 
 /**
  * How long a release may take to pass its `settled` check, which fails while background work is in progress. The old release has less time,
@@ -41,8 +67,13 @@ const settleDelayMs = 1000
  */
 const firstStartWaitMs = 2000
 const earlyGap = 'later changes in the first start were not counted, because a service has no health check'
+const crashGap = 'the new release was not started a second time, because it has crashed on the copy'
+const restartGap = 'the new release does not start a second time on the copy'
 const serverCountMsMax = 60_000
 const abandonedDatabasesMax = 100
+const unsettledCause = `the new release did not pass its \`settled\` check within ${formatDuration(settleMsMax.next)}`
+/** The data of a release that has not passed its `settled` check is not counted, because an unfinished migration can look like data loss. */
+const unsettled = { servers: { databases: [], gaps: [{ name: '', cause: unsettledCause }] }, runsMs: [], notes: [] }
 
 /** Whether the rehearsal should count rows and files. It should if counting is enabled, and the copy holds data that a release could lose. */
 export async function shouldCountData(init: RehearsalContext): Promise<boolean> {
@@ -60,26 +91,51 @@ export async function countOldReleaseRows(init: RehearsalContext, runner: Progra
 }
 
 /**
- * Waits until the new release has finished its migrations, and then counts the rows in its database servers. In the result, `isEarly` means
- * that the wait timed out, so a process may still have been migrating.
+ * Waits until the new release has finished its migrations, starts it a second time, and then counts the rows in its database servers. Some
+ * releases lose their data only at a restart.
+ *
+ * @param first the first run: its state, the time at which its migration began, and the function that stops it
  */
-export async function countNewReleaseRows(
+export async function observeNewRelease(
   init: RehearsalContext,
-  runner: ProgramRunner
-): Promise<ServerInventory & { isEarly?: boolean }> {
-  const [{ signal, overlays }, processes] = [init, runner.started?.processes]
+  runner: ProgramRunner,
+  first: { readonly space: string; readonly begunMs: number; readonly stop: () => Promise<void> }
+): Promise<NewReleaseObservation> {
+  const [{ signal, overlays, plan, serving }, processes] = [init, runner.started?.processes]
   init.onProgress({ stage: 'counting the data' })
-  const late = AbortSignal.timeout(overlays === undefined ? init.plan.limits.transformMs : firstStartWaitMs)
+  const late = AbortSignal.timeout(overlays === undefined ? plan.limits.transformMs : firstStartWaitMs)
+  const readyMs = performance.now()
   // Ignore a crash of the new release here. Crashes are evaluated later, in the trial that follows the real switch.
   await processes?.awaitMigrations(AbortSignal.any([signal, late])).catch(() => signal.throwIfAborted())
-  if (await awaitSettled(runner, settleMsMax.next, signal))
+  const waitedMs = performance.now() - readyMs
+  if (!(await awaitSettled(runner, settleMsMax.next, signal))) return unsettled
+  const isEarly = late.aborted && processes?.state.processes.some(isInFirstStart) === true
+  const [runsMs, notes] = [[performance.now() - first.begunMs], isEarly ? [earlyGap] : []]
+  if (runner.running === undefined)
+    return { servers: await countAtServers(init, runner), runsMs, notes: [...notes, crashGap] }
+
+  await first.stop()
+  const restartMs = performance.now()
+  try {
+    const job = createVersionJob({ ...init, runner }, plan.object)
+    await runner.start({ ...job, previousVersion: serving.meta.current }, first.space)
+  } catch (thrown) {
+    if (!(thrown instanceof InstarError) || !isUpgradeAtFault(thrown, signal)) throw thrown
+    const crashed = listProgramProcesses(createVersionJob(init, plan.object).program).map(each => each.name)
+    const servers = { ...(await countAtServers(init, runner)), crashed }
+    // After an unfinished first start, the stop may have interrupted a migration. A real peer never does that (R25).
     return {
-      isEarly: late.aborted && processes?.state.processes.some(isInFirstStart) === true,
-      ...(await countAtServers(init, runner))
+      servers,
+      runsMs: [...runsMs, 0],
+      notes: [...notes, restartGap],
+      ...(!isEarly && { restartFailure: thrown })
     }
-  // Do not count the data if the release has not passed its `settled` check, because an unfinished migration can look like data loss.
-  const cause = `the new release did not pass its \`settled\` check within ${formatDuration(settleMsMax.next)}`
-  return { databases: [], gaps: [{ name: '', cause }] }
+  }
+  // A service without a health check may be busy at each start, so it gets as much time as at its first one.
+  await delay(waitedMs, undefined, { signal })
+  if (!(await awaitSettled(runner, settleMsMax.next, signal))) return unsettled
+  runsMs.push(performance.now() - restartMs)
+  return { servers: await countAtServers(init, runner), runsMs, notes }
 }
 
 async function countAtServers({ signal }: RehearsalContext, runner: ProgramRunner): Promise<ServerInventory> {
@@ -93,7 +149,7 @@ async function countAtServers({ signal }: RehearsalContext, runner: ProgramRunne
 
 /**
  * Counts the files before the migration, and returns a function that counts them again after the migration. No program may run during
- * either count.
+ * either count. That function returns the last step, which evaluates both counts and may replace the copy.
  *
  * @param old the row counts from the old release's database servers. Absent if the old release has not run on this copy
  */
@@ -103,43 +159,81 @@ export async function beginDataCount(
   old: ServerInventory | undefined
 ) {
   const before = await takeInventory(init, 'before', old)
-  return async (next: ServerInventory): Promise<DataCount> => {
-    const cause = 'the running release has not run on the copy'
+  return async (observation: NewReleaseObservation): Promise<() => Promise<DataCount>> => {
+    const [next, cause] = [observation.servers, 'the running release has not run on the copy']
     const unmatched =
       old === undefined
         ? next.databases.map(({ name }) => ({ name, cause }))
         : [...listGapsForCrashedServers(old, next), ...listGapsForCrashedServers(next, old)]
     const after = await takeInventory(init, 'after', { ...next, gaps: [...next.gaps, ...unmatched] })
-    return compareInventories(before, after, order)
+    return () => evaluateCounts(init, order, { before, after }, observation)
   }
 }
 
-/**
- * Completes a rehearsal's data count by adding abandoned databases. These are databases in the old image's file system that a new image or
- * a new mount hides. Finding them needs no running program, so they are reported even if the rehearsal is skipped.
- */
-export async function completeDataCount(
+/** Compares the two counts, and runs the control if the new release looks bad. @throws InstarError if only the new release cannot restart */
+async function evaluateCounts(
   init: RehearsalContext,
-  {
-    count,
-    skipped,
-    isEarly
-  }: { readonly count?: DataCount; readonly skipped?: string; readonly isEarly?: boolean | undefined }
-): Promise<DataCount | undefined> {
+  order: DataCountRequest,
+  { before, after }: Readonly<Record<'before' | 'after', DataInventory>>,
+  { runsMs, notes, restartFailure }: NewReleaseObservation
+): Promise<DataCount> {
+  // Search before the control, because the control undoes a migration step that has moved such a database.
+  const abandoned = await listAbandonedDatabases(init, order)
+  const count = compareInventories(before, after, order)
+  const isSuspect = restartFailure !== undefined || hasUnconfirmedDataLoss(count, order)
+  const control = isSuspect ? await runControl(init, runsMs) : undefined
+  if (control !== undefined && restartFailure !== undefined) {
+    const { code, message, detail } = restartFailure
+    throw new InstarError(code, `The new release starts once, but not a second time. ${message}`, { detail })
+  }
+  const { findings } = control === undefined ? count : compareInventories(lowerToControl(before, control), after, order)
+  return addAbandonedDatabases({ ...count, gaps: [...count.gaps, ...notes], findings }, abandoned)
+}
+
+/**
+ * Runs the old release on the data from before the migration, once for each of these durations, and counts the data that it keeps. Returns
+ * undefined if the old release does not start on the copy each time.
+ */
+async function runControl(init: RehearsalContext, runsMs: readonly number[]): Promise<DataInventory | undefined> {
+  if (!mayRunOldReleaseOnCopy(init)) return undefined
+  init.log.info('running the old release on the copy, as a control for the count')
+  await resetCopyToOldRelease(init)
+  const run = async (): Promise<DataInventory> => {
+    let servers: ServerInventory | undefined
+    for (const [i, runMs] of runsMs.entries())
+      await withOldReleaseOnCopy(init, async runner => {
+        await delay(runMs, undefined, { signal: init.signal })
+        await awaitSettled(runner, settleMsMax.old, init.signal)
+        if (i === runsMs.length - 1) servers = await countAtServers(init, runner)
+      })
+    return takeInventory(init, 'before', servers)
+  }
+  return ignoreReleaseFailure(init, run())
+}
+
+/**
+ * Returns the count of a rehearsal that has counted no rows and files, because it was skipped or the data is too small. Abandoned databases
+ * are still reported, because finding them needs no running program.
+ */
+export async function reportUncountedData(init: RehearsalContext, isSkipped: boolean): Promise<DataCount | undefined> {
   if (init.counts === undefined) return undefined
-  const upgrade = toCountedUpgrade(init)
-  const [{ findings: all, gaps }, { declared }] = [await findAbandonedDatabases(upgrade), init.counts]
+  const abandoned = await listAbandonedDatabases(init, init.counts)
+  if (isSkipped) return abandoned.findings.length === 0 ? undefined : { counted: {}, ...abandoned }
+  return addAbandonedDatabases(await listOnlyGaps(toCountedUpgrade(init), init.counts), abandoned)
+}
+
+/** Lists the databases in the old image's file system that a new image or a new mount hides. */
+async function listAbandonedDatabases(init: RehearsalContext, { declared }: DataCountRequest) {
+  const { findings: all, gaps } = await findAbandonedDatabases(toCountedUpgrade(init))
   // List the losses that the authors have not declared first. If the list is too long, the declared losses are then the ones that are cut off.
-  const losses = [false, true]
+  const findings = [false, true]
     .flatMap(side => all.filter(each => isDeclaredLoss(declared, each.subject) === side))
     .slice(0, abandonedDatabasesMax)
-  if (skipped !== undefined) return losses.length === 0 ? undefined : { counted: {}, gaps, findings: losses }
-  const rest = count ?? (await listOnlyGaps(upgrade, init.counts))
-  return {
-    ...rest,
-    gaps: [...new Set([...gaps, ...rest.gaps, ...(isEarly ? [earlyGap] : [])])],
-    findings: [...losses, ...rest.findings]
-  }
+  return { findings, gaps }
+}
+
+function addAbandonedDatabases(count: DataCount, { gaps, findings }: Omit<DataCount, 'counted'>): DataCount {
+  return { ...count, gaps: [...new Set([...gaps, ...count.gaps])], findings: [...findings, ...count.findings] }
 }
 
 /** Whether a rehearsal's data count shows a loss that the authors have not declared, and that a second run of the migration might not reproduce. */
@@ -148,14 +242,16 @@ export function hasUnconfirmedDataLoss(count: DataCount | undefined, order: Data
 }
 
 /**
- * Whether a rehearsal's data count shows a loss that the authors have not declared, but was taken while the new release may still have been
- * migrating (its first start). An unfinished migration can look like data loss.
+ * Whether a rehearsal has stopped the new release during its first start, and has then found an undeclared loss or a failed second start.
+ * An interrupted migration can cause both.
  */
-export function hasDataLossDuringFirstStart(
+export function mayHaveInterruptedMigration(
   count: DataCount | undefined,
   order: DataCountRequest | undefined
 ): boolean {
-  return count?.gaps.includes(earlyGap) === true && hasUnconfirmedDataLoss(count, order)
+  return (
+    count?.gaps.includes(earlyGap) === true && (count.gaps.includes(restartGap) || hasUnconfirmedDataLoss(count, order))
+  )
 }
 
 async function listOnlyGaps(upgrade: UpgradeCountContext, order: DataCountRequest): Promise<DataCount> {

@@ -62,21 +62,17 @@ import {
 } from './rehearsal-copy.js'
 import {
   beginDataCount,
-  completeDataCount,
-  countNewReleaseRows,
-  hasDataLossDuringFirstStart,
   hasUnconfirmedDataLoss,
+  mayHaveInterruptedMigration,
+  observeNewRelease,
+  reportUncountedData,
   shouldCountData
 } from './rehearsal-count.js'
 import { measureCopiedDataBytes, measureCopyDiskUsage } from './rehearsal-files.js'
 import { withReplayTarget } from './replay-target.js'
 import { createUntestedRollback, nothingComparedMessage, type RunWithProgram, testExactRollback } from './round-trip.js'
 
-/**
- * A partial report of a rehearsal. `isEarly` means that the data was counted during the new release's first start, when a process may still
- * have been migrating it.
- */
-type RehearsalOutcome = Partial<StateRehearsalReport> & { readonly isEarly?: boolean }
+type RehearsalOutcome = Partial<StateRehearsalReport>
 
 /**
  * If a rehearsal on an overlay measures a longer pause than this, the rehearsal is repeated on a plain copy. An overlay copies a whole file
@@ -146,11 +142,11 @@ const emptyMeasurements = {
  * use a plain copy instead of overlays, and would wait until each process has finished its startup migration.
  */
 function isResultFinal(result: StateRehearsalResult, { counts }: ProgramRehearsalInit, isOnOverlay: boolean): boolean {
-  if (!isOnOverlay) return !result.ok || !hasDataLossDuringFirstStart(result.report.count, counts)
+  if (!isOnOverlay) return !result.ok || !mayHaveInterruptedMigration(result.report.count, counts)
   if (!result.ok) return ['Stopped', 'DatabaseFailed'].includes(result.error.code)
   const { doubt, replay, count, pauseMs, portWaitMs = 0, skipped } = result.report
   if (skipped === undefined && pauseMs - portWaitMs > overlayPauseMsMax) return false
-  if (hasUnconfirmedDataLoss(count, counts)) return false
+  if (hasUnconfirmedDataLoss(count, counts) || mayHaveInterruptedMigration(count, counts)) return false
   return doubt === undefined && replay?.findings.some(isBlockingFinding) !== true
 }
 
@@ -193,9 +189,9 @@ async function runRehearsal(init: RehearsalContext): Promise<Omit<StateRehearsal
   const copyMs = performance.now() - begunMs
   const trying = obstacle === undefined && (await shouldCountData(init)) ? init : withoutCount(init)
   const learned: OldReleaseBaseline = obstacle === undefined ? await runOldRelease(trying) : { baselines: [] }
-  const { isEarly, ...outcome }: RehearsalOutcome =
+  const outcome: RehearsalOutcome =
     obstacle === undefined ? await upgradeUnlessInconclusive(trying, learned) : { skipped: obstacle }
-  const count = await completeDataCount(init, { ...outcome, isEarly })
+  const count = outcome.count ?? (await reportUncountedData(init, outcome.skipped !== undefined))
   const found = outcome.replay ?? learned.replay
   const replay = found && ((await learned.complete?.(found)) ?? found)
   const { skipped, pauseMs = 0 } = outcome
@@ -296,17 +292,22 @@ async function upgradeCopy(
     replayed: readonly ReadRequestBaseline[] = [],
     counts?: DataCountRequest
   ) => {
-    const clock = new SwitchStageTimer()
+    const [clock, begunMs] = [new SwitchStageTimer(), performance.now()]
+    let stopMs: number | undefined
+    // The real switch begins by stopping the old program. Measure the first stop as an estimate for that one, and add it to the reported pause.
+    const stop = async (): Promise<void> => {
+      const stoppingMs = performance.now()
+      await runner.stop()
+      stopMs ??= performance.now() - stoppingMs
+    }
     try {
-      await switchProgram({ ...init, tables: undefined, plan, runner, meta, clock })
+      const { spaces } = await switchProgram({ ...init, tables: undefined, plan, runner, meta, clock })
       const { pauseMs, stagesMs } = clock.timings()
       const replay = await replayOnNewRelease(init, runner, replayed)
       const portWaitMs = runner.started?.processes.portWaitMs || undefined
-      const next = counts && (await countNewReleaseRows(init, runner))
-      // The real switch begins by stopping the old program. Measure this stop as an estimate for that one, and add it to the reported pause.
-      const stoppingMs = performance.now()
-      await runner.stop()
-      return { pauseMs: pauseMs + performance.now() - stoppingMs, stagesMs, replay, portWaitMs, next }
+      const next = counts && (await observeNewRelease(init, runner, { space: spaces.object, begunMs, stop }))
+      await stop()
+      return { pauseMs: pauseMs + (stopMs ?? 0), stagesMs, replay, portWaitMs, next }
     } finally {
       await runner.stop()
     }
@@ -321,13 +322,16 @@ async function upgradeCopy(
     bytesAfter: await measureCopiedDataBytes(runner.environment),
     diskBytes: (await measureCopyDiskUsage(runner.environment)) - before
   }
-  const found = omitUndefined({ replay, portWaitMs, count: next && (await endCount?.(next)), isEarly: next?.isEarly })
-  const outcome = { pauseMs, transformMs: transformed - transforming, ...sizes, ...found }
-  if (back === undefined) return outcome
-  const timings = await run(back).catch((error: unknown) => Promise.reject(toRollbackRehearsalError(error, back)))
-  const old = snapshotPathOf(stateDirectory, serving.meta.spaces.object)
-  const differs = await countFolderDifferences(old, dataFolderOf(stateDirectory), signal)
-  return { ...outcome, back: { pauseMs: timings.pauseMs, entries: 0, differs } }
+  const evaluateCount = next && (await endCount?.(next))
+  const rehearseBack = async (back: HostPlan) => {
+    const timings = await run(back).catch((error: unknown) => Promise.reject(toRollbackRehearsalError(error, back)))
+    const old = snapshotPathOf(stateDirectory, serving.meta.spaces.object)
+    const differs = await countFolderDifferences(old, dataFolderOf(stateDirectory), signal)
+    return { pauseMs: timings.pauseMs, entries: 0, differs }
+  }
+  const reversed = back && (await rehearseBack(back))
+  const found = omitUndefined({ replay, portWaitMs, back: reversed, count: await evaluateCount?.() })
+  return { pauseMs, transformMs: transformed - transforming, ...sizes, ...found }
 }
 
 /** Replays the recorded read requests against the new release, which `runner` has started. */

@@ -1,0 +1,45 @@
+import { expect, it } from 'vitest'
+import { lowerToControl } from '../../src/count/control-baseline.js'
+import { compareInventories } from '../../src/count/find-losses.js'
+import type { DataInventory } from '../../src/count/inventory.js'
+
+const nothing: DataInventory = { databases: [], folders: new Map(), gaps: [] }
+
+function workers(rows: number, filled = rows, varies = true): DataInventory {
+  const table = { name: 'workers', rows, parents: [], columns: [{ name: 'status', filled, varies }] }
+  return { ...nothing, databases: [{ name: 'data/app.db', tables: [table] }] }
+}
+
+const spool = (files: number): DataInventory => ({ ...nothing, folders: new Map([['data/spool', files]]) })
+const uncounted: DataInventory = { ...nothing, gaps: [{ name: 'data', cause: 'the time ran out' }] }
+
+function listLosses(before: DataInventory, control: DataInventory, after: DataInventory): string[] {
+  const { findings } = compareInventories(lowerToControl(before, control), after, { declared: [] })
+  return findings.map(({ check, subject, amounts }) => `${check} of ${subject}: ${amounts?.before} → ${amounts?.after}`)
+}
+
+it.each<[string, DataInventory, DataInventory]>([
+  ['rows', workers(100), workers(85)],
+  ['cells', workers(100), workers(100, 0, false)],
+  ['different values', workers(100), workers(100, 100, false)],
+  ['files', spool(20), spool(2)],
+  ['a folder', spool(20), nothing]
+])('excuses %s that the old release loses too', (_, before, after) => {
+  expect(listLosses(before, before, after)).toHaveLength(1)
+  expect(listLosses(before, after, after)).toEqual([])
+})
+
+it.each<[string, DataInventory, DataInventory, DataInventory, string]>([
+  ['a larger loss in the same table', workers(100), workers(85), workers(0), 'rows of workers: 85 → 0'],
+  ['lost cells in a table that shrinks', workers(100), workers(85), workers(85, 0), 'cells of workers.status: 85 → 0'],
+  ['a larger loss in the same folder', spool(20), spool(17), spool(3), 'files of data/spool: 17 → 3'],
+  ['rows that the control has not counted', workers(100), uncounted, workers(0), 'rows of workers: 100 → 0'],
+  ['files that the control has not counted', spool(20), uncounted, spool(0), 'files of data/spool: 20 → 0']
+])('does not excuse %s', (_, before, control, after, loss) => {
+  expect(listLosses(before, control, after)).toEqual([loss])
+})
+
+it('does not expect the data that the old release adds during the control', () => {
+  expect(listLosses(workers(100), workers(200), workers(100))).toEqual([])
+  expect(listLosses(spool(20), spool(40), spool(20))).toEqual([])
+})
