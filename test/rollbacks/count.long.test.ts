@@ -41,6 +41,16 @@ test('a release may rename and split tables, move files, and purge what each sta
   expect(await author.succeed('status')).toContain('3 tables, 1,304 rows, 20 files')
 })
 
+test('a release that creates its keys again in another folder stops, until it declares them', options, async () => {
+  const createKeys = (folder: string) => `if (fs.mkdirSync('${folder}', { recursive: true }))
+    for (const name of ['key.pem', 'cert.pem']) fs.writeFileSync('${folder}/' + name, crypto.randomUUID())`
+  const { author, toRelease } = await startForum(createKeys('.config/forum'))
+  const finding =
+    'data/.config/forum: cert.pem, key.pem stay behind, and the new release creates them again in data/config'
+  expect(await author.fail(1, toRelease(createKeys('config')))).toContain(finding)
+  expect(await author.succeed(`${toRelease(createKeys('config'))} --drops data/.config/forum`)).toContain(finding)
+})
+
 test('large data is counted through its overlay, also after a replay', options, async () => {
   const { author, peer, toRelease } = await startForum(
     "new DatabaseSync('films.db').exec('CREATE TABLE films AS SELECT randomblob(70e6) AS film')"

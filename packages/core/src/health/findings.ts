@@ -46,6 +46,7 @@ const checks = {
   entries: { test: 'count', rule: loss, text: 'entries are missing' },
   rows: { test: 'count', rule: loss, text: 'rows are missing' },
   files: { test: 'count', rule: loss, text: 'files are missing' },
+  abandonedFiles: { test: 'count', rule: loss, text: 'files stay behind, and are created again elsewhere' },
   cells: { test: 'count', rule: loss, text: 'a column has lost values' },
   variety: { test: 'count', rule: loss, text: 'a column is reset to one value' },
   storedEntry: { test: 'entries', rule: regression, text: 'readEntry fails' },

@@ -5,6 +5,7 @@
 import { lstatSync, readdirSync } from 'node:fs'
 import type { DatabaseSync } from 'node:sqlite'
 import { nameSuggestsTemporaryData } from '@instar/core'
+import { fingerprintLimits, takeFingerprints } from './abandoned-files.js'
 import type { CounterOutputLine } from './counter-output.js'
 import { classifyDatabaseFolder, countNonDatabaseFiles, isGitRepository, isSqliteFile } from './database-files.js'
 import { countSqliteCells, countSqliteRows, withSqliteDatabase } from './sqlite-tables.js'
@@ -57,6 +58,7 @@ function searchFolders({ folders, searchMs, foldersMax }: CounterRequest, report
   const endMs = performance.now() + searchMs
   const isLate = (): boolean => performance.now() > endMs
   const [queue, databases, unfinished] = [folders.map(toEntry), new Array<Entry>(), new Set<string>()]
+  const budget = { filesLeft: fingerprintLimits.files }
   const search = ({ name, path }: Entry): 'done' | 'late' => {
     const names = readdirSync(path, 'latin1')
     const tree = classifyDatabaseFolder(names)
@@ -69,7 +71,7 @@ function searchFolders({ folders, searchMs, foldersMax }: CounterRequest, report
       report({ kind: 'files', name: name.replace(/\/[^/]+$/, ''), files: 1 })
       return 'done'
     }
-    const files: string[] = []
+    const files: Entry[] = []
     for (const own of names.map(each => Buffer.from(`/${each}`, 'latin1'))) {
       if (isLate()) return 'late'
       const entry = { name: name + own.toString(), path: Buffer.concat([path, own]) }
@@ -81,9 +83,11 @@ function searchFolders({ folders, searchMs, foldersMax }: CounterRequest, report
         if (isDatabase) report({ kind: 'transient', name: entry.name })
       } else if (stats.isDirectory()) queue.push(entry)
       else if (isDatabase) databases.push(entry)
-      else if (stats.isFile()) files.push(own.toString().slice(1))
+      else if (stats.isFile()) files.push({ ...entry, name: own.toString().slice(1) })
     }
-    report({ kind: 'files', name, files: countNonDatabaseFiles(files) })
+    report({ kind: 'files', name, files: countNonDatabaseFiles(files.map(each => each.name)) })
+    const fingerprints = takeFingerprints(files, budget)
+    if (fingerprints !== undefined) report({ kind: 'fingerprints', name, files: fingerprints })
     return 'done'
   }
   for (const [i, folder] of queue.entries())

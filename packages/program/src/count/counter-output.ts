@@ -3,15 +3,17 @@
 
 import { nameSuggestsTemporaryData } from '@instar/core'
 import * as z from 'zod'
-import type { ColumnInventory, DataInventory, InventoryGap, TableInventory } from './inventory.js'
+import type { ColumnInventory, DataInventory, FileFingerprint, InventoryGap, TableInventory } from './inventory.js'
 
 const name = z.string().transform(toPrintableName)
 const amount = z.int().min(0).max(1e12)
 const tables = z.array(z.object({ name, rows: amount, parents: z.array(name).readonly() }))
 const columns = z.array(z.object({ name, filled: amount, varies: z.boolean() }))
+const fingerprints = z.array(z.object({ name, modifiedMs: z.number(), digest: z.hash('sha256').optional() }))
 
 const lineSchema = z.discriminatedUnion('kind', [
   z.object({ kind: z.literal('files'), name, files: amount }),
+  z.object({ kind: z.literal('fingerprints'), name, files: fingerprints }),
   z.object({ kind: z.literal(['unreadable', 'unfinished', 'unsupported', 'transient']), name }),
   z.object({ kind: z.literal('searched'), databases: z.array(name) }),
   z.object({ kind: z.literal('rows'), name, tables }),
@@ -55,9 +57,11 @@ export function toDataInventory(
   const [folders, gaps] = [new Map<string, number>(), new Array<InventoryGap>()]
   const rows = new Map<string, ReadonlyArray<Omit<TableInventory, 'columns'>>>()
   const cells = new Map<string, readonly ColumnInventory[]>()
+  const fingerprints = new Map<string, readonly FileFingerprint[]>()
   let found: readonly string[] | undefined
   for (const line of lines)
     if (line.kind === 'files') folders.set(line.name, (folders.get(line.name) ?? 0) + line.files)
+    else if (line.kind === 'fingerprints') fingerprints.set(line.name, line.files)
     else if (line.kind === 'searched') found = line.databases
     else if (line.kind === 'rows') rows.set(line.name, line.tables)
     else if (line.kind === 'cells') cells.set(`${line.name}/${line.table}`, line.columns)
@@ -72,5 +76,5 @@ export function toDataInventory(
     return { ...table, columns: cells.get(name) ?? [] }
   }
   const databases = [...rows].map(([name, all]) => ({ name, tables: all.map(each => withColumns(name, each)) }))
-  return { databases, folders, gaps }
+  return { databases, folders, fingerprints, gaps }
 }

@@ -36,7 +36,7 @@ type Folders = ReadonlyArray<readonly [path: string, files: number]>
 const limits = { losses: 200, gaps: 10, characters: 200 }
 
 /** Matches the paths of backups, whose removal is not a loss. Many programs copy their database before a migration, and delete older copies. */
-const backupPath = /backup|[._-](bak|old|orig)(?![a-z])/i
+export const backupPath = /backup|[._-](bak|old|orig)(?![a-z])/i
 
 /** Compares the data before a migration with the data after it. Undeclared losses come first, and the largest first within a kind. */
 export function compareInventories(

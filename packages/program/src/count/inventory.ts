@@ -5,7 +5,17 @@ export interface DataInventory {
   readonly databases: readonly DatabaseInventory[]
   /** The number of files directly in each folder, by path. A database's own files and all transient paths are left out. */
   readonly folders: ReadonlyMap<string, number>
+  /** The fingerprints of the files in some of the folders, by the folder's path. */
+  readonly fingerprints?: ReadonlyMap<string, readonly FileFingerprint[]>
   readonly gaps: readonly InventoryGap[]
+}
+
+/** Identifies the content of a file, without revealing it. */
+export interface FileFingerprint {
+  readonly name: string
+  readonly modifiedMs: number
+  /** The hash of the file's size and first bytes. Absent for a tiny file. */
+  readonly digest?: string | undefined
 }
 
 /** One SQLite file, or one database of a server. */

@@ -17,6 +17,7 @@ import {
   type DataCountRequest
 } from '@instar/core'
 import { isUpgradeAtFault } from '@instar/driver'
+import { findAbandonedFiles } from '../count/abandoned-files.js'
 import { lowerToControl } from '../count/control-baseline.js'
 import {
   findAbandonedDatabases,
@@ -186,7 +187,9 @@ async function evaluateCounts(
     const { code, message, detail } = restartFailure
     throw new InstarError(code, `The new release starts once, but not a second time. ${message}`, { detail })
   }
-  const { findings } = control === undefined ? count : compareInventories(lowerToControl(before, control), after, order)
+  const { findings: losses } =
+    control === undefined ? count : compareInventories(lowerToControl(before, control), after, order)
+  const findings = [...findAbandonedFiles(before, after), ...losses]
   return addAbandonedDatabases({ ...count, gaps: [...count.gaps, ...notes], findings }, abandoned)
 }
 
@@ -269,8 +272,8 @@ async function takeInventory(
   const { parts, gaps } = await listFoldersToCount(toCountedUpgrade(init), moment)
   const files = await takeFileInventory({ launcher, signal, version: plan.object.version }, parts)
   return {
+    ...files,
     databases: [...files.databases, ...(observed?.databases ?? [])],
-    folders: files.folders,
     gaps: [...gaps, ...files.gaps, ...(observed?.gaps ?? [])]
   }
 }

@@ -115,7 +115,7 @@ it('follows no link', () => {
   const [root, other] = [createTree(), crashAfter('CREATE TABLE t (a)')]
   symlinkSync(other, join(root, 'folder'))
   symlinkSync(join(other, 'app'), join(root, 'file'))
-  expect(count(root)).toEqual({ databases: [], folders: new Map([['data', 0]]), gaps: [] })
+  expect(count(root)).toMatchObject({ databases: [], folders: new Map([['data', 0]]), gaps: [] })
 })
 
 it.for([
