@@ -51,6 +51,21 @@ test('a release that creates its keys again in another folder stops, until it de
   expect(await author.succeed(`${toRelease(createKeys('config'))} --drops data/.config/forum`)).toContain(finding)
 })
 
+test('a release that opens another database stops, and an unused database is not claimed', options, async () => {
+  const { author, toRelease } = await startForum("open('default.db'); db.close(); open('forum.db')")
+  for (const [path, name] of [
+    ['default.db', 'data/default.db'],
+    ['/tmp/forum.db', '/tmp/forum.db']
+  ])
+    expect(await author.fail(1, toRelease('', path))).toContain(
+      `(data/forum.db: the running release uses this database, but the new release opens ${name} instead)`
+    )
+  await author.succeed(toRelease('', ':memory:'))
+  const status = await author.succeed('status')
+  expect(status).toContain('data/forum.db was not counted, because the peer has not seen the new release use it')
+  expect(status).not.toContain('1,304 rows')
+})
+
 test('large data is counted through its overlay, also after a replay', options, async () => {
   const { author, peer, toRelease } = await startForum(
     "new DatabaseSync('films.db').exec('CREATE TABLE films AS SELECT randomblob(70e6) AS film')"
@@ -63,8 +78,8 @@ test('large data is counted through its overlay, also after a replay', options, 
   const { versions } = await peer.until('has rehearsed', it => it.versions.some(v => v.version === 3 && v.rehearsed))
   expect(versions.at(-1)?.rehearsed?.diskBytes).toBeLessThan(10e6)
   expect((await peer.control.rehearse(3)).count).toEqual({
-    counted: { tables: 3, rows: 1305, files: 20 },
-    gaps: [],
+    counted: { tables: 2, rows: 1304, files: 20 },
+    gaps: ['data/films.db was not counted, because the peer has not seen the new release use it'],
     findings: [],
     losses: []
   })
@@ -97,6 +112,16 @@ test('an image cannot leave its database behind, until that file has moved into 
   await author.succeed(`release one.tar ${quickReleaseOptions} --on-upgrade /srv/move`)
   await author.succeed(`release three.tar ${quickReleaseOptions} --on-upgrade none`)
   expect(await sh(peer, 'cat /name; head -c 6 /data/notes')).toBe('threeSQLite')
+})
+
+test('an image cannot replace the database in its volume with one in /tmp', imageOptions, async () => {
+  const { author } = await startImage('cp sample.db /data/notes.db')
+  const holding = (path: string) => ({ Cmd: ['sh', '-c', `exec /start 3>> ${path}`] })
+  await writeShellImage(author, 'two', {}, holding('/data/notes.db'))
+  await author.succeed(`release two.tar ${quickReleaseOptions}`)
+  expect(await author.succeed('status')).toContain('1 table, 2 rows')
+  await writeShellImage(author, 'three', {}, holding('/tmp/notes.db'))
+  expect(await author.fail(1, `release three.tar ${quickReleaseOptions}`)).toContain('opens /tmp/notes.db instead')
 })
 
 test("a container's private data counts, and half of a first start is no loss", imageOptions, async () => {

@@ -3,7 +3,7 @@
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { AuthorWorkspace, quickReleaseOptions } from '../fixtures/releases.js'
 
-const forumServerSource = (script: string) => `
+const forumServerSource = (script: string, database = 'forum.db') => `
 const fs = require('node:fs')
 const { DatabaseSync } = require('node:sqlite')
 process.chdir(process.argv[2])
@@ -12,7 +12,7 @@ const open = file => (db = new DatabaseSync(file)).exec(\`PRAGMA journal_mode = 
   CREATE TABLE IF NOT EXISTS posts (id INTEGER PRIMARY KEY, title, email);
   CREATE TABLE IF NOT EXISTS comments (post REFERENCES posts ON DELETE CASCADE, text);
   CREATE TABLE IF NOT EXISTS sessions (id)\`)
-open('forum.db')
+open('${database}')
 ${script}
 require('node:http').createServer((request, response) => {
   response.statusCode = request.url === '/settled' && !isSettled ? 503 : 200
@@ -47,10 +47,10 @@ export async function startForum(more = '', always = '') {
   const [peer] = await author.start('--program forum-1 -- {node} main.cjs {data} {port}', 1)
   await peer.until('serves', ({ served }) => served !== undefined)
   let count = 1
-  const toRelease = (script: string): string => {
+  const toRelease = (script: string, database?: string): string => {
     const folder = `forum-${++count}`
     mkdirSync(author.path(folder))
-    writeFileSync(author.path(`${folder}/main.cjs`), forumServerSource(`${script} // ${folder}`))
+    writeFileSync(author.path(`${folder}/main.cjs`), forumServerSource(`${script} // ${folder}`, database))
     return `release ${folder} ${quickReleaseOptions}`
   }
   return { author, peer, toRelease }

@@ -2,7 +2,7 @@
 // a sandbox needs them.
 
 import { readdirSync, readFileSync } from 'node:fs'
-import { readdir, readFile, readlink } from 'node:fs/promises'
+import { lstat, readdir, readFile, readlink } from 'node:fs/promises'
 import { constants } from 'node:os'
 import { dirname, isAbsolute } from 'node:path'
 import { setImmediate as nextTurn } from 'node:timers/promises'
@@ -91,6 +91,20 @@ export async function findInodesOpenForWriting(pids: readonly number[]): Promise
     // The open files cannot be listed, because a process belongs to another user or too many files are open.
     return undefined
   }
+}
+
+/** Lists the paths that these processes have open for writing, as they see them in their sandbox. Skips what the peer may not read. */
+export async function listPathsOpenForWriting(pids: readonly number[]): Promise<string[]> {
+  const paths = new Set<string>()
+  for (const pid of pids)
+    for (const descriptor of await readdir(`/proc/${pid}/fd`).catch(() => [])) {
+      const link = `/proc/${pid}/fd/${descriptor}`
+      const path = await readlink(link).catch(() => '')
+      // The permissions of the link show how the file was opened.
+      const stats = isAbsolute(path) ? await lstat(link).catch(() => undefined) : undefined
+      if (stats !== undefined && (stats.mode & 0o200) !== 0) paths.add(path)
+    }
+  return [...paths]
 }
 
 /**

@@ -7,6 +7,7 @@ import type { HostOutput } from './host-output.js'
 import type { ProcessExit } from './process-exit.js'
 import {
   findInodesOpenForWriting,
+  listPathsOpenForWriting,
   findProcessEntry,
   hasProcFileSystem,
   isSignalHandled,
@@ -135,6 +136,11 @@ export class RunningCommand {
     if (listeners.length === 0 || pid === this.#started.wrapper) return []
     const open = await findInodesOpenForWriting(this.#tree.members())
     return listeners.filter(each => open?.has(each.inode) !== false).map(each => each.port)
+  }
+
+  /** Lists the files that the command's processes have open for writing, by their paths in the sandbox. */
+  listFilesOpenForWriting(): Promise<string[]> {
+    return listPathsOpenForWriting(this.#tree.members())
   }
 
   /** Describes the server processes that have one of these names. Their worker processes are left out. */

@@ -43,6 +43,7 @@ const warning: Rule = { stops: false }
 /** All checks, the worst first. Other peers see `text`. */
 const checks = {
   database: { test: 'count', rule: loss, text: 'an image leaves a database behind' },
+  unusedDatabase: { test: 'count', rule: loss, text: 'another database is opened' },
   entries: { test: 'count', rule: loss, text: 'entries are missing' },
   rows: { test: 'count', rule: loss, text: 'rows are missing' },
   files: { test: 'count', rule: loss, text: 'files are missing' },

@@ -36,6 +36,7 @@ export function countFilesAndRows(request: CounterRequest, report: Report): void
     .map(each => ({ ...each, bytes: lstatSync(each.path).size }))
     .sort((a, b) => a.bytes - b.bytes)
   report({ kind: 'searched', databases: files.map(each => each.name) })
+  for (const { name, path } of files) ignoreErrors(() => report({ kind: 'stamp', name, stamp: readStamp(path) }))
   const large: Array<{ file: Entry; table: string; rows: number }> = []
   const reportCells = (database: DatabaseSync, { name }: Entry, table: string): void =>
     ignoreErrors(() => report({ kind: 'cells', name, table, columns: countSqliteCells(database, table) }))
@@ -98,6 +99,11 @@ function searchFolders({ folders, searchMs, foldersMax }: CounterRequest, report
     }
   for (const name of unfinished) report({ kind: 'unfinished', name })
   return databases
+}
+
+function readStamp(database: Buffer): string {
+  const log = lstatSync(Buffer.concat([database, Buffer.from('-wal')]), { throwIfNoEntry: false })
+  return `${lstatSync(database).mtimeMs} ${log?.size ? log.mtimeMs : 0}`
 }
 
 function toEntry({ name, path }: CounterRequest['folders'][number]): Entry {

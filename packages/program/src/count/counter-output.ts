@@ -15,6 +15,7 @@ const lineSchema = z.discriminatedUnion('kind', [
   z.object({ kind: z.literal('files'), name, files: amount }),
   z.object({ kind: z.literal('fingerprints'), name, files: fingerprints }),
   z.object({ kind: z.literal(['unreadable', 'unfinished', 'unsupported', 'transient']), name }),
+  z.object({ kind: z.literal('stamp'), name, stamp: name }),
   z.object({ kind: z.literal('searched'), databases: z.array(name) }),
   z.object({ kind: z.literal('rows'), name, tables }),
   z.object({ kind: z.literal('cells'), name, table: name, columns })
@@ -58,10 +59,12 @@ export function toDataInventory(
   const rows = new Map<string, ReadonlyArray<Omit<TableInventory, 'columns'>>>()
   const cells = new Map<string, readonly ColumnInventory[]>()
   const fingerprints = new Map<string, readonly FileFingerprint[]>()
+  const stamps = new Map<string, string>()
   let found: readonly string[] | undefined
   for (const line of lines)
     if (line.kind === 'files') folders.set(line.name, (folders.get(line.name) ?? 0) + line.files)
     else if (line.kind === 'fingerprints') fingerprints.set(line.name, line.files)
+    else if (line.kind === 'stamp') stamps.set(line.name, line.stamp)
     else if (line.kind === 'searched') found = line.databases
     else if (line.kind === 'rows') rows.set(line.name, line.tables)
     else if (line.kind === 'cells') cells.set(`${line.name}/${line.table}`, line.columns)
@@ -75,6 +78,10 @@ export function toDataInventory(
       gaps.push({ name: `${name}.*`, cause: failure ?? 'SQLite cannot read these columns' })
     return { ...table, columns: cells.get(name) ?? [] }
   }
-  const databases = [...rows].map(([name, all]) => ({ name, tables: all.map(each => withColumns(name, each)) }))
+  const databases = [...rows].map(([name, all]) => ({
+    name,
+    stamp: stamps.get(name),
+    tables: all.map(each => withColumns(name, each))
+  }))
   return { databases, folders, fingerprints, gaps }
 }

@@ -7,6 +7,8 @@ export interface DataInventory {
   readonly folders: ReadonlyMap<string, number>
   /** The fingerprints of the files in some of the folders, by the folder's path. */
   readonly fingerprints?: ReadonlyMap<string, readonly FileFingerprint[]>
+  /** The files that the release has held open for writing; see `listOpenFiles`. */
+  readonly openFiles?: readonly string[]
   readonly gaps: readonly InventoryGap[]
 }
 
@@ -23,6 +25,8 @@ export interface DatabaseInventory {
   /** The path of a file, the name of a declared database, or `<service>/<database>`. */
   readonly name: string
   readonly tables: readonly TableInventory[]
+  /** A text that changes whenever a SQLite file or its write-ahead log is written. Absent for the database of a server. */
+  readonly stamp?: string | undefined
 }
 
 /**

@@ -31,7 +31,7 @@ import {
 import { mariadbDialect, postgresqlDialect, type SqlDialect } from './sql-dialects.js'
 
 /** The part of an inventory (the counts of a program's data) that comes from database servers. */
-export interface ServerInventory extends Pick<DataInventory, 'databases' | 'gaps'> {
+export interface ServerInventory extends Pick<DataInventory, 'databases' | 'gaps' | 'openFiles'> {
   /**
    * The names of the processes that had crashed. This count cannot tell whether they were database servers. The peer counts both before and
    * after the migration, and only the other count shows that; see `listGapsForCrashedServers`.

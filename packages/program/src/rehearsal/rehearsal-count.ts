@@ -29,6 +29,7 @@ import { takeFileInventory } from '../count/file-inventory.js'
 import { compareInventories } from '../count/find-losses.js'
 import type { DataInventory } from '../count/inventory.js'
 import { listGapsForCrashedServers, takeServerInventory, type ServerInventory } from '../count/server-inventory.js'
+import { describeUnusedDatabases, findUnusedDatabases, listOpenFiles } from '../count/unused-databases.js'
 import type { ProgramRunner } from '../processes/program-runner.js'
 import { isInFirstStart } from '../supervisor/queries.js'
 import { createVersionJob, runSettledCheck } from '../switch/switch-steps.js'
@@ -115,6 +116,8 @@ export async function observeNewRelease(
   if (runner.running === undefined)
     return { servers: await countAtServers(init, runner), runsMs, notes: [...notes, crashGap] }
 
+  // The replay reaches only the first run, and may have made the release open its database.
+  const openFiles = await listOpenFiles(runner)
   await first.stop()
   const restartMs = performance.now()
   try {
@@ -123,7 +126,7 @@ export async function observeNewRelease(
   } catch (thrown) {
     if (!(thrown instanceof InstarError) || !isUpgradeAtFault(thrown, signal)) throw thrown
     const crashed = listProgramProcesses(createVersionJob(init, plan.object).program).map(each => each.name)
-    const servers = { ...(await countAtServers(init, runner)), crashed }
+    const servers = { ...(await countAtServers(init, runner, openFiles)), crashed }
     // After an unfinished first start, the stop may have interrupted a migration. A real peer never does that (R25).
     return {
       servers,
@@ -136,16 +139,20 @@ export async function observeNewRelease(
   await delay(waitedMs, undefined, { signal })
   if (!(await awaitSettled(runner, settleMsMax.next, signal))) return unsettled
   runsMs.push(performance.now() - restartMs)
-  return { servers: await countAtServers(init, runner), runsMs, notes }
+  return { servers: await countAtServers(init, runner, openFiles), runsMs, notes }
 }
 
-async function countAtServers({ signal }: RehearsalContext, runner: ProgramRunner): Promise<ServerInventory> {
+async function countAtServers(
+  { signal }: RehearsalContext,
+  runner: ProgramRunner,
+  openedEarlier: readonly string[] = []
+): Promise<ServerInventory> {
   const late = new AbortController()
   const timer = setTimeout(() => late.abort(), serverCountMsMax)
   const observed = await takeServerInventory(runner, AbortSignal.any([signal, late.signal]))
   clearTimeout(timer)
   signal.throwIfAborted()
-  return observed
+  return { ...observed, openFiles: [...openedEarlier, ...(await listOpenFiles(runner))] }
 }
 
 /**
@@ -189,8 +196,12 @@ async function evaluateCounts(
   }
   const { findings: losses } =
     control === undefined ? count : compareInventories(lowerToControl(before, control), after, order)
-  const findings = [...findAbandonedFiles(before, after), ...losses]
-  return addAbandonedDatabases({ ...count, gaps: [...count.gaps, ...notes], findings }, abandoned)
+  const { findings: replaced, unused } = findUnusedDatabases(before, after)
+  const used = { ...before, databases: before.databases.filter(each => !unused.includes(each.name)) }
+  const { counted } = unused.length === 0 ? count : compareInventories(used, after, order)
+  const gaps = [...count.gaps, ...describeUnusedDatabases(unused), ...notes]
+  const findings = [...replaced, ...findAbandonedFiles(before, after), ...losses]
+  return addAbandonedDatabases({ counted, gaps, findings }, abandoned)
 }
 
 /**
@@ -273,6 +284,7 @@ async function takeInventory(
   const files = await takeFileInventory({ launcher, signal, version: plan.object.version }, parts)
   return {
     ...files,
+    openFiles: observed?.openFiles ?? [],
     databases: [...files.databases, ...(observed?.databases ?? [])],
     gaps: [...gaps, ...files.gaps, ...(observed?.gaps ?? [])]
   }
