@@ -121,6 +121,14 @@ test('a descriptor needs the newest release among the features that it uses', ()
   expect(runtimeWith({ migrate: ['x'], endpoints: { web: { kind: 'tcp' }, dns: { kind: 'udp' } } })).toBe('>=0.4.0')
 })
 
+test.each([
+  ['options.name=_transient_*', '>=0.6.0'],
+  ['data/a.b=c*', '>=0.5.0']
+])('a release that drops %s needs Instar %s', (name, runtime) => {
+  const classes = [classUpgrade(1, { drops: ['comments', name] })]
+  expect(withMinimumInstarVersion(descriptor([], { classes })).runtime).toBe(runtime)
+})
+
 const frozen = {
   halt: haltOrderSchema,
   ...admissionSchemas,

@@ -422,6 +422,7 @@ export {
   type DataCountRequest,
   type DataLoss
 } from './health/data-count.js'
+export { formatDeclaredRows, listDeclaredRows, type DeclaredRows } from './health/declared-rows.js'
 export {
   acceptances,
   checkNames,

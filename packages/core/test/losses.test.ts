@@ -16,7 +16,7 @@ import {
 import { asPatch, classUpgrade, createVersionLog } from './descriptors.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 
-const comments: DataLoss = { kind: 'rows', name: 'comments', before: 1204, after: 600 }
+const comments: DataLoss = { kind: 'rows', name: 'comments', before: 1204, after: 600, hint: 'a stored value' }
 const uploads: DataLoss = { kind: 'files', name: 'data/uploads', before: 9, after: 0 }
 const counting = (...losses: DataLoss[]): DataCount => ({
   counted: { tables: 2 },
@@ -80,6 +80,16 @@ describe('a loss (R28)', () => {
     expect(JSON.stringify(peer.state.announcedWithOutput)).toContain('comments: 1,204 rows before, 600 after')
   })
 
+  it('keeps its hint at the peer, also through a restart (R23)', () => {
+    const { peer, settle } = release()
+    settle()
+    peer.kill()
+    peer.boot()
+    settle()
+    expect(findLastDataCount(peer.state)?.findings[0]?.hint).toBe('a stored value')
+    expect(JSON.stringify([peer.state.announced, peer.state.announcedWithOutput])).not.toContain('a stored value')
+  })
+
   it.each<[Partial<ClassUpgrade>, number]>([
     [{ drops: ['comments'] }, 2],
     [{ drops: ['comments.text', 'posts'] }, 1],
@@ -115,6 +125,7 @@ describe('a loss (R28)', () => {
 
   it.each<[string, Partial<StateRehearsalSummary>, number]>([
     ['is cleared by a whole count without it', { count: counting() }, 2],
+    ['is cleared by a count with only a warning', { count: counting({ ...comments, kind: 'emptiedCells' }) }, 2],
     ['outlasts a count with a new gap', { count: { ...counting(), gaps: ['the time ran out'] } }, 1],
     ['outlasts a skipped rehearsal', { skipped: 'the copy is torn' }, 1]
   ])('%s', (_, result, running) => {
@@ -154,6 +165,15 @@ describe('a declaration (R28)', () => {
     const others = ['users_old', 'data', 'data/up.old', 'data/uploads', 'stats']
     const declared = ['users', 'data/up/', 'stats_*']
     expect([...covered, ...others].filter(each => isDeclaredLoss(declared, each))).toEqual(covered)
+  })
+
+  it('of rows covers neither their table nor their column', () => {
+    const names = ['options', 'options.name', 'options.name=_transient_*']
+    expect(names.filter(each => isDeclaredLoss(['options.name=_transient_*'], each))).toEqual(names.slice(2))
+  })
+
+  it.each(['options=_a*', 'options.name=_a', 'options.name=*'])('of rows cannot be %s', name => {
+    expect(validateDeclaredLosses([name])).toContain('such as options.name=_transient_*')
   })
 
   it.each([[['*']], [['']], [['a*b']], [['a\nb']], ['comments']])('cannot be %j', drops => {

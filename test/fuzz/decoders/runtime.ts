@@ -13,6 +13,7 @@ import {
 import { parseResponseBody } from '../../../packages/driver/dist/replay/response-summary.js'
 import { parseCounterOutputLine } from '../../../packages/program/dist/count/counter-output.js'
 import {
+  parseColumnProfiles,
   parseDatabaseNames,
   parseTableCatalog,
   parseTableCounts
@@ -140,16 +141,24 @@ export function runtimeDecoders(): readonly Decoder[] {
 
 const databaseClientOutput: Decoder = {
   name: 'output of a database client',
-  covers: ['program:parseTableCatalog', 'program:parseTableCounts', 'program:parseDatabaseNames'],
-  seeds: ['["shop"]\n', '["table","","a"]\n["column","","a","b","text"]\n["parent","","a","","c"]\n', '[3,2,1]\n'].map(
-    each => Buffer.from(each)
-  ),
+  covers: [
+    'program:parseTableCatalog',
+    'program:parseTableCounts',
+    'program:parseDatabaseNames',
+    'program:parseColumnProfiles'
+  ],
+  seeds: [
+    '["shop"]\n',
+    '["table","","a"]\n["column","","a","b","text"]\n["parent","","a","","c"]\n',
+    '[3,2,1]\n',
+    '[3,2,1]\n["a_","2"]\n'
+  ].map(each => Buffer.from(each)),
   decode: bytes => {
     const text = Buffer.from(bytes).toString()
     const counts = parseTableCounts(text, [
-      { schema: '', name: 'a', columns: [{ name: 'b', kind: 'text' }], parents: [] }
+      { schema: '', name: 'a', columns: [{ name: 'b', kind: 'text' }], parents: [], declared: [] }
     ])
-    return counts ?? parseTableCatalog(text) ?? parseDatabaseNames(text)
+    return counts ?? parseTableCatalog(text, []) ?? parseDatabaseNames(text) ?? parseColumnProfiles(text)
   },
   isRead: result => result !== undefined
 }

@@ -71,7 +71,7 @@ export function addUpgradeOptions(command: CliCommand): CliCommand {
     )
     .option(
       '--drops <names>',
-      'data that this release removes on purpose: a table (comments), a column (users.email), a folder (data/uploads), or all names with a prefix (stats_*); any other loss stops the release before its switch; separate names with commas, or repeat the option',
+      'data that this release removes on purpose: a table (comments), a column (users.email), the rows whose value in a column has a prefix (options.name=_transient_*), a folder (data/uploads), or all names with a prefix (stats_*); any other loss stops the release before its switch; separate names with commas, or repeat the option',
       parseDrops
     )
     .durationOption(

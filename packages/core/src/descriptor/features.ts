@@ -1,3 +1,4 @@
+import { declaredRowsPattern } from '../health/declared-rows.js'
 import type { Descriptor } from './descriptor.js'
 import { satisfiesInstarRequirement } from './runtime.js'
 
@@ -31,6 +32,7 @@ export const descriptorFeatures: readonly FormatFeature[] = [
   { field: 'classes.program.processes.*.image.mounts.*.subpath', since: '0.5.0' },
   { field: 'classes.adds', since: '0.5.0' },
   { field: 'classes.drops', since: '0.5.0' },
+  { field: 'classes.drops', value: declaredRowsPattern, since: '0.6.0' },
   { field: 'classes.uses', since: '0.5.0' },
   { field: 'classes.uses', value: /^revisions$/, since: '0.6.0' },
   ...['networks', 'internal', 'droppedCapabilities', 'readOnly', 'limits'].flatMap(name => [

@@ -3,16 +3,18 @@
 
 import * as z from 'zod'
 import { formatSize } from '../format.js'
+import { declaredRowsPattern } from './declared-rows.js'
 import { acceptFindings, isBlockingFinding, type Finding } from './findings.js'
 
 /** Data that existed in the copy of the state before the migration, and is missing afterwards. */
 export interface DataLoss {
-  readonly kind: 'database' | 'entries' | 'rows' | 'files' | 'cells' | 'variety'
+  readonly kind: 'database' | 'entries' | 'rows' | 'files' | 'cells' | 'variety' | 'emptiedCells'
   /** The name under which the authors can declare the loss, such as `comments`, `users.email` or `data/uploads`. */
   readonly name: string
   /** The number of entries, rows, files or filled cells before the migration. If a whole database is lost, its size in bytes. */
   readonly before: number
   readonly after: number
+  readonly hint?: string | undefined
 }
 
 /** The result of counting the data before and after a migration. */
@@ -41,13 +43,17 @@ export const declaredLossesSchema = z
 
 /** Validates `drops`, the list of data that an upgrade removes on purpose. Returns an error message, or undefined if the list is valid. */
 export function validateDeclaredLosses(drops: unknown): string | undefined {
-  if (declaredLossesSchema.safeParse(drops).success) return undefined
-  return 'give 1 to 200 names such as comments, users.email or data/uploads, with a * only after the beginning of a name'
+  const { data: names } = declaredLossesSchema.safeParse(drops)
+  if (names === undefined)
+    return 'give 1 to 200 names such as comments, users.email or data/uploads, with a * only after the beginning of a name'
+  if (names.some(name => /^[^/]*=/.test(name) && !declaredRowsPattern.test(name)))
+    return 'declare rows by their table, a column and a prefix that ends with *, such as options.name=_transient_*'
+  return undefined
 }
 
 /**
  * Whether the authors have declared that the data called `name` may be lost. Declaring a table includes its columns, and declaring a folder
- * includes its subfolders. A final `*` in a declared name matches any suffix.
+ * includes its subfolders. A final `*` in a declared name matches any suffix. A declaration of rows covers only the loss of that name.
  */
 export function isDeclaredLoss(declared: readonly string[], name: string): boolean {
   const whole = name + (name.includes('/') ? '/' : '.')
@@ -63,14 +69,14 @@ export function listUndeclaredLosses(count: DataCount | undefined, request: Data
 }
 
 /** Converts a loss to a finding, whose result is a text such as `1,204 rows before, 0 after`. */
-export function createLossFinding({ kind, name, before, after }: DataLoss): Finding {
+export function createLossFinding({ kind, name, before, after, hint }: DataLoss): Finding {
   const result =
     kind === 'database'
       ? `a database of ${formatSize(before)} stays behind with the old image`
       : kind === 'variety'
         ? `${describeAmount(before, 'cells')} varied before, and are all equal after`
-        : `${describeAmount(before, kind)} before, ${groupDigits(after)} after`
-  return { check: kind, subject: name, result, amounts: { before, after } }
+        : `${describeAmount(before, kind === 'emptiedCells' ? 'cells' : kind)} before, ${groupDigits(after)} after`
+  return { check: kind, subject: name, result, amounts: { before, after }, ...(hint !== undefined && { hint }) }
 }
 
 /** Returns a text such as `3 tables, 1,204 rows, 12 files`, or `nothing`. */

@@ -50,6 +50,7 @@ const checks = {
   abandonedFiles: { test: 'count', rule: loss, text: 'files stay behind, and are created again elsewhere' },
   cells: { test: 'count', rule: loss, text: 'a column has lost values' },
   variety: { test: 'count', rule: loss, text: 'a column is reset to one value' },
+  emptiedCells: { test: 'count', rule: warning, text: 'a column has lost a few values' },
   storedEntry: { test: 'entries', rule: regression, text: 'readEntry fails' },
   exposed: { test: 'replay', rule: regression, text: 'a stranger gets private content' },
   error: { test: 'replay', rule: regression, text: 'a route fails' },

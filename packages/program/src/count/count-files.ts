@@ -1,20 +1,23 @@
 // The code of the *counter*, a sandboxed process that counts the data of a rehearsal's copy through read-only mounts. A SQLite query cannot
 // be interrupted, so the peer kills a counter that runs out of time. The counter therefore reports each result at once, and does the cheap
-// work first: the folders, then the databases by increasing size, and finally the cells of large tables.
+// work first: the folders, then the databases by increasing size, then the cells of large tables, and finally the profiles.
 
 import { lstatSync, readdirSync } from 'node:fs'
 import type { DatabaseSync } from 'node:sqlite'
-import { nameSuggestsTemporaryData } from '@instar/core'
+import { nameSuggestsTemporaryData, type DeclaredRows } from '@instar/core'
 import { fingerprintLimits, takeFingerprints } from './abandoned-files.js'
+import { profileLimits, selectTablesToProfile } from './column-profile.js'
 import type { CounterOutputLine } from './counter-output.js'
 import { classifyDatabaseFolder, countNonDatabaseFiles, isGitRepository, isSqliteFile } from './database-files.js'
-import { countSqliteCells, countSqliteRows, withSqliteDatabase } from './sqlite-tables.js'
+import type { ColumnInventory } from './inventory.js'
+import { countSqliteCells, countSqliteRows, profileSqliteColumn, withSqliteDatabase } from './sqlite-tables.js'
 
 /** The input of the counter process. Each entry has a name for the inventory, and a path in the sandbox. */
 export interface CounterRequest {
   readonly folders: ReadonlyArray<{ readonly name: string; readonly path: string }>
   /** The SQLite files to count that lie outside `folders`. */
   readonly databases: CounterRequest['folders']
+  readonly declared: readonly DeclaredRows[]
   /** The time limit for searching the folders. The search also ends after `foldersMax` folders. */
   readonly searchMs: number
   readonly foldersMax: number
@@ -24,6 +27,12 @@ interface Entry {
   readonly name: string
   /** The path as bytes, because a file name need not be valid UTF-8. */
   readonly path: Buffer
+}
+
+interface Table {
+  readonly file: Entry
+  readonly table: string
+  readonly rows: number
 }
 
 type Report = (line: CounterOutputLine) => void
@@ -37,21 +46,38 @@ export function countFilesAndRows(request: CounterRequest, report: Report): void
     .sort((a, b) => a.bytes - b.bytes)
   report({ kind: 'searched', databases: files.map(each => each.name) })
   for (const { name, path } of files) ignoreErrors(() => report({ kind: 'stamp', name, stamp: readStamp(path) }))
-  const large: Array<{ file: Entry; table: string; rows: number }> = []
-  const reportCells = (database: DatabaseSync, { name }: Entry, table: string): void =>
-    ignoreErrors(() => report({ kind: 'cells', name, table, columns: countSqliteCells(database, table) }))
+  const [large, counted] = [new Array<Table>(), new Array<Table & { columns: ColumnInventory[] }>()]
+  const reportCells = (database: DatabaseSync, { file, table, rows }: Table): void =>
+    ignoreErrors(() => {
+      const columns = countSqliteCells(database, table, request.declared)
+      report({ kind: 'cells', name: file.name, table, columns })
+      counted.push({ file, table, rows, columns })
+    })
   for (const file of files)
     ignoreErrors(() =>
       withSqliteDatabase(file.path, database => {
-        const tables = countSqliteRows(database)
+        const tables = countSqliteRows(database, request.declared)
         report({ kind: 'rows', name: file.name, tables })
         for (const { name: table, rows } of tables.filter(each => !nameSuggestsTemporaryData(each.name)))
           if (rows > largeTableRows) large.push({ file, table, rows })
-          else reportCells(database, file, table)
+          else reportCells(database, { file, table, rows })
       })
     )
-  for (const { file, table } of large.sort((a, b) => a.rows - b.rows))
-    ignoreErrors(() => withSqliteDatabase(file.path, database => reportCells(database, file, table)))
+  for (const each of large.sort((a, b) => a.rows - b.rows))
+    ignoreErrors(() => withSqliteDatabase(each.file.path, database => reportCells(database, each)))
+  const selected = selectTablesToProfile(counted, { cellsLeft: profileLimits.cells })
+  for (const [{ name, path }, tables] of Map.groupBy(selected, each => each.file))
+    ignoreErrors(() =>
+      withSqliteDatabase(path, database => {
+        for (const { table, columns } of tables) {
+          const addProfile = (column: ColumnInventory) =>
+            column.filled === 0
+              ? column
+              : { ...column, profile: profileSqliteColumn(database, table, column.name, request.declared) }
+          report({ kind: 'cells', name, table, columns: columns.map(addProfile) })
+        }
+      })
+    )
 }
 
 /** Reports the number of files in each folder, and returns the SQLite files. The search is breadth-first, because most databases are near the top. */

@@ -3,12 +3,18 @@
 
 import { nameSuggestsTemporaryData } from '@instar/core'
 import * as z from 'zod'
+import { isPrefix, profileLimits } from './column-profile.js'
 import type { ColumnInventory, DataInventory, FileFingerprint, InventoryGap, TableInventory } from './inventory.js'
 
 const name = z.string().transform(toPrintableName)
 const amount = z.int().min(0).max(1e12)
-const tables = z.array(z.object({ name, rows: amount, parents: z.array(name).readonly() }))
-const columns = z.array(z.object({ name, filled: amount, varies: z.boolean() }))
+const declared = z.array(z.object({ name, rows: amount })).readonly()
+const tables = z.array(
+  z.object({ name, rows: amount, declared: declared.optional(), parents: z.array(name).readonly() })
+)
+const prefixes = z.array(z.tuple([z.string().refine(isPrefix), amount]).readonly()).max(profileLimits.prefixes)
+const profile = z.object({ cells: amount, commonest: amount, checksum: z.int(), prefixes: prefixes.readonly() })
+const columns = z.array(z.object({ name, filled: amount, varies: z.boolean(), profile: profile.optional() }))
 const fingerprints = z.array(z.object({ name, modifiedMs: z.number(), digest: z.hash('sha256').optional() }))
 
 const lineSchema = z.discriminatedUnion('kind', [
@@ -21,7 +27,10 @@ const lineSchema = z.discriminatedUnion('kind', [
   z.object({ kind: z.literal('cells'), name, table: name, columns })
 ])
 
-/** One result of the counter process. The `searched` line comes after the last folder, and lists the databases that were found. */
+/**
+ * One result of the counter process. The `searched` line comes after the last folder, and lists the databases that were found. A second
+ * `cells` line of a table replaces the first, and adds the profiles.
+ */
 export type CounterOutputLine = z.infer<typeof lineSchema>
 
 const gapCauses = {

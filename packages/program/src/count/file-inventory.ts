@@ -3,7 +3,7 @@
 import { realpathSync } from 'node:fs'
 import { createInterface } from 'node:readline'
 import { fileURLToPath } from 'node:url'
-import { formatDuration, invariant, messageOf, stripFullStop } from '@instar/core'
+import { formatDuration, invariant, messageOf, stripFullStop, type DeclaredRows } from '@instar/core'
 import { fileHelper } from '@instar/disk'
 import {
   describeProcessExit,
@@ -45,6 +45,7 @@ const counterPath = '/instar/counter.mjs'
 export async function takeFileInventory(
   job: CounterJob,
   parts: readonly CountedFolder[],
+  declared: readonly DeclaredRows[],
   limitMs = countMsMax
 ): Promise<DataInventory> {
   if (parts.length === 0) return toDataInventory([], [])
@@ -60,7 +61,7 @@ export async function takeFileInventory(
     // not discard it.
     const command = { argv: [process.execPath, counterPath], env: {}, source: 'exec' } as const
     const counter = await job.launcher.start({ ...command, reach, version: job.version })
-    const reading = sendRequestAndCollect(counter, toCounterRequest(parts, limitMs), lines)
+    const reading = sendRequestAndCollect(counter, toCounterRequest(parts, declared, limitMs), lines)
     const exit = await awaitCommandExit(counter, AbortSignal.any([job.signal, late])).finally(() => reading)
     if (exit.code !== 0) failure = `the counting process failed (${describeProcessExit(exit)})`
   } catch (thrown) {
@@ -100,12 +101,17 @@ function toCounterAccess(parts: readonly CountedFolder[], namespaces: SharedName
   }
 }
 
-function toCounterRequest(parts: readonly CountedFolder[], limitMs: number): CounterRequest {
+function toCounterRequest(
+  parts: readonly CountedFolder[],
+  declared: readonly DeclaredRows[],
+  limitMs: number
+): CounterRequest {
   return {
     folders: parts.flatMap(({ name, only }, i) => (only ? [] : { name, path: toPartPath(i) })),
     databases: parts.flatMap(({ name, only = [] }, i) =>
       only.map(path => ({ name: name + path, path: toPartPath(i) + path }))
     ),
+    declared,
     searchMs: limitMs / 2,
     foldersMax
   }

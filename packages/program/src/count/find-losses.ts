@@ -2,7 +2,8 @@
 // and columns, and move files. So data is lost only if it shrinks under its old name, or if the total shrinks too:
 //
 // 1. A table or column keeps its name, and loses a tenth of its rows or filled cells.
-// 2. A column had ten or more cells whose values varied, and its values are now all equal.
+// 2. A column had ten or more cells whose values varied, and its values are now all equal. Emptied cells stop a release only by rule 1,
+//    and are a warning below its limit.
 // 3. A table in a new database has the name of an old table, but a tenth fewer rows.
 // 4. A folder of three or more files loses a tenth of them, and they appear in no other folder.
 // 5. All tables together lose half their rows.
@@ -18,7 +19,9 @@ import {
   type DataCountRequest,
   type DataLoss
 } from '@instar/core'
-import type { DataInventory, InventoryGap, TableInventory } from './inventory.js'
+import { profileLimits } from './column-profile.js'
+import type { ColumnInventory, DataInventory, InventoryGap, TableInventory } from './inventory.js'
+import { describeLostRows, describeUnmatchedDeclarations } from './loss-hints.js'
 
 interface Table extends TableInventory {
   readonly database: string
@@ -54,15 +57,21 @@ export function compareInventories(
     return findLostFiles(select(folders), select(listFolders(after, gaps)))
   })
   const ofTables = findLostRows(tables, listTables(after, gaps), isDeclared, mayHaveMovedToUncounted(before, after))
-  const rank = (loss: DataLoss): number =>
-    checkNames.indexOf(loss.kind) + (isDeclared(loss.name) ? checkNames.length : 0)
+  // Put the warnings last, so that the limit cuts them off before any loss.
+  const rank = ({ kind, name }: DataLoss): number =>
+    checkNames.indexOf(kind) + (isDeclared(name) || kind === 'emptiedCells' ? checkNames.length : 0)
+  const unmatched = describeUnmatchedDeclarations(declared, tables)
+  const addUnmatched = (loss: DataLoss): DataLoss =>
+    unmatched === undefined || loss.kind !== 'rows' || isDeclared(loss.name)
+      ? loss
+      : { ...loss, hint: `${unmatched} ${loss.hint ?? ''}`.trim() }
   return {
     counted: { tables: tables.length, rows: sumRows(tables), files: sum(folders.map(([, files]) => files)) },
     gaps: describeGaps(gaps),
     findings: mergeByName([...ofTables, ...ofFolders])
       .sort((a, b) => rank(a) - rank(b) || b.before - a.before)
       .slice(0, limits.losses)
-      .map(createLossFinding)
+      .map(loss => createLossFinding(addUnmatched(loss)))
   }
 }
 
@@ -107,7 +116,29 @@ function findLostRows(
   const dropped = gone
     .filter(each => each.rows > 0 && !moved.has(each) && !backups.has(each))
     .filter(each => isHalved || isDeclared(each.name))
-  return [...shrunk, ...dropped.map(({ name, rows }): DataLoss => ({ kind: 'rows', name, before: rows, after: 0 }))]
+  return [
+    ...shrunk,
+    ...findLostDeclaredRows(before, after),
+    ...dropped.map(({ name, rows }): DataLoss => ({ kind: 'rows', name, before: rows, after: 0 }))
+  ]
+}
+
+/** Reports the declared rows that are gone, under the name of their declaration. */
+function findLostDeclaredRows(before: readonly Table[], after: readonly Table[]): DataLoss[] {
+  const group = (tables: readonly Table[]) =>
+    Map.groupBy(
+      tables.flatMap(each => each.declared ?? []),
+      each => each.name
+    )
+  const left = group(after)
+  return [...group(before)]
+    .map(([name, all]): DataLoss => ({
+      kind: 'rows',
+      name,
+      before: sumRows(all),
+      after: sumRows(left.get(name) ?? [])
+    }))
+    .filter(each => each.after < each.before)
 }
 
 /**
@@ -135,9 +166,9 @@ function pairTables(before: readonly Table[], after: readonly Table[]) {
 }
 
 /**
- * Finds the old tables whose rows have moved to new tables, and maps each to the fraction of its rows that has moved. Rows count as moved
- * if their number equals the row count of one added table, or of all added tables together. Each added table explains only one move. A
- * child table (one with a foreign key) is assigned the fraction of its parent table.
+ * Finds the old tables whose rows have moved to other tables, and maps each to the fraction of its rows that has moved. Rows count as moved
+ * if an existing table has received them. They also do if their number equals the row count of one added table, or of all added tables
+ * together. Each table explains only one move. A child table (one with a foreign key) is assigned the fraction of its parent table.
  */
 function findMovedTables(
   pairs: readonly TablePair[],
@@ -145,16 +176,20 @@ function findMovedTables(
   added: readonly Table[]
 ): Map<Table, number> {
   const unclaimed = added.map(each => each.rows)
-  const claim = (rows: number): boolean => {
-    const at = unclaimed.indexOf(rows)
-    if (at !== -1) unclaimed.splice(at, 1)
+  const grown = new Set(pairs.filter(({ old, next }) => next.rows > old.rows))
+  const claim = (source: TablePair): boolean => {
+    const rows = source.old.rows - source.next.rows
+    const [target, at] = [[...grown].find(each => hasReceivedRows(each, source)), unclaimed.indexOf(rows)]
+    if (target !== undefined) grown.delete(target)
+    else if (at !== -1) unclaimed.splice(at, 1)
     else if (sum(unclaimed) === rows) unclaimed.length = 0
     else return false
     return true
   }
-  const shares = new Map(gone.filter(each => claim(each.rows)).map(each => [each, 1]))
+  const toEmptied = (old: Table): TablePair => ({ old, next: { ...old, rows: 0, columns: [] } })
+  const shares = new Map(gone.filter(each => claim(toEmptied(each))).map(each => [each, 1]))
   for (const { old, next } of pairs)
-    if (old.rows > next.rows && claim(old.rows - next.rows)) shares.set(old, 1 - next.rows / old.rows)
+    if (old.rows > next.rows && claim({ old, next })) shares.set(old, 1 - next.rows / old.rows)
   // A child table has a foreign key to its parent table. If some of a parent's rows have moved, for example to a table of tombstones, its
   // child tables may shrink by the same fraction. But if all of the parent's rows have moved, emptied child tables are a real loss, which a
   // cascading delete has caused.
@@ -162,6 +197,35 @@ function findMovedTables(
     for (const { old } of share < 1 ? pairs : [])
       if (old.database === database && old.parents.includes(name) && !shares.has(old)) shares.set(old, share)
   return shares
+}
+
+/** If a table is too large for a complete profile, an equal number of at least this many rows counts as a move. */
+const unverifiedMoveRowsMin = 100
+
+/**
+ * Whether an existing table has received the rows that `source` has lost. A table can grow by the same number of rows by chance. So it must
+ * also have gained exactly the values that one column of `source` has lost. That column must tell rows apart, as a name or a date does.
+ */
+function hasReceivedRows(target: TablePair, source: TablePair): boolean {
+  const rows = source.old.rows - source.next.rows
+  if (target.next.rows - target.old.rows !== rows) return false
+  if (Math.max(source.old.rows, target.next.rows) > profileLimits.rows) return rows >= unverifiedMoveRowsMin
+  const gains = target.next.columns.map(({ name }) => measureChecksumGain(target, name))
+  return source.old.columns.some(({ name, profile }) => {
+    const lost = -measureChecksumGain(source, name)
+    return (
+      profile !== undefined && profile.commonest <= Math.max(1, profile.cells / 10) && lost > 0 && gains.includes(lost)
+    )
+  })
+}
+
+/** Returns how much the checksum of a column has risen. The result is NaN if a profile is missing. */
+function measureChecksumGain({ old, next }: TablePair, name: string): number {
+  const checksumOf = ({ columns }: Table): number => {
+    const column = columns.find(each => each.name === name)
+    return column?.filled ? (column.profile?.checksum ?? NaN) : 0
+  }
+  return checksumOf(next) - checksumOf(old)
 }
 
 /**
@@ -174,17 +238,31 @@ function isExplainedByMove({ kind, before, after }: DataLoss, movedShare = 0): b
 
 /** Finds lost rows and cells in one table, by rules 1 and 2 at the top of this file. */
 function compareTables({ old, next }: TablePair, added: readonly Table[]): DataLoss[] {
-  if (hasLostTenth(old.rows, next.rows)) return [{ kind: 'rows', name: old.name, before: old.rows, after: next.rows }]
-  return old.columns.flatMap(({ name, filled, varies }): DataLoss[] => {
+  if (hasLostTenth(old.rows, next.rows))
+    return [{ kind: 'rows', name: old.name, before: old.rows, after: next.rows, hint: describeLostRows(old, next) }]
+  return old.columns.flatMap((before): DataLoss[] => {
+    const { name, filled } = before
     const findColumn = (table: Table) => table.columns.find(each => each.name === name)
     const column = findColumn(next)
     if (column === undefined) return []
     const found = { name: `${old.name}.${name}`, before: filled, after: column.filled }
-    if (!hasLostTenth(filled, column.filled))
-      return filled >= 10 && varies && !column.varies ? [{ kind: 'variety', ...found }] : []
-    const isSplitOff = added.some(each => findColumn(each)?.filled === filled - column.filled)
-    return isSplitOff ? [] : [{ kind: 'cells', ...found }]
+    const lost = filled - column.filled
+    const isSplitOff = added.some(each => findColumn(each)?.filled === lost)
+    if (hasLostTenth(filled, column.filled)) return isSplitOff ? [] : [{ kind: 'cells', ...found }]
+    if (isReset(before, column)) return [{ kind: 'variety', ...found }]
+    // The cells of deleted rows are not emptied.
+    return !isSplitOff && lost > Math.max(0, old.rows - next.rows) ? [{ kind: 'emptiedCells', ...found }] : []
   })
+}
+
+/**
+ * Whether the values of a column were overwritten with one value (rule 2). They were not if nearly all cells already had one value, and the
+ * number of emptied cells accounts for the others.
+ */
+function isReset({ filled, varies, profile }: ColumnInventory, next: ColumnInventory): boolean {
+  if (filled < 10 || !varies || next.varies) return false
+  if (profile === undefined || profile.cells === 0 || hasLostTenth(profile.cells, profile.commonest)) return true
+  return filled - next.filled < Math.max(1, profile.cells - profile.commonest)
 }
 
 /**
@@ -233,7 +311,9 @@ function mergeByName(losses: readonly DataLoss[]): DataLoss[] {
   for (const loss of losses) {
     const [kind, name] = [loss.kind, toDisplayName(loss.name)]
     const { before = 0, after = 0 } = merged.get(`${kind} ${name}`) ?? {}
-    merged.set(`${kind} ${name}`, { kind, name, before: before + loss.before, after: after + loss.after })
+    // A hint describes the rows of one database, so it does not fit a sum.
+    const hint = before === 0 ? loss.hint : undefined
+    merged.set(`${kind} ${name}`, { kind, name, before: before + loss.before, after: after + loss.after, hint })
   }
   return [...merged.values()]
 }
@@ -259,7 +339,7 @@ function hasLostTenth(before: number, after: number): boolean {
   return before > 0 && 10 * (before - after) >= before
 }
 
-function sumRows(tables: readonly Table[]): number {
+function sumRows(tables: ReadonlyArray<{ readonly rows: number }>): number {
   return sum(tables.map(each => each.rows))
 }
 

@@ -1,4 +1,7 @@
-// An inventory records the numbers of rows, cells and files in a copy of a program's data at one moment. It contains none of the stored values.
+// An inventory records the numbers of rows, cells and files in a copy of a program's data at one moment. Its only stored values
+// are the prefixes in the profiles of columns.
+
+import type { ColumnProfile } from './column-profile.js'
 
 /** The counts of rows and files in a copy of a program's data. Each path begins with `data` or the name of a volume, as in `data/uploads`. */
 export interface DataInventory {
@@ -36,7 +39,10 @@ export interface DatabaseInventory {
 export interface TableInventory {
   /** The name of the table. Outside PostgreSQL's schema `public`, it has the form `<schema>.<table>`. */
   readonly name: string
+  /** The number of rows. It leaves out the declared rows, and so do the counts of the columns. */
   readonly rows: number
+  /** The number of rows that each of the authors' declarations of rows matches. It lacks a declaration whose column does not exist. */
+  readonly declared?: ReadonlyArray<{ readonly name: string; readonly rows: number }> | undefined
   /** The tables to which this table's foreign keys refer. */
   readonly parents: readonly string[]
   readonly columns: readonly ColumnInventory[]
@@ -48,6 +54,7 @@ export interface ColumnInventory {
   readonly filled: number
   /** Whether the filled cells contain at least two different values. */
   readonly varies: boolean
+  readonly profile?: ColumnProfile | undefined
 }
 
 /** A part of the data that could not be counted. The comparison leaves it out on both sides. */

@@ -7,14 +7,15 @@
 
 import { addAbortSignal } from 'node:stream'
 import { setTimeout as delay } from 'node:timers/promises'
-import { hasContainers, nameSuggestsTemporaryData } from '@instar/core'
+import { hasContainers, nameSuggestsTemporaryData, type DeclaredRows } from '@instar/core'
 import { computeDiskReserveBytes, measureFreeDiskBytes } from '@instar/disk'
 import { isServerListening, type RunningCommand, type ServerProcess } from '@instar/sandbox'
 import type { ProgramEnvironment } from '../launch/environment.js'
 import { awaitCommandExit } from '../launch/job.js'
 import type { ProgramProcesses, ReadyProcess } from '../processes/program-processes.js'
 import type { ProgramRunner } from '../processes/program-runner.js'
-import type { DatabaseInventory, DataInventory, InventoryGap } from './inventory.js'
+import { profileLimits, selectTablesToProfile } from './column-profile.js'
+import type { DatabaseInventory, DataInventory, InventoryGap, TableInventory } from './inventory.js'
 import {
   buildMariadbClientCommand,
   buildPostgresqlClientCommand,
@@ -23,10 +24,13 @@ import {
 } from './server-clients.js'
 import {
   buildCountStatements,
+  buildProfileStatements,
+  parseColumnProfiles,
   parseDatabaseNames,
   parseTableCatalog,
   parseTableCounts,
-  toTableName
+  toTableName,
+  type CatalogTable
 } from './server-tables.js'
 import { mariadbDialect, postgresqlDialect, type SqlDialect } from './sql-dialects.js'
 
@@ -52,7 +56,12 @@ export interface DatabaseServerAccess {
   readonly signal: AbortSignal
   /** The remaining budget for output, which all clients of one server share. */
   bytesLeft: number
+  /** The remaining budget for profiles, which all databases of one server share. */
+  cellsLeft: number
+  readonly declared: readonly DeclaredRows[]
 }
+
+type CountOptions = Pick<DatabaseServerAccess, 'declared' | 'signal'>
 
 type DatabaseCountResult = DatabaseInventory | InventoryGap
 
@@ -60,6 +69,7 @@ const postgresqlNames = ['postgres', 'postmaster', 'initdb']
 const serverNames = [...postgresqlNames, 'mariadbd', 'mysqld']
 /** The limit for the output of a server's clients. It is enough for about 100,000 columns. */
 const outputBytesMax = 8 * 1024 * 1024
+const budgets = { bytesLeft: outputBytesMax, cellsLeft: profileLimits.cells }
 const databasesMax = 100
 /** If a database has more unreadable tables than this, the whole database is reported as one gap (uncounted data). */
 const unreadableTablesMax = 20
@@ -93,15 +103,17 @@ class NotCountedError extends Error {
  */
 export async function takeServerInventory(
   { environment, started }: ProgramRunner,
+  declared: readonly DeclaredRows[],
   signal: AbortSignal
 ): Promise<ServerInventory> {
   const all: DatabaseCountResult[] = []
   for (const { name, startClient } of environment.databaseCopies) {
     const start = () => startClient(['psql', ...psqlOptions])
-    all.push(...(await countDatabase({ dialect: postgresqlDialect, start, signal, bytesLeft: outputBytesMax }, name)))
+    all.push(...(await countDatabase({ dialect: postgresqlDialect, start, declared, signal, ...budgets }, name)))
   }
   if (started !== undefined)
-    for (const run of started.processes.runs) all.push(...(await countServerOfProcess(started.processes, run, signal)))
+    for (const run of started.processes.runs)
+      all.push(...(await countServerOfProcess(started.processes, run, { declared, signal })))
   return {
     databases: all.filter(each => 'tables' in each),
     gaps: all.filter(each => 'cause' in each),
@@ -130,7 +142,9 @@ export async function countDatabase(
 ): Promise<DatabaseCountResult[]> {
   const { dialect, measureRoomBytes, signal } = access
   const count = async (): Promise<DatabaseCountResult[]> => {
-    const catalog = assertParsed(parseTableCatalog(await runStatements(access, dialect.catalog, database)))
+    const catalog = assertParsed(
+      parseTableCatalog(await runStatements(access, dialect.catalog, database), access.declared)
+    )
     const wanted = catalog.filter(each => !nameSuggestsTemporaryData(toTableName(each)))
     const tables = wanted.filter(each => each.isUnreadable !== true)
     const gaps = wanted
@@ -144,7 +158,8 @@ export async function countDatabase(
       if (Number(await runStatements(access, dialect.copiedBytes, database)) > (await measureRoomBytes()))
         throw new NotCountedError('noRoom')
     const output = await runStatements(access, buildCountStatements(dialect, tables).join('\n'), database)
-    return [{ name, tables: assertParsed(parseTableCounts(output, tables)) }, ...gaps]
+    const counted = assertParsed(parseTableCounts(output, tables))
+    return [{ name, tables: await addProfiles(access, tables, counted, database) }, ...gaps]
   }
   try {
     // Retry once, because the program may have dropped a table between the catalog query and the count.
@@ -157,6 +172,36 @@ export async function countDatabase(
   }
 }
 
+/** Adds profiles to the `counted` tables, which have the order of `tables`. If the statements fail, the counts stay valid without profiles. */
+async function addProfiles(
+  access: DatabaseServerAccess,
+  tables: readonly CatalogTable[],
+  counted: readonly TableInventory[],
+  database: string | undefined
+): Promise<readonly TableInventory[]> {
+  const selected = new Set(selectTablesToProfile(counted, access))
+  const wanted = tables.flatMap((table, i) => {
+    const counts = counted[i]
+    return table.columns.flatMap((column, k) => {
+      const target = counts !== undefined && selected.has(counts) ? counts.columns[k] : undefined
+      return target?.filled ? [{ target, statements: buildProfileStatements(access.dialect, table, column) }] : []
+    })
+  })
+  if (wanted.length === 0) return counted
+  // The profiles have their own budget for output, so that they cannot use up the budget for the counts of further databases.
+  const statements = wanted.map(each => each.statements).join('\n')
+  const profiles = await runStatements({ ...access, ...budgets }, statements, database).then(
+    parseColumnProfiles,
+    () => undefined
+  )
+  if (profiles?.length !== wanted.length) return counted
+  const byColumn = new Map(wanted.map(({ target }, i) => [target, profiles[i]]))
+  return counted.map(table => ({
+    ...table,
+    columns: table.columns.map(each => ({ ...each, profile: byColumn.get(each) }))
+  }))
+}
+
 /**
  * Counts the databases of the server that a process runs, if it runs one. It waits for the server, because even a ready process may still
  * be creating or recovering its databases.
@@ -164,9 +209,9 @@ export async function countDatabase(
 async function countServerOfProcess(
   processes: ProgramProcesses,
   run: ReadyProcess,
-  signal: AbortSignal
+  options: CountOptions
 ): Promise<DatabaseCountResult[]> {
-  const { name, readyMs } = run.spec
+  const [{ name, readyMs }, { signal }] = [run.spec, options]
   const find = async () => (run.over.aborted ? [] : run.command.findServers(serverNames))
   try {
     if ((await find()).length === 0) return []
@@ -174,7 +219,7 @@ async function countServerOfProcess(
       const [server, other] = (await find()).filter(isServerListening)
       if (other !== undefined) throw new NotCountedError('several')
       if (server !== undefined) {
-        const counted = await countServer(name, listServerAccesses(processes, run, server, signal))
+        const counted = await countServer(name, listServerAccesses(processes, run, server, options))
         // Accept the result only if the same server still runs, because images create their first databases through a temporary server.
         if (counted !== undefined && (await find()).some(each => each.pid === server.pid)) return counted
       }
@@ -214,7 +259,7 @@ function listServerAccesses(
   processes: ProgramProcesses,
   { job }: ReadyProcess,
   server: ServerProcess,
-  signal: AbortSignal
+  options: CountOptions
 ): DatabaseServerAccess[] {
   const [dialect, buildClient] = postgresqlNames.includes(server.name)
     ? [postgresqlDialect, buildPostgresqlClientCommand]
@@ -224,8 +269,8 @@ function listServerAccesses(
     plans.push({ ...job.process, image: { ...image, uid } })
   return plans.map(process => ({
     dialect,
-    signal,
-    bytesLeft: outputBytesMax,
+    ...options,
+    ...budgets,
     measureRoomBytes: job.overlays?.size ? () => measureOverlayRoomBytes(job) : undefined,
     start: database =>
       processes.exec({ ...job, process }, buildClient(server, database), undefined, new AbortController())

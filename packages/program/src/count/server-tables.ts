@@ -1,7 +1,9 @@
 // Builds the statements that count the tables of a server, and parses their output. The release controls that server, so the output is
-// untrusted. No statement selects a stored value.
+// untrusted. No statement selects a stored value, except for the prefixes of a profile.
 
-import type { TableInventory } from './inventory.js'
+import { formatDeclaredRows, type DeclaredRows } from '@instar/core'
+import { isPrefix, prefixPattern, profileLimits, type ColumnProfile } from './column-profile.js'
+import type { ColumnInventory, TableInventory } from './inventory.js'
 import { columnKinds, type SqlDialect } from './sql-dialects.js'
 
 /** A table as the catalog of its database describes it. */
@@ -12,6 +14,8 @@ export interface CatalogTable {
   readonly isUnreadable?: boolean
   readonly columns: Column[]
   readonly parents: string[]
+  /** The declarations of rows that name this table and one of its columns. */
+  readonly declared: DeclaredRows[]
 }
 
 interface Column {
@@ -34,13 +38,20 @@ export function parseDatabaseNames(output: string): string[] | undefined {
 }
 
 /** Parses the output of `SqlDialect.catalog`. Returns undefined if it is malformed. */
-export function parseTableCatalog(output: string): CatalogTable[] | undefined {
+export function parseTableCatalog(output: string, declared: readonly DeclaredRows[]): CatalogTable[] | undefined {
   const lines = parseLines(output, isIdentifier)
   if (lines === undefined) return undefined
   const tables = new Map<string, CatalogTable>()
   for (const [type, schema = '', name = ''] of lines)
     if (type === 'table' || type === 'unreadable')
-      tables.set(`${schema}\0${name}`, { schema, name, isUnreadable: type !== 'table', columns: [], parents: [] })
+      tables.set(`${schema}\0${name}`, {
+        schema,
+        name,
+        isUnreadable: type !== 'table',
+        columns: [],
+        parents: [],
+        declared: []
+      })
   for (const [type, schema, name, first = '', second = ''] of lines) {
     // MariaDB also lists the columns of views.
     const table = tables.get(`${schema}\0${name}`)
@@ -49,17 +60,29 @@ export function parseTableCatalog(output: string): CatalogTable[] | undefined {
     else if (type === 'parent') table?.parents.push(toTableName({ schema: first, name: second }))
     else if (type !== 'table' && type !== 'unreadable') return undefined
   }
-  return [...tables.values()]
+  return [...tables.values()].map(table => ({
+    ...table,
+    declared: declared.filter(
+      each => each.table === toTableName(table) && table.columns.some(({ name }) => name === each.column)
+    )
+  }))
 }
 
-/** Returns the statements that count these tables. Each prints the number of rows, and then two numbers for each of its columns. */
+/**
+ * Returns the statements that count these tables. Each prints the number of rows, and then two numbers for each of its columns. A further
+ * statement prints the number of rows for each declaration.
+ */
 export function buildCountStatements(dialect: SqlDialect, tables: readonly CatalogTable[]): string[] {
-  return tables.flatMap(({ schema, name, columns }) => {
-    const table = dialect.quoteTable(schema, name)
-    return splitColumns(columns).map(group => {
-      const numbers = ['count(*)', ...group.flatMap(column => buildColumnCount(dialect, table, column))]
-      return `select ${dialect.toJsonArray(numbers.join(', '))} from ${table};`
-    })
+  return tables.flatMap(table => {
+    const [name, rows] = [dialect.quoteTable(table.schema, table.name), buildKeptRows(dialect, table)]
+    const select = (numbers: string[], from: string) =>
+      `select ${dialect.toJsonArray(numbers.join(', '))} from ${from};`
+    return [
+      ...splitColumns(table.columns).map(group =>
+        select(['count(*)', ...group.flatMap(column => buildColumnCount(dialect, rows, column))], rows)
+      ),
+      ...table.declared.map(each => select(['count(*)'], `${name} where ${buildMatch(dialect, each)}`))
+    ]
   })
 }
 
@@ -68,7 +91,7 @@ export function parseTableCounts(output: string, tables: readonly CatalogTable[]
   const lines = parseLines(output, isCount)?.values()
   const counted: TableInventory[] = []
   for (const table of tables) {
-    const columns = []
+    const [columns, declared] = [new Array<ColumnInventory>(), new Array<{ name: string; rows: number }>()]
     let rows = 0
     for (const group of splitColumns(table.columns)) {
       const [total, ...cells] = lines?.next().value ?? []
@@ -76,22 +99,72 @@ export function parseTableCounts(output: string, tables: readonly CatalogTable[]
       rows = total
       columns.push(...group.map(({ name }, i) => ({ name, filled: cells[2 * i] ?? 0, varies: cells[2 * i + 1] === 1 })))
     }
-    counted.push({ name: toTableName(table), rows, parents: [...new Set(table.parents)], columns })
+    for (const each of table.declared) {
+      const [matched] = lines?.next().value ?? []
+      if (matched === undefined) return undefined
+      declared.push({ name: formatDeclaredRows(each), rows: matched })
+    }
+    counted.push({ name: toTableName(table), rows, declared, parents: [...new Set(table.parents)], columns })
   }
   return lines?.next().done === true ? counted : undefined
+}
+
+/**
+ * Returns the statements that take the profile of a column. The first prints three numbers. For a text column, the second prints each
+ * prefix with its number of cells, as two strings.
+ */
+export function buildProfileStatements(dialect: SqlDialect, table: CatalogTable, { name, kind }: Column): string {
+  const { rows, valueBytesMin, valueBytesMax, prefixes } = profileLimits
+  const cell = dialect.quote(name)
+  const sample = `(select ${dialect.toShortValue(cell, kind === 'text', valueBytesMax)} as v,
+    case when ${cell} is null then 0 else 1 end as is_set from ${buildKeptRows(dialect, table)} limit ${rows}) as sampled`
+  const groups = `(select v, count(*) as n from ${sample} where is_set = 1 and coalesce(length(v), 1) > 0 group by v) as grouped`
+  const numbers = [
+    'sum(n)',
+    'max(case when v is not null then n end)',
+    `sum(case when octet_length(v) >= ${valueBytesMin} then n * ${dialect.hash('v')} end)`
+  ]
+  const summary = `select ${dialect.toJsonArray(numbers.map(each => `coalesce(${each}, 0)`).join(', '))} from ${groups};`
+  if (kind !== 'text') return summary
+  return `${summary} select ${dialect.toJsonArray(`p, concat(count(*), '')`)} from (select ${dialect.match('v', prefixPattern)} as p from ${sample}) as words
+    where p <> '' group by p having count(*) > 1 order by count(*) desc, p limit ${prefixes};`
+}
+
+/** Parses the output of `buildProfileStatements` for several columns, in their order. Returns undefined if it is malformed. */
+export function parseColumnProfiles(output: string): ColumnProfile[] | undefined {
+  const lines = parseLines(output, each => isCount(each) || typeof each === 'string')
+  const profiles: Array<ColumnProfile & { prefixes: Array<[string, number]> }> = []
+  for (const [first, second, checksum] of lines ?? [])
+    if (isCount(first) && isCount(second) && isCount(checksum))
+      profiles.push({ cells: first, commonest: second, checksum, prefixes: [] })
+    else if (typeof first === 'string' && isPrefix(first) && isCount(Number(second)))
+      profiles.at(-1)?.prefixes.push([first, Number(second)])
+    else return undefined
+  return lines && profiles
+}
+
+/** Returns the table with a `where` clause that leaves out its declared rows. */
+function buildKeptRows(dialect: SqlDialect, { schema, name, declared }: CatalogTable): string {
+  const isKept = declared.map(each => `not (${buildMatch(dialect, each)})`).join(' and ')
+  return `${dialect.quoteTable(schema, name)} where ${isKept || 'true'}`
+}
+
+/** The catalog has confirmed the column, and the prefix enters the statement only as hexadecimal digits. So a declaration cannot inject SQL. */
+function buildMatch(dialect: SqlDialect, { column, prefix }: DeclaredRows): string {
+  return dialect.beginsWith(dialect.quote(column), Buffer.from(prefix).toString('hex'))
 }
 
 /**
  * Returns two SQL expressions for a column. The first counts its filled cells. The second is 1 if those cells contain different values, and
  * otherwise 0.
  */
-function buildColumnCount(dialect: SqlDialect, table: string, { name, kind }: Column): string[] {
+function buildColumnCount(dialect: SqlDialect, rows: string, { name, kind }: Column): string[] {
   const cell = dialect.quote(name)
   const number = kind === 'boolean' ? `cast(${cell} as integer)` : cell
   const [filled, varies] =
     kind === 'ordered' || kind === 'boolean'
       ? [`count(${cell})`, `min(${number}) <> max(${number})`]
-      : dialect.countCells(cell, kind === 'text', table)
+      : dialect.countCells(cell, kind === 'text', rows)
   return [filled, `case when ${varies} then 1 else 0 end`]
 }
 

@@ -23,10 +23,19 @@ export interface SqlDialect {
   readonly quoteTable: (schema: string, name: string) => string
   /**
    * Returns two SQL aggregates for a column whose values cannot be ordered cheaply: the number of filled cells, and whether those cells
-   * contain different values.
+   * contain different values. `rows` is a table with a `where` clause.
    */
-  readonly countCells: (cell: string, isText: boolean, table: string) => [filled: string, varies: string]
-  readonly toJsonArray: (numbers: string) => string
+  readonly countCells: (cell: string, isText: boolean, rows: string) => [filled: string, varies: string]
+  /** Returns a condition that is never NULL: whether the text of a cell begins with these bytes, which are given as hexadecimal digits. */
+  readonly beginsWith: (cell: string, hex: string) => string
+  /** Returns the value of a cell in a form that is compared byte by byte. The value is NULL if it is longer than `bytesMax`. */
+  readonly toShortValue: (cell: string, isText: boolean, bytesMax: number) => string
+  /** Returns a hash of such a value, from 0 to 2³². */
+  readonly hash: (value: string) => string
+  /** Returns the first match of a regular expression, which must contain no quote. */
+  readonly match: (text: string, pattern: string) => string
+  /** Returns a JSON array of values that all have the same type. */
+  readonly toJsonArray: (values: string) => string
 }
 
 const inDoubleQuotes = (name: string): string => `"${name.replaceAll('"', '""')}"`
@@ -64,16 +73,24 @@ export const postgresqlDialect: SqlDialect = {
   copiedBytes: 'select pg_database_size(current_database());',
   quote: inDoubleQuotes,
   quoteTable: (schema, name) => `${inDoubleQuotes(schema || 'public')}.${inDoubleQuotes(name)}`,
-  countCells(cell, isText, table) {
+  countCells(cell, isText, rows) {
     const text = `${cell}::text collate "C"`
     // Use `is distinct from null`, because `is not null` would test each field of a composite value separately.
     const isFilled = isText ? `${text} <> ''` : `${cell} is distinct from null`
     const filled = `count(*) filter (where ${isFilled})`
     // The search ends at the first difference, so it reads only a few large values.
-    const first = `select ${text} from ${table} where ${isFilled} limit 1`
-    return [filled, `${filled} > 1 and exists (select from ${table} where ${isFilled} and ${text} <> (${first}))`]
+    const first = `select ${text} from ${rows} and ${isFilled} limit 1`
+    return [filled, `${filled} > 1 and exists (select from ${rows} and ${isFilled} and ${text} <> (${first}))`]
   },
-  toJsonArray: numbers => `to_json(array[${numbers}])`
+  // A conversion to the database's own encoding cannot fail.
+  beginsWith: (cell, hex) =>
+    `coalesce(position(decode('${hex}', 'hex') in convert_to(${cell}::text, getdatabaseencoding())) = 1, false)`,
+  // `pg_column_size` does not load a large value. It returns the compressed size, so a second test follows.
+  toShortValue: (cell, _, bytesMax) =>
+    `case when pg_column_size(${cell}) > ${2 * bytesMax} then null when octet_length(${cell}::text) <= ${bytesMax} then ${cell}::text collate "C" end`,
+  hash: value => `(hashtext(${value})::bigint + 2147483648)`,
+  match: (text, pattern) => `substring(${text} from '${pattern}')`,
+  toJsonArray: values => `to_json(array[${values}])`
 }
 
 /** The SQL for MariaDB and MySQL. Tables whose engine stores no rows in the server's files are left out. */
@@ -102,5 +119,10 @@ export const mariadbDialect: SqlDialect = {
     isText
       ? [`count(length(${cell}) > 0 or null)`, `variance(nullif(crc32(${cell}), 0)) > 0`]
       : [`count(${cell})`, `variance(crc32(cast(${cell} as binary))) > 0`],
-  toJsonArray: numbers => `json_array(${numbers})`
+  beginsWith: (cell, hex) => `left(cast(convert(${cell} using utf8mb4) as binary), ${hex.length / 2}) <=> x'${hex}'`,
+  toShortValue: (cell, isText, bytesMax) =>
+    `if(length(${cell}) <= ${bytesMax}, left(${isText ? `convert(${cell} using utf8mb4) collate utf8mb4_bin` : `cast(${cell} as binary)`}, ${bytesMax}), null)`,
+  hash: value => `crc32(${value})`,
+  match: (text, pattern) => `regexp_substr(${text}, '${pattern}')`,
+  toJsonArray: values => `json_array(${values})`
 }

@@ -4,7 +4,10 @@
 import { copyFileSync, lstatSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
+import { crc32 } from 'node:zlib'
+import { formatDeclaredRows, type DeclaredRows } from '@instar/core'
 import { createTemporaryFolder } from '@instar/disk'
+import { prefixPattern, profileLimits, type ColumnProfile } from './column-profile.js'
 import { loadFileHeader } from './database-files.js'
 import type { ColumnInventory, TableInventory } from './inventory.js'
 
@@ -33,7 +36,10 @@ export function withSqliteDatabase<T>(path: Buffer, work: (database: DatabaseSyn
 }
 
 /** Counts the rows of each table that stores rows itself. */
-export function countSqliteRows(database: DatabaseSync): Array<Omit<TableInventory, 'columns'>> {
+export function countSqliteRows(
+  database: DatabaseSync,
+  declared: readonly DeclaredRows[]
+): Array<Omit<TableInventory, 'columns'>> {
   const list = (sql: string, ...values: string[]): string[] =>
     database
       .prepare(sql)
@@ -48,23 +54,80 @@ export function countSqliteRows(database: DatabaseSync): Array<Omit<TableInvento
   )
   // A foreign key may spell its table in another letter case.
   const parents = `SELECT DISTINCT name FROM pragma_foreign_key_list(?) JOIN sqlite_schema ON name = "table" COLLATE NOCASE`
-  return names.map(name => ({ name, rows: countTableRows(database, name), parents: list(parents, name) }))
+  return names.map(name => {
+    const { matches, isKept } = toRowConditions(database, name, declared)
+    const count = (condition: string): number =>
+      Number(database.prepare(`SELECT count(*) AS n FROM ${quote(name)} NOT INDEXED WHERE ${condition}`).get()?.['n'])
+    const counts =
+      matches.length === 0
+        ? { rows: countTableRows(database, name) }
+        : { rows: count(isKept), declared: matches.map(each => ({ name: each.name, rows: count(each.condition) })) }
+    return { name, ...counts, parents: list(parents, name) }
+  })
 }
 
 /** Counts the filled cells in each column of a table, except for generated columns. */
-export function countSqliteCells(database: DatabaseSync, table: string): ColumnInventory[] {
-  const columns = database.prepare('SELECT name FROM pragma_table_info(?)').all(table)
-  const names = columns.map(row => String(row['name']))
-  const from = `FROM ${quote(table)} NOT INDEXED`
+export function countSqliteCells(
+  database: DatabaseSync,
+  table: string,
+  declared: readonly DeclaredRows[]
+): ColumnInventory[] {
+  const names = listColumns(database, table)
+  const from = `FROM ${quote(table)} NOT INDEXED WHERE ${toRowConditions(database, table, declared).isKept}`
   // `octet_length` does not load a large value.
-  const whereFilled = (name: string): string => `WHERE octet_length(${quote(name)}) > 0`
-  const counts = names.map((name, i) => `count(*) FILTER (${whereFilled(name)}) AS "${i}"`)
+  const isFilled = (name: string): string => `octet_length(${quote(name)}) > 0`
+  const counts = names.map((name, i) => `count(*) FILTER (WHERE ${isFilled(name)}) AS "${i}"`)
   const row = database.prepare(`SELECT ${counts.join()} ${from}`).get()
   return names.map((name, i) => {
-    const [filled, value, cells] = [Number(row?.[i]), `${quote(name)} COLLATE BINARY`, `${from} ${whereFilled(name)}`]
+    const [filled, value, cells] = [Number(row?.[i]), `${quote(name)} COLLATE BINARY`, `${from} AND ${isFilled(name)}`]
     const other = `SELECT 1 ${cells} AND ${value} <> (SELECT ${value} ${cells} LIMIT 1) LIMIT 1`
     return { name, filled, varies: filled > 1 && database.prepare(other).get() !== undefined }
   })
+}
+
+/** Takes the profile of one column. */
+export function profileSqliteColumn(
+  database: DatabaseSync,
+  table: string,
+  column: string,
+  declared: readonly DeclaredRows[]
+): ColumnProfile {
+  const [cell, { isKept }] = [quote(column), toRowConditions(database, table, declared)]
+  const sample = `SELECT octet_length(${cell}) AS bytes, typeof(${cell}) = 'text' AS isText,
+      iif(octet_length(${cell}) <= ${profileLimits.valueBytesMax}, CAST(${cell} AS BLOB), NULL) AS value
+    FROM ${quote(table)} NOT INDEXED WHERE ${isKept} LIMIT ${profileLimits.rows}`
+  const groups = database.prepare(`SELECT value, isText, count(*) AS n FROM (${sample}) WHERE bytes > 0 GROUP BY value`)
+  const [prefixes, pattern] = [new Map<string, number>(), new RegExp(prefixPattern)]
+  let [cells, commonest, checksum] = [0, 0, 0]
+  for (const { value, isText, n } of groups.all()) {
+    const count = Number(n)
+    cells += count
+    if (!(value instanceof Uint8Array)) continue
+    commonest = Math.max(commonest, count)
+    if (value.length >= profileLimits.valueBytesMin) checksum += count * crc32(value)
+    const prefix = isText === 1 ? pattern.exec(Buffer.from(value).toString('latin1'))?.[0] : undefined
+    if (prefix !== undefined) prefixes.set(prefix, (prefixes.get(prefix) ?? 0) + count)
+  }
+  const repeated = [...prefixes].filter(([, count]) => count > 1).sort((a, b) => b[1] - a[1])
+  return { cells, commonest, checksum, prefixes: repeated.slice(0, profileLimits.prefixes) }
+}
+
+/** Returns the SQL condition of each declaration for this table, and the condition for the rows that none of them matches. */
+function toRowConditions(database: DatabaseSync, table: string, declared: readonly DeclaredRows[]) {
+  const matches = declared
+    .filter(each => each.table === table && listColumns(database, table).includes(each.column))
+    .map(each => {
+      // The prefix enters the statement only as numbers, so it needs no escaping.
+      const prefix = `char(${Array.from(each.prefix, character => character.codePointAt(0)).join()})`
+      const start = `substr(CAST(${quote(each.column)} AS TEXT), 1, length(${prefix}))`
+      return { name: formatDeclaredRows(each), condition: `${start} COLLATE BINARY IS ${prefix}` }
+    })
+  return { matches, isKept: matches.map(each => `NOT (${each.condition})`).join(' AND ') || '1' }
+}
+
+function listColumns(database: DatabaseSync, table: string): string[] {
+  const columns = database.prepare('SELECT name FROM pragma_table_info(?)').all(table)
+  return columns.map(row => String(row['name']))
 }
 
 function countTableRows(database: DatabaseSync, table: string): number {

@@ -11,6 +11,7 @@ import {
   formatDuration,
   InstarError,
   isDeclaredLoss,
+  listDeclaredRows,
   listProgramProcesses,
   listUndeclaredLosses,
   type DataCount,
@@ -143,13 +144,17 @@ export async function observeNewRelease(
 }
 
 async function countAtServers(
-  { signal }: RehearsalContext,
+  { signal, counts }: RehearsalContext,
   runner: ProgramRunner,
   openedEarlier: readonly string[] = []
 ): Promise<ServerInventory> {
   const late = new AbortController()
   const timer = setTimeout(() => late.abort(), serverCountMsMax)
-  const observed = await takeServerInventory(runner, AbortSignal.any([signal, late.signal]))
+  const observed = await takeServerInventory(
+    runner,
+    listDeclaredRows(counts?.declared ?? []),
+    AbortSignal.any([signal, late.signal])
+  )
   clearTimeout(timer)
   signal.throwIfAborted()
   return { ...observed, openFiles: [...openedEarlier, ...(await listOpenFiles(runner))] }
@@ -281,7 +286,8 @@ async function takeInventory(
   const { launcher, signal, plan } = init
   init.onProgress({ stage: 'counting the data' })
   const { parts, gaps } = await listFoldersToCount(toCountedUpgrade(init), moment)
-  const files = await takeFileInventory({ launcher, signal, version: plan.object.version }, parts)
+  const declared = listDeclaredRows(init.counts?.declared ?? [])
+  const files = await takeFileInventory({ launcher, signal, version: plan.object.version }, parts, declared)
   return {
     ...files,
     openFiles: observed?.openFiles ?? [],

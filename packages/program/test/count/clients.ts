@@ -1,27 +1,43 @@
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
+import { listDeclaredRows } from '@instar/core'
+import type { DataInventory } from '../../src/count/inventory.js'
 import { countDatabase } from '../../src/count/server-inventory.js'
 import type { SqlDialect } from '../../src/count/sql-dialects.js'
 
-/**
- * Counts the rows of a database through its real command-line client. Returns one line for each part that could not be counted, and one for
- * each table. `~` marks a column whose values vary.
- */
-export async function countRowsWithClient(
-  dialect: SqlDialect,
-  command: readonly string[],
-  env: Record<string, string>
-) {
+type Client = [dialect: SqlDialect, command: readonly string[], env: Record<string, string>]
+
+/** Counts a database through its real command-line client. */
+export async function takeInventoryWithClient(
+  [dialect, command, env]: Client,
+  declared: readonly string[]
+): Promise<DataInventory> {
   const start = async () => {
     const child = spawn('/usr/bin/env', command, { env: { PATH: '/usr/bin:/usr/sbin', ...env } })
     const exited = once(child, 'exit').then(() => ({ code: child.exitCode, signal: null, lastStderr: '', uptimeMs: 0 }))
     return { streams: child, exited, kill: () => exited }
   }
-  const counted = await countDatabase({ dialect, start, signal: new AbortController().signal, bytesLeft: 1e6 }, 'db')
-  const gaps = counted.flatMap(each => ('cause' in each ? `${each.name}: ${each.cause}` : []))
-  const tables = counted.flatMap(each => ('tables' in each ? each.tables : []))
+  const limits = { signal: new AbortController().signal, bytesLeft: 1e6, cellsLeft: 1e6 }
+  const counted = await countDatabase({ dialect, start, declared: listDeclaredRows(declared), ...limits }, 'db')
+  return {
+    databases: counted.filter(each => 'tables' in each),
+    gaps: counted.filter(each => 'cause' in each),
+    folders: new Map()
+  }
+}
+
+/**
+ * Returns one line for each part of a database that could not be counted, and one for each table. `~` marks a column whose values vary, and
+ * `?` a filled column without a profile.
+ */
+export async function countRowsWithClient(...client: Client) {
+  const inventory = await takeInventoryWithClient(client, [])
+  const gaps = inventory.gaps.map(each => `${each.name}: ${each.cause}`)
+  const tables = inventory.databases.flatMap(each => each.tables)
   const lines = tables.map(({ name, rows, parents, columns }) => {
-    const cells = columns.map(each => `${each.name}${each.varies ? '~' : '='}${each.filled}`).toSorted()
+    const cells = columns
+      .map(each => `${each.name}${each.varies ? '~' : '='}${each.filled}${each.filled > 0 && !each.profile ? '?' : ''}`)
+      .toSorted()
     return [name, rows, ...cells, ...parents.map(each => `→${each}`)].join(' ')
   })
   return [...gaps, ...lines.toSorted()]

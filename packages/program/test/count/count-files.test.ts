@@ -1,20 +1,23 @@
 import { cpSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
-import { expect, it } from 'vitest'
+import { listDeclaredRows } from '@instar/core'
+import { expect, it, onTestFinished } from 'vitest'
 import { countFilesAndRows } from '../../src/count/count-files.js'
 import { parseCounterOutputLine, toDataInventory, type CounterOutputLine } from '../../src/count/counter-output.js'
 import { compareInventories } from '../../src/count/find-losses.js'
 import { createTree } from '../jobs.js'
+import { expectFindingsOfMigrations } from './migrations.js'
 import { needs } from '../../../../test/fixtures/needs.js'
 
 const numbers = (count: number) =>
   `WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT ${count}) SELECT i FROM n`
 
-function listLines(path: string, foldersMax = 100): CounterOutputLine[] {
-  const lines: CounterOutputLine[] = []
-  countFilesAndRows({ folders: [{ name: 'data', path }], databases: [], searchMs: 60_000, foldersMax }, line =>
-    lines.push(parseCounterOutputLine(JSON.stringify(line))!)
+function listLines(path: string, foldersMax = 100, names: readonly string[] = []): CounterOutputLine[] {
+  const [lines, declared] = [new Array<CounterOutputLine>(), listDeclaredRows(names)]
+  countFilesAndRows(
+    { folders: [{ name: 'data', path }], databases: [], declared, searchMs: 60_000, foldersMax },
+    line => lines.push(parseCounterOutputLine(JSON.stringify(line))!)
   )
   return lines
 }
@@ -45,7 +48,7 @@ it('counts rows, filled cells and their variety, and leaves out generated column
   const root = crashAfter(`CREATE TABLE Users (id PRIMARY KEY);
     CREATE TABLE "a""b" (user REFERENCES users, "order" COLLATE NOCASE, same, twice AS (2 * same));
     INSERT INTO "a""b" VALUES (NULL, 'a', 0), (NULL, 'A', 0), (NULL, '', '')`)
-  expect(listTables(root)[1]).toEqual({
+  expect(listTables(root)[1]).toMatchObject({
     name: 'a"b',
     rows: 3,
     parents: ['Users'],
@@ -54,6 +57,17 @@ it('counts rows, filled cells and their variety, and leaves out generated column
       { name: 'order', filled: 2, varies: true },
       { name: 'same', filled: 2, varies: false }
     ]
+  })
+})
+
+it('judges migrations by the rows and values that SQLite has stored (R28)', async () => {
+  const root = createTree()
+  const database = new DatabaseSync(join(root, 'app'))
+  onTestFinished(() => database.close())
+  database.exec('PRAGMA synchronous = OFF')
+  await expectFindingsOfMigrations({
+    run: sql => database.exec(sql),
+    count: async declared => toDataInventory(listLines(root, 100, declared), ['data'])
   })
 })
 
@@ -99,7 +113,8 @@ it('reports an unreadable database as a gap, and counts the others', () => {
 
 it('loses only the cells of the largest table if the time ends there', () => {
   const lines = listLines(crashAfter(`CREATE TABLE a AS ${numbers(100_001)}; CREATE TABLE b AS ${numbers(2)}`))
-  expect(toDataInventory(lines.slice(0, -1), ['data'], 'it was late')).toMatchObject({
+  const end = lines.findIndex(each => each.kind === 'cells' && each.table === 'a')
+  expect(toDataInventory(lines.slice(0, end), ['data'], 'it was late')).toMatchObject({
     databases: [{ tables: [{ rows: 100_001, columns: [] }, { columns: [{ filled: 2 }] }] }],
     gaps: [{ name: 'data/app/a.*', cause: 'it was late' }]
   })

@@ -28,7 +28,7 @@ it('counts both layers of an overlay on a muted copy, and copies no file up', ne
   const folder = join(directory, 'data')
   writeFileSync(join(folder, 'upload'), '')
   const parts = [{ name: 'data', folder, overlay: { image, directory, isOfData: true } }]
-  expect(await takeFileInventory(await createMutedJob(), parts)).toMatchObject({
+  expect(await takeFileInventory(await createMutedJob(), parts, [])).toMatchObject({
     databases: [{ name: 'data/app', tables: [{ rows: 1 }] }],
     folders: new Map([['data', 1]]),
     gaps: []
@@ -41,6 +41,6 @@ it.for([
   ['process failed', 'missing', 60_000]
 ] as const)('returns a gap instead of an error: %s', needs('bubblewrap'), async ([cause, path, limitMs]) => {
   const parts = [{ name: 'data', folder: join(createTree(), path) }]
-  const { gaps } = await takeFileInventory(await createMutedJob(), parts, limitMs)
+  const { gaps } = await takeFileInventory(await createMutedJob(), parts, [], limitMs)
   expect(gaps).toEqual([{ name: 'data', cause: expect.stringContaining(cause) as string }])
 })

@@ -91,6 +91,24 @@ describe('the count (R28)', () => {
       'users.email: 10 filled cells varied before, and are all equal after'
     ],
     [
+      'a loss beside a table that grows by as many rows, without profiles',
+      app({ users: { ...email(5), rows: 5 }, roles: 0 }),
+      app({ users: 0, roles: { ...email(5), rows: 5 } }),
+      'users: 5 rows before, 0 after'
+    ],
+    [
+      '99 rows beside a large table that gains 99',
+      app({ a: 99, b: 20_000 }),
+      app({ a: 0, b: 20_099 }),
+      'a: 99 rows before, 0 after'
+    ],
+    [
+      'two tables that lose as many rows as one table gains',
+      app({ a: 100, b: 100, c: 20_000 }),
+      app({ a: 0, b: 0, c: 20_100 }),
+      'b: 100 rows before, 0 after'
+    ],
+    [
       'one table in two databases',
       databases({ a: { posts: 5 }, b: { posts: 6 } }),
       databases({ a: { posts: 1 }, b: { posts: 0 } }),
@@ -125,6 +143,7 @@ describe('the count (R28)', () => {
     ['a renamed table', app({ posts: 100 }), app({ articles: 100 })],
     ['a table that is split in two', app({ posts: 100 }), app({ pages: 30, articles: 70 })],
     ['rows that move to two new tables', app({ posts: 100 }), app({ posts: 50, pages: 30, drafts: 20 })],
+    ['100 rows that move into a large table', app({ a: 100, b: 20_000 }), app({ a: 0, b: 20_100 })],
     ['a column that moves to a new table', app({ users: email(80) }), app({ users: email(0), addresses: email(80) })],
     [
       'a deleted backup',

@@ -8,7 +8,8 @@ import { needs } from '../../../../test/fixtures/needs.js'
 import { buildMariadbClientCommand } from '../../src/count/server-clients.js'
 import { mariadbDialect } from '../../src/count/sql-dialects.js'
 import { createTemporaryFolder } from '../files/folders.js'
-import { countRowsWithClient } from './clients.js'
+import { countRowsWithClient, takeInventoryWithClient } from './clients.js'
+import { expectFindingsOfMigrations } from './migrations.js'
 
 const schema = `create database shop; use shop; set sql_mode = ansi_quotes;
   create table users (id int primary key, name varchar(9) charset latin1, mood enum ('', 'a'), admin bit, bio text) with system versioning;
@@ -44,6 +45,23 @@ it(
     expect(await count({ MARIADB_ROOT_PASSWORD_FILE: '/secret' })).toEqual(tables)
     expect(await count({ FILE__MYSQL_ROOT_PASSWORD: '/secret' })).toEqual(tables)
     expect(await count({ MYSQL_USER: 'app', MYSQL_PASSWORD: 'a $b' })).toEqual(tables)
+  }
+)
+
+it(
+  'judges migrations in MariaDB as in SQLite',
+  { ...needs('root', 'the files of .ci/fetch-software'), timeout: 300_000 },
+  async () => {
+    const { root, sql } = await startMariadb()
+    const client = buildMariadbClientCommand(
+      { executable: '/usr/sbin/mariadbd', ports: [], sockets: ['/socket'] },
+      'shop'
+    )
+    sql('create database shop')
+    await expectFindingsOfMigrations({
+      run: statements => void sql(`use shop; set sql_mode = no_backslash_escapes; ${statements}`),
+      count: declared => takeInventoryWithClient([mariadbDialect, ['chroot', root, ...client], {}], declared)
+    })
   }
 )
 

@@ -7,7 +7,8 @@ import { passwordPart, startPostgresql } from '../../../../test/fixtures/postgre
 import { buildPostgresqlClientCommand } from '../../src/count/server-clients.js'
 import { postgresqlDialect } from '../../src/count/sql-dialects.js'
 import { createTemporaryFolder } from '../files/folders.js'
-import { countRowsWithClient } from './clients.js'
+import { countRowsWithClient, takeInventoryWithClient } from './clients.js'
+import { expectFindingsOfMigrations } from './migrations.js'
 
 const schema = String.raw`create extension citext; create type pair as (a int, b int); create schema "o""d\d";
   create table users (id int primary key, name citext, code char(3), admin bool, gone int, bio text);
@@ -58,3 +59,14 @@ it(
     expect(await count({ ...bitnami, POSTGRESQL_POSTGRES_PASSWORD: 'a $b' })).toEqual(tables)
   }
 )
+
+it('judges migrations in PostgreSQL as in SQLite', { ...needs('PostgreSQL'), timeout: 300_000 }, async () => {
+  const server = await startPostgresql()
+  const ports = [Number(new URL(server.create('shop')).port)]
+  const client = buildPostgresqlClientCommand({ executable: `${server.bin}/postgres`, ports, sockets: [] }, 'shop')
+  const env = { POSTGRES_USER: 'app', POSTGRES_PASSWORD: `${passwordPart}@1` }
+  await expectFindingsOfMigrations({
+    run: sql => void server.sql('shop', sql),
+    count: declared => takeInventoryWithClient([postgresqlDialect, client, env], declared)
+  })
+})

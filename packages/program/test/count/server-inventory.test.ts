@@ -9,7 +9,7 @@ import { postgresqlDialect } from '../../src/count/sql-dialects.js'
 
 const catalog = '["column","","notes","text","text"]\n["table","","notes"]\n["parent","","notes","auth","users"]\n'
 const columns = [{ name: 'text', filled: 2, varies: true }]
-const notes = { name: 'db', tables: [{ name: 'notes', rows: 3, parents: ['auth.users'], columns }] }
+const notes = { name: 'db', tables: [{ name: 'notes', rows: 3, declared: [], parents: ['auth.users'], columns }] }
 
 /** Each client prints the next response, or ends with it as its exit code. */
 function count(responses: ReadonlyArray<string | number | Readable>, more: Partial<DatabaseServerAccess> = {}) {
@@ -26,7 +26,15 @@ function count(responses: ReadonlyArray<string | number | Readable>, more: Parti
     }
   }
   return countDatabase(
-    { dialect: postgresqlDialect, start, signal: new AbortController().signal, bytesLeft: 1000, ...more },
+    {
+      dialect: postgresqlDialect,
+      start,
+      signal: new AbortController().signal,
+      bytesLeft: 1000,
+      cellsLeft: 0,
+      declared: [],
+      ...more
+    },
     'db'
   )
 }
@@ -49,6 +57,14 @@ it.each([
   const text = JSON.stringify(await count(responses))
   expect(text).toContain(words)
   expect(text).not.toContain('secret')
+})
+
+it.each([
+  ['a failure', 3],
+  ['a missing line', ''],
+  ['a prefix with a control character', '[2,1,9]\n["a\\u001b","2"]']
+])('keeps the counts after %s in the profiles', async (_, response) => {
+  expect(await count([catalog, '[3,2,1]', response], { cellsLeft: 3 })).toEqual([notes])
 })
 
 it('ends at its signal, although a process keeps the output open', async () => {

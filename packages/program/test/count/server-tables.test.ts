@@ -3,16 +3,18 @@ import { buildCountStatements, parseTableCounts } from '../../src/count/server-t
 import { mariadbDialect, postgresqlDialect } from '../../src/count/sql-dialects.js'
 
 it('quotes the names from a catalog', () => {
-  const tables = [{ schema: '', name: 'a"`; b', columns: [], parents: [] }]
+  const tables = [{ schema: '', name: 'a"`; b', columns: [], parents: [], declared: [] }]
   expect(buildCountStatements(postgresqlDialect, tables)).toEqual([
-    'select to_json(array[count(*)]) from "public"."a""`; b";'
+    'select to_json(array[count(*)]) from "public"."a""`; b" where true;'
   ])
-  expect(buildCountStatements(mariadbDialect, tables)).toEqual(['select json_array(count(*)) from `a"``; b`;'])
+  expect(buildCountStatements(mariadbDialect, tables)).toEqual([
+    'select json_array(count(*)) from `a"``; b` where true;'
+  ])
 })
 
 it('counts a wide table in several statements, and joins their results', () => {
   const columns = Array.from({ length: 101 }, (_, i) => ({ name: `c${i}`, kind: 'ordered' as const }))
-  const tables = [{ schema: '', name: 'wide', columns, parents: [] }]
+  const tables = [{ schema: '', name: 'wide', columns, parents: [], declared: [] }]
   expect(buildCountStatements(mariadbDialect, tables).map(each => each.match(/min\(/g)?.length)).toEqual([100, 1])
   expect(parseTableCounts(`[9${',9,0'.repeat(100)}]\n[9,4,1]\n`, tables)?.[0]?.columns.slice(99)).toEqual([
     { name: 'c99', filled: 9, varies: false },
