@@ -199,17 +199,21 @@ function findMovedTables(
   return shares
 }
 
-/** If a table is too large for a complete profile, an equal number of at least this many rows counts as a move. */
+/** If a table is too large for a complete profile, fewer rows than this never count as moved into an existing table. */
 const unverifiedMoveRowsMin = 100
 
 /**
  * Whether an existing table has received the rows that `source` has lost. A table can grow by the same number of rows by chance. So it must
  * also have gained exactly the values that one column of `source` has lost. That column must tell rows apart, as a name or a date does.
+ * The values of large tables are unknown, so the target must instead have most of the source's columns.
  */
 function hasReceivedRows(target: TablePair, source: TablePair): boolean {
   const rows = source.old.rows - source.next.rows
   if (target.next.rows - target.old.rows !== rows) return false
-  if (Math.max(source.old.rows, target.next.rows) > profileLimits.rows) return rows >= unverifiedMoveRowsMin
+  if (Math.max(source.old.rows, target.next.rows) > profileLimits.rows) {
+    const shared = source.old.columns.filter(({ name }) => target.next.columns.some(each => each.name === name))
+    return rows >= unverifiedMoveRowsMin && 2 * shared.length > source.old.columns.length
+  }
   const gains = target.next.columns.map(({ name }) => measureChecksumGain(target, name))
   return source.old.columns.some(({ name, profile }) => {
     const lost = -measureChecksumGain(source, name)

@@ -23,6 +23,7 @@ function databases(all: Record<string, Tables>, ...gaps: string[]): DataInventor
 const app = (tables: Tables) => databases({ 'data/app.db': tables })
 const folders = (files: Record<string, number>) => ({ ...databases({}), folders: new Map(Object.entries(files)) })
 const email = (filled: number, varies = true) => ({ columns: [{ name: 'email', filled, varies }] })
+const alike = (rows: number) => ({ rows, ...email(rows) })
 const child = (rows: number, parent = 'posts') => ({ rows, parents: [parent] })
 const shards = (files: number) => Object.fromEntries([1, 2, 3, 4, 5, 6].map(each => [`data/uploads/${each}`, files]))
 
@@ -98,14 +99,20 @@ describe('the count (R28)', () => {
     ],
     [
       '99 rows beside a large table that gains 99',
-      app({ a: 99, b: 20_000 }),
-      app({ a: 0, b: 20_099 }),
+      app({ a: alike(99), b: alike(20_000) }),
+      app({ a: alike(0), b: alike(20_099) }),
       'a: 99 rows before, 0 after'
     ],
     [
+      '100 rows beside a large table with other columns that gains 100',
+      app({ a: alike(100), b: 20_000 }),
+      app({ a: alike(0), b: 20_100 }),
+      'a: 100 rows before, 0 after'
+    ],
+    [
       'two tables that lose as many rows as one table gains',
-      app({ a: 100, b: 100, c: 20_000 }),
-      app({ a: 0, b: 0, c: 20_100 }),
+      app({ a: alike(100), b: alike(100), c: alike(20_000) }),
+      app({ a: alike(0), b: alike(0), c: alike(20_100) }),
       'b: 100 rows before, 0 after'
     ],
     [
@@ -143,7 +150,11 @@ describe('the count (R28)', () => {
     ['a renamed table', app({ posts: 100 }), app({ articles: 100 })],
     ['a table that is split in two', app({ posts: 100 }), app({ pages: 30, articles: 70 })],
     ['rows that move to two new tables', app({ posts: 100 }), app({ posts: 50, pages: 30, drafts: 20 })],
-    ['100 rows that move into a large table', app({ a: 100, b: 20_000 }), app({ a: 0, b: 20_100 })],
+    [
+      '100 rows that move into a large table',
+      app({ a: alike(100), b: alike(20_000) }),
+      app({ a: alike(0), b: alike(20_100) })
+    ],
     ['a column that moves to a new table', app({ users: email(80) }), app({ users: email(0), addresses: email(80) })],
     [
       'a deleted backup',
