@@ -93,23 +93,25 @@ export function profileSqliteColumn(
   declared: readonly DeclaredRows[]
 ): ColumnProfile {
   const [cell, { isKept }] = [quote(column), toRowConditions(database, table, declared)]
-  const sample = `SELECT octet_length(${cell}) AS bytes, typeof(${cell}) = 'text' AS isText,
-      iif(octet_length(${cell}) <= ${profileLimits.valueBytesMax}, CAST(${cell} AS BLOB), NULL) AS value
-    FROM ${quote(table)} NOT INDEXED WHERE ${isKept} LIMIT ${profileLimits.rows}`
-  const groups = database.prepare(`SELECT value, isText, count(*) AS n FROM (${sample}) WHERE bytes > 0 GROUP BY value`)
-  const [prefixes, pattern] = [new Map<string, number>(), new RegExp(prefixPattern)]
-  let [cells, commonest, checksum] = [0, 0, 0]
-  for (const { value, isText, n } of groups.all()) {
-    const count = Number(n)
-    cells += count
-    if (!(value instanceof Uint8Array)) continue
+  const { rows, valueBytesMin, valueBytesMax } = profileLimits
+  // One JSON text is much faster to read than many rows. A long value becomes NULL, and a blob its hexadecimal digits.
+  const value = `CASE WHEN octet_length(${cell}) > ${valueBytesMax} THEN NULL WHEN typeof(${cell}) = 'blob' THEN '#' || hex(${cell})
+    ELSE CAST(${cell} AS TEXT) END`
+  const sample = `SELECT octet_length(${cell}) AS bytes, ${value} AS value FROM ${quote(table)} NOT INDEXED WHERE ${isKept} LIMIT ${rows}`
+  const { json } =
+    database.prepare(`SELECT json_group_array(value) AS json FROM (${sample}) WHERE bytes > 0`).get() ?? {}
+  const values = JSON.parse(String(json)) as Array<string | null>
+  const [counts, prefixes, pattern] = [new Map<string, number>(), new Map<string, number>(), new RegExp(prefixPattern)]
+  for (const text of values) if (text !== null) counts.set(text, (counts.get(text) ?? 0) + 1)
+  let [commonest, checksum] = [0, 0]
+  for (const [text, count] of counts) {
     commonest = Math.max(commonest, count)
-    if (value.length >= profileLimits.valueBytesMin) checksum += count * crc32(value)
-    const prefix = isText === 1 ? pattern.exec(Buffer.from(value).toString('latin1'))?.[0] : undefined
+    if (text.length >= valueBytesMin) checksum += count * crc32(text)
+    const prefix = pattern.exec(text)?.[0]
     if (prefix !== undefined) prefixes.set(prefix, (prefixes.get(prefix) ?? 0) + count)
   }
   const repeated = [...prefixes].filter(([, count]) => count > 1).sort((a, b) => b[1] - a[1])
-  return { cells, commonest, checksum, prefixes: repeated.slice(0, profileLimits.prefixes) }
+  return { cells: values.length, commonest, checksum, prefixes: repeated.slice(0, profileLimits.prefixes) }
 }
 
 /** Returns the SQL condition of each declaration for this table, and the condition for the rows that none of them matches. */
