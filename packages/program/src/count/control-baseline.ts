@@ -23,8 +23,14 @@ export function lowerToControl(before: DataInventory, control: DataInventory): D
 function lowerTable(table: TableInventory, kept = table): TableInventory {
   const rows = Math.min(table.rows, kept.rows)
   const columns = table.columns.map(column => {
-    const { filled, varies } = kept.columns.find(each => each.name === column.name) ?? column
-    return { ...column, filled: Math.min(column.filled, filled, rows), varies: column.varies && varies }
+    const { filled, varies, profile } = kept.columns.find(each => each.name === column.name) ?? column
+    return {
+      ...column,
+      filled: Math.min(column.filled, filled, rows),
+      varies: column.varies && varies,
+      // The profile must describe the same cells as the count, or a move beside expired rows would look like a loss.
+      profile: filled < column.filled ? profile : column.profile
+    }
   })
   return { ...table, rows, columns }
 }

@@ -43,3 +43,16 @@ it('does not expect the data that the old release adds during the control', () =
   expect(listLosses(workers(100), workers(200), workers(100))).toEqual([])
   expect(listLosses(spool(20), spool(40), spool(20))).toEqual([])
 })
+
+it('recognises a move from a table in which other rows expire', () => {
+  // Each row adds 7 to the checksum of its table.
+  const toTable = (name: string, rows: number) => {
+    const profile = { cells: rows, commonest: 1, checksum: 7 * rows, prefixes: [] }
+    return { name, rows, parents: [], columns: [{ name: 'tag', filled: rows, varies: true, profile }] }
+  }
+  const limits = (old: number, next: number): DataInventory => ({
+    ...nothing,
+    databases: [{ name: 'data/app.db', tables: [toTable('limits', old), toTable('limits_v2', next)] }]
+  })
+  expect(listLosses(limits(8, 2), limits(5, 2), limits(0, 7))).toEqual([])
+})
