@@ -34,12 +34,49 @@ describe('damaged code that no other peer has', () => {
   const restart: StormStep = { does: 'crash', at: 1, thenMs: minuteMs }
   const variants = [
     ['a program that still runs', true, [damage]],
-    ['a program after a restart', true, [damage, restart]],
     ['a class that still runs', false, [damage]],
+    ['a program after a restart', true, [damage, restart]],
     ['a class after a restart', false, [damage, restart]]
   ] as const
+  const [serving, down] = [variants.slice(0, 2), variants.slice(2)]
 
-  it.for(variants)('of %s ends the next release with the remedy', async ([, isProgram, steps]) => {
+  describe.for([{}, { migrates: true }, { back: 'exact' }] as const)('and a release with %o', change => {
+    it.for(down)('of %s does not delay the release, because the service is down', async ([, isProgram, steps]) => {
+      const { world } = await runStormSteps(2, [...steps, release(change)], isProgram)
+      expect(world.peers[1]!.state.versions.get(2)?.phase).toBe('committed')
+    })
+
+    it.for(serving)('of %s delays the release until the approval that it names', async ([, isProgram, steps]) => {
+      const { world, take, running } = await runStormSteps(2, [...steps, release(change)], isProgram)
+      expect(running()).toEqual([2, 1])
+      expect(findRollOutBlocker(world.log, world.status(world.peers[0]!))?.next).toContain('instar peer approve 2')
+      await take({ does: 'peer approve', at: 1, thenMs })
+      expect(world.peers[1]!.state.versions.get(2)?.phase).toBe('committed')
+    })
+  })
+
+  describe.for([true, false])('and a repair, with isProgram %s', isProgram => {
+    it.for([{}, { migrates: true }])('lets it replace a committed release with %o', async change => {
+      const { first, author, take, running } = await runStormSteps(2, [release(change), damage], isProgram)
+      await author.release(first, change, { supersedes: 2, reads: [2] })
+      await take({ does: 'return', thenMs: 2 * thenMs })
+      expect(running()).toEqual([3, 3])
+    })
+
+    it('lets it replace a release on trial that cannot return to the lost code', async () => {
+      const { world, first, author, take, running } = await runStormSteps(1, [], isProgram)
+      const { program, bundle } = first.state.host.plan!.object
+      await author.release(first, {})
+      world.simulation.run(() => first.state.versions.get(2)?.phase === 'trial')
+      world.damage(first, program?.bundle ?? bundle)
+      await take({ does: 'halt', thenMs })
+      await author.release(first, {}, { supersedes: 2 })
+      await take({ does: 'return', thenMs: 2 * thenMs })
+      expect(running()).toEqual([3])
+    })
+  })
+
+  it.for(serving)('of %s ends the next release with the remedy', async ([, isProgram, steps]) => {
     const { world, first, take, running } = await runStormSteps(2, [...steps, release({})], isProgram)
     for (const peer of [first, world.peers[1]!])
       expect(findRollOutBlocker(world.log, world.status(peer))).toMatchObject({
@@ -60,12 +97,10 @@ describe('damaged code that no other peer has', () => {
     await new Storm({ seed: 3, peersCount: 3, isProgram, steps: [...steps, release({})] }).run()
   })
 
-  it('is named while a late peer catches up on several versions', async () => {
+  it('does not keep a late peer from catching up on several versions', async () => {
     const away: StormStep[] = [damage, { does: 'leave', at: 1 }, release({}), release({}), release({})]
-    const { world, first } = await runStormSteps(3, [...away, { does: 'return', at: 1, thenMs }], false)
-    expect(findRollOutBlocker(world.log, world.status(first))?.error).toContain(
-      'the code of version 1 is damaged or missing'
-    )
+    const { running } = await runStormSteps(3, [...away, { does: 'return', at: 1, thenMs }], false)
+    expect(running()).toEqual([4, 4, 4])
   })
 
   it('is named although another peer stays in the trial of a halted version', async () => {

@@ -85,6 +85,8 @@ export type Rollback =
        * importing it may crash the process.
        */
       readonly isRepaired?: true
+      /** Set if no peer has the old version's code any more. The host then starts without that code. */
+      readonly isLost?: true
       /**
        * Set if the rollback undoes an extension, which is an upgrade that only added to the contract. The old class then continues with the
        * current state, even though its contract differs from the new one.
@@ -233,7 +235,7 @@ export function listPlanModules({ object, past, future, steps, reverse = [], rol
     ...run,
     ...run.flatMap(step => step.included ?? []),
     ...reverse,
-    ...(rollback?.by === 'exact' ? [rollback.object] : [])
+    ...(rollback?.by === 'exact' && rollback.isLost !== true ? [rollback.object] : [])
   ]
 }
 
@@ -249,7 +251,7 @@ export function listPlanPrograms({ object, steps, reverse = [], rollback }: Host
     ...steps,
     ...steps.flatMap(({ included = [], missing = [] }) => [...included, ...missing]),
     ...reverse,
-    ...(rollback?.by === 'exact' ? [rollback.object] : [])
+    ...(rollback?.by === 'exact' && rollback.isLost !== true ? [rollback.object] : [])
   ]
   return parts.flatMap(each => each.program ?? [])
 }

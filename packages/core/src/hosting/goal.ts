@@ -41,7 +41,13 @@ import { findExtensionBaseCode, planLosslessRollback } from './extensions.js'
 import { isSimulationUnloaded } from './probation.js'
 import { isSwitchingOrOnTrial, isSwitchingPhase, type Phase } from '../phase.js'
 import type { DesiredHostVersions } from '../state/host-state.js'
-import { planPendingMigrationSteps, resolveUpgradeCode, resolveUpgradeStepCode } from './programs.js'
+import {
+  isBundleGone,
+  listRequiredBundles,
+  planPendingMigrationSteps,
+  resolveUpgradeCode,
+  resolveUpgradeStepCode
+} from './programs.js'
 import { listBaselineMigrationSteps } from '../descriptor/migration-steps.js'
 import { migrationStepsAtVersion } from '../version-log/migration-steps.js'
 import { mayBeMigratingData, type PeerState } from '../state/state.js'
@@ -277,11 +283,8 @@ export function buildReverseTransformPlan(state: PeerState, version: number, bef
 }
 
 /** Returns the step that converts the state of version `from` back to version `to`. */
-function buildReverseStep(
-  { log, config, lineage }: Readonly<PeerState>,
-  from: ResolvedClass,
-  to: ResolvedClass
-): ReverseTransformStep {
+function buildReverseStep(state: Readonly<PeerState>, from: ResolvedClass, to: ResolvedClass): ReverseTransformStep {
+  const { log, lineage } = state
   return {
     from: from.codeVersion,
     to: to.codeVersion,
@@ -289,7 +292,7 @@ function buildReverseStep(
     contractId: lineage && findContractIdAtVersion(log, lineage, from.revision),
     fromRevision: from.revision,
     toRevision: to.revision,
-    ...resolveUpgradeStepCode(config, from.upgrade, to.upgrade)
+    ...resolveUpgradeStepCode(state, from.upgrade, to.upgrade)
   }
 }
 
@@ -311,7 +314,9 @@ function buildRollback(
   if (effectiveRollbackMode(state, codeVersion, upgrade) === 'copy') return { by: 'copy', to: before.codeVersion }
   const isRepaired = isRepairThatKeepsState(state, codeVersion) || undefined
   const isExtended = planLosslessRollback(state, codeVersion, before.codeVersion).undoneExtensions && true
-  return { by: 'exact', object: buildObjectPlan(state, lineage, before), ...omitUndefined({ isRepaired, isExtended }) }
+  const isLost = listRequiredBundles(state, before.upgrade).some(each => isBundleGone(state, each)) || undefined
+  const object = buildObjectPlan(state, lineage, before)
+  return { by: 'exact', object, ...omitUndefined({ isRepaired, isExtended, isLost }) }
 }
 
 /**
@@ -377,7 +382,7 @@ function buildUpgradeSteps(state: PeerState, lineage: ClassLineage, object: numb
     const after = classAtVersion(state.log, lineage, v)
     const included = listIncludedMigrations(state.log, lineage, upgrade).map(each => ({
       version: each.version,
-      ...resolveUpgradeStepCode(state.config, each.upgrade, before.upgrade)
+      ...resolveUpgradeStepCode(state, each.upgrade, before.upgrade)
     }))
     steps.push({
       from: before.codeVersion,
@@ -394,7 +399,7 @@ function buildUpgradeSteps(state: PeerState, lineage: ClassLineage, object: numb
         serviceTraitsOf(upgrade).hasOwnRelease &&
         !skipsEarlierVersion(state, v) && { isRevert: true }),
       ...planPendingMigrationSteps(state, v, before.upgrade),
-      ...resolveUpgradeStepCode(state.config, upgrade, before.upgrade)
+      ...resolveUpgradeStepCode(state, upgrade, before.upgrade)
     })
     before = after
   }
@@ -417,6 +422,11 @@ export function isSameHostPlan(a: HostPlan, b: HostPlan): boolean {
     plan.configChanges
   ]
   return isSameJson(shape(a), shape(b))
+}
+
+/** Whether a plan needs a bundle that no peer seems to have. */
+export function needsGoneBundle(state: Readonly<PeerState>, plan: HostPlan): boolean {
+  return listPlanBundles(plan).some(bundle => isBundleGone(state, bundle))
 }
 
 /** Returns the ids of the bundles that a host with this plan needs. */

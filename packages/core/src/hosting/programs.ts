@@ -74,19 +74,20 @@ function scaleTimeLimits(
 
 /**
  * Returns the code for an upgrade between two versions, like {@link resolveUpgradeCode}. The result also names the older version's files if
- * there are migration steps, or if a command uses `{previous}`.
+ * a command uses `{previous}`. Migration steps get those files too, unless no peer has them any more.
  */
 export function resolveUpgradeStepCode(
-  config: PeerConfig,
+  state: Readonly<PeerState>,
   newer: ClassUpgrade,
   older: ClassUpgrade
 ): ReturnType<typeof resolveUpgradeCode> {
-  const code = resolveUpgradeCode(config, newer)
-  const previous = resolveUpgradeCode(config, older).program?.bundle
+  const code = resolveUpgradeCode(state.config, newer)
+  const previous = resolveUpgradeCode(state.config, older).program?.bundle
   if (code.program === undefined || previous === undefined) return code
   const { migrate = [], reverse = [], onUpgrade = [], migrations } = code.program
   const isNamed =
-    migrations !== undefined || [...migrate, ...reverse, ...onUpgrade].some(word => word.includes('{previous}'))
+    (migrations !== undefined && !isBundleGone(state, previous)) ||
+    [...migrate, ...reverse, ...onUpgrade].some(word => word.includes('{previous}'))
   const setsOwners = hasContainers(newer.program) && !hasContainers(older.program)
   return { ...code, program: { ...code.program, ...(isNamed && { previous }), ...(setsOwners && { setsOwners }) } }
 }
@@ -100,7 +101,7 @@ export function planPendingMigrationSteps(
   version: number,
   older: ClassUpgrade
 ): Pick<UpgradeStep, 'missing' | 'record'> {
-  const { config, log, lineage } = state
+  const { log, lineage } = state
   const plan = planMigrationStepsForPeer(state, version)
   if (plan === undefined || lineage === undefined) return {}
   const missing = plan.run.map(each =>
@@ -108,7 +109,7 @@ export function planPendingMigrationSteps(
       ? each
       : {
           ...each,
-          program: resolveUpgradeStepCode(config, upgradeWithMigrationAt(log, lineage, each.version), older).program
+          program: resolveUpgradeStepCode(state, upgradeWithMigrationAt(log, lineage, each.version), older).program
         }
   )
   return { missing, record: plan.record }
@@ -154,6 +155,14 @@ export function listRequiredBundles(state: Readonly<PeerState>, upgrade: ClassUp
     return program === undefined ? [each.bundle] : [each.bundle, ...listProgramBundles(program)]
   })
   return [...bundles, ...findExtendedBundle(state, upgrade)]
+}
+
+/** The number of failed downloads in a row after which the peer assumes that no other peer has a bundle. Each download tries all neighbours. */
+const downloadsBeforeGone = 3
+
+/** Whether a bundle is missing here, and no other peer seems to have it. The peer still keeps trying to fetch it. */
+export function isBundleGone({ bundles }: Readonly<PeerState>, bundle: string): boolean {
+  return (bundles.get(bundle)?.attempt ?? 0) >= downloadsBeforeGone
 }
 
 /** Returns a bundle that a class upgrade needs, and that this peer has tried and failed to fetch. Returns undefined if there is none. */

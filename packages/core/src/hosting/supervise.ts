@@ -16,13 +16,17 @@ export function maybeResetCrashLoop(context: StepContext): void {
   else wakeAtMonotonicTime(context, host.upMonoMs + config.timing.retryMaxMs + 1)
 }
 
-/**
- * Whether the host cannot stay up, so that only an upgrade can help. The peer then does not load a new version in advance, because the new
- * version could be blamed for the crashes. The peer upgrades directly instead. That disturbs no caller, because the host serves no calls
- * anyway.
- */
+/** Whether the host cannot stay up, so that only an upgrade can help. */
 export function isInRestartLoop({ state, now }: Pick<StepContext, 'state' | 'now'>): boolean {
   return detectRestartLoop(state, now.monoMs) !== undefined
+}
+
+/**
+ * Whether the peer upgrades without loading the new version in advance, because no new host can run the old version. Either the old version
+ * keeps crashing, and the new version could be blamed for that, or the old version's code is lost.
+ */
+export function mustUpgradeDirectly(context: Pick<StepContext, 'state' | 'now'>): boolean {
+  return isInRestartLoop(context) || context.state.givesUpLostCode === true
 }
 
 /**
@@ -54,10 +58,10 @@ export function createHostDownWait(
   }
 }
 
-/** Returns the versions that the host must serve now. During a crash loop, versions above the running one are left out. */
+/** Returns the versions that the host must serve now. Versions above the running one are left out if the peer must upgrade directly. */
 export function currentHostGoal(context: StepContext): DesiredHostVersions | undefined {
   const goal = computeHostGoal(context.state)
-  return goal === undefined || !isInRestartLoop(context)
+  return goal === undefined || !mustUpgradeDirectly(context)
     ? goal
     : { ...goal, high: Math.max(goal.object, context.state.running) }
 }

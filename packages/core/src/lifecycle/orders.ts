@@ -367,8 +367,10 @@ function executeCommand(
   // approve a problem that appears later.
   const isApproval = word === 'approve' || word === 'goNow'
   const isInconclusive = isApproval && findInconclusiveReason(progress) !== undefined
+  const lacksCode = state.lostCode !== undefined && !progress.isUpdate
   if (isInconclusive && hasRehearsalFoundRegression(progress)) acceptRehearsalFindings(context, progress, 'approval')
-  else if (isInconclusive && isNotYetInstalled(state, progress)) applyOperatorCommand(context, 'passDoubt', version)
+  else if ((isInconclusive || (isApproval && lacksCode)) && isNotYetInstalled(state, progress))
+    applyOperatorCommand(context, 'passDoubt', version)
   if (isApproval && isRollOutPaused(state, progress, context.now)) applyOperatorCommand(context, 'passPause', version)
   const endsOnlyHold =
     wasHeld && isNotYetInstalled(state, progress) && !isFailurePhase(progress.pastFailure?.phase ?? phase)

@@ -153,7 +153,11 @@ const waitDefinitions = {
   // The problem's cause names the version whose code is lost. That is a different version from the one that has to wait.
   lostCode: {
     blocks: true,
-    remedy: () => [[suggestCommand('if no peer has that code, give it to the peer with %', 'peer add-bundle <path>')]]
+    remedy: it => [
+      [suggestCommand('if no peer has that code, give it to the peer with %', 'peer add-bundle <path>')],
+      [it.approve('if the code exists nowhere, % upgrades that peer without a rehearsal and without a rollback')]
+    ],
+    effects: { approve: 'This peer upgrades without a rehearsal, and cannot return to the running version.' }
   },
   rehearsal: {
     blocks: true,

@@ -141,6 +141,8 @@ export interface PeerState {
   bundles: Map<string, BundleDownloadState>
   /** The bundle of the running version that is missing or damaged. All later versions wait until it has been fetched again. */
   lostCode?: string | undefined
+  /** Set instead of `lostCode` if later versions no longer wait for the lost bundle; see lost-code.ts. */
+  givesUpLostCode?: true | undefined
   /** For each version, when it was last called. */
   quiet: Map<number, VersionIdleState>
   /** The total time without a serving host, from the peer's start to the last call of `step`. */

@@ -101,7 +101,7 @@ export async function loadHostPlanCode(plan: HostPlan, load: (ref: CodeRef) => P
   // Import the old class now, because the rollback of a twin upgrade happens in this same process, which cannot import code later (§8).
   let readByOld: ReadEntry | undefined
   let old: LoadedCode['old']
-  if (plan.rollback?.by === 'exact' && plan.rollback.isRepaired !== true) {
+  if (plan.rollback?.by === 'exact' && plan.rollback.isRepaired !== true && plan.rollback.isLost !== true) {
     const before = plan.rollback.object
     const { contract, config, readEntry } = await read(before, `${plan.className} version ${before.version}`, each =>
       resolveClassDefinition(each, before)

@@ -10,7 +10,8 @@ import {
   buildHostPlan,
   buildReverseTransformPlan,
   isRepairThatKeepsState,
-  isServableBeforeUpgrade
+  isServableBeforeUpgrade,
+  needsGoneBundle
 } from '../../hosting/goal.js'
 import { findUnrunnableVersion, findUnrunnableWait, listRequiredBundles } from '../../hosting/programs.js'
 import { rollbackTargetOf } from '../../state/history.js'
@@ -23,7 +24,7 @@ import {
 import type { LoadOutcome } from '../../state/input.js'
 import { comparePhases, isFailurePhase, isStoppedPhase, isSwitchingPhase, type Phase } from '../../phase.js'
 import { maybeMeasureMachineResources, recheckResourceShortage, requireResources } from './preflight.js'
-import { createHostDownWait, isInRestartLoop } from '../../hosting/supervise.js'
+import { createHostDownWait, mustUpgradeDirectly } from '../../hosting/supervise.js'
 import { recentCrashes } from '../../health/crashes.js'
 import { isStuckRollingBack } from '../trial/rollback.js'
 import {
@@ -278,7 +279,9 @@ function skipsProbation(context: StepContext, version: number): boolean {
 
 /** Whether a lasting failure keeps this peer from serving the version. */
 function isBlockedByFailure(context: StepContext, version: number): boolean {
-  return isInRestartLoop(context) || isStuckRollingBack(context.state) || isSimulationDisabled(context.state, version)
+  return (
+    mustUpgradeDirectly(context) || isStuckRollingBack(context.state) || isSimulationDisabled(context.state, version)
+  )
 }
 
 function refreshLoadingChecks(context: StepContext, progress: VersionProgress): void {
@@ -336,6 +339,7 @@ function startRehearsal(context: StepContext, progress: VersionProgress): void {
   const { version } = progress
   const before = rollbackTargetOf(state, version)
   const old = buildHostPlan(state, { object: before, high: version, low: before, rollBack: false }, 0)
+  const hasOldCode = !needsGoneBundle(state, old)
   progress.effect = allocateEffectId(context)
   context.effects.push({
     effect: 'rehearse',
@@ -346,9 +350,9 @@ function startRehearsal(context: StepContext, progress: VersionProgress): void {
     plans: [
       // Omit the plan for the old version if the new version is a patch that repairs it. Otherwise the bad old code could make the patch's
       // rehearsal fail.
-      ...(isRepairThatKeepsState(state, version) ? [] : [old]),
+      ...(isRepairThatKeepsState(state, version) || !hasOldCode ? [] : [old]),
       buildHostPlan(state, { object: version, high: version, low: before, rollBack: false }, 0),
-      ...planRollbackTest(state, version, before, old)
+      ...(hasOldCode ? planRollbackTest(state, version, before, old) : [])
     ]
   })
 }

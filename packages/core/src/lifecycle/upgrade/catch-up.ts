@@ -13,7 +13,7 @@ import { countAdmittedPeersInOwnClass, isPeerInSameRollOut, listMatchingPeers } 
 import { chainIdPrefixOf, findClassUpgrade } from '../../version-log/version-log.js'
 import { findUnavailableBundle, listRequiredBundles } from '../../hosting/programs.js'
 import { classifyDownloadWait, ensureClassBundles, selectMissingBundles } from '../introduce/bundles.js'
-import { buildHostPlan, hostGoalForVersion, needsRoundTripTest } from '../../hosting/goal.js'
+import { buildHostPlan, hostGoalForVersion, needsGoneBundle, needsRoundTripTest } from '../../hosting/goal.js'
 import type { Now } from '../../now.js'
 import { findMachineWait, runPreflightCheck } from '../introduce/preflight.js'
 import { comparePhases, isFailurePhase, isStoppedPhase, isSwitchingPhase } from '../../phase.js'
@@ -298,6 +298,7 @@ function maybeStartRehearsal(context: StepContext, walk: MultiVersionUpgrade): v
   const { state, now } = context
   if (now.monoMs < walk.retryMonoMs) return wakeAtMonotonicTime(context, walk.retryMonoMs)
   if (walk.effect !== undefined) return
+  const old = buildHostPlan(state, { object: walk.from, high: walk.from, low: walk.from, rollBack: false }, 0)
   walk.effect = allocateEffectId(context)
   context.effects.push({
     effect: 'rehearse',
@@ -305,10 +306,7 @@ function maybeStartRehearsal(context: StepContext, walk: MultiVersionUpgrade): v
     version: walk.to,
     // Both plans run on the same state, which is initially empty. The first plan runs the old version. The second plan runs all upgrade
     // steps.
-    plans: [
-      buildHostPlan(state, { object: walk.from, high: walk.from, low: walk.from, rollBack: false }, 0),
-      buildHostPlan(state, hostGoalForVersion(state, walk.to), 0)
-    ]
+    plans: [...(needsGoneBundle(state, old) ? [] : [old]), buildHostPlan(state, hostGoalForVersion(state, walk.to), 0)]
   })
 }
 

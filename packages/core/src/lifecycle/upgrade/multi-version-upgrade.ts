@@ -2,7 +2,7 @@ import { computeBackoffMs } from '../../config.js'
 import type { DataCountRequest } from '../../health/data-count.js'
 import { planLeavesStateUnchanged } from '../../host-plan/host-plan.js'
 import { buildHostPlan, hostGoalForVersion } from '../../hosting/goal.js'
-import { isInRestartLoop } from '../../hosting/supervise.js'
+import { mustUpgradeDirectly } from '../../hosting/supervise.js'
 import { omitUndefined } from '../../primitives/defined.js'
 import { buildDataCountRequest, mergeTestResults, recordRehearsalResult } from '../../state/rehearsal-findings.js'
 import { explainBlockingFindings, rehearsalSummaryWithoutMeasurements } from '../../state/rehearsal-summary.js'
@@ -57,8 +57,8 @@ function maybeRehearseOnCopy(context: StepContext, walk: MultiVersionUpgrade, ha
   const request = counts
     ? { counts }
     : replays && buildSampleReplayRequest(state, version, hasReadEntry && planLeavesStateUnchanged(plan))
-  // Skip the rehearsal if the host keeps restarting, because only a running host can copy the state.
-  if (request === undefined || isInRestartLoop(context)) return false
+  // Skip the rehearsal if the running version cannot start, because only a running host can copy the state.
+  if (request === undefined || mustUpgradeDirectly(context)) return false
   walk.effect = allocateEffectId(context)
   context.effects.push({
     effect: 'rehearseState',

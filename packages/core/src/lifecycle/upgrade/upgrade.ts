@@ -23,7 +23,7 @@ import { describeExpectedPause, findRehearsalWait, maybeRehearse } from '../intr
 import { ensureScheduleBundles } from '../introduce/bundles.js'
 import { maybeMeasureMachineResources, recheckResourceShortage, requireResources } from '../introduce/preflight.js'
 import { recordUpgradeTo } from './record-upgrade.js'
-import { createHostDownWait, isInRestartLoop } from '../../hosting/supervise.js'
+import { createHostDownWait, mustUpgradeDirectly } from '../../hosting/supervise.js'
 import { findProbeBaselineWait } from '../trial/probe.js'
 import { isStuckRollingBack, maybeRollBackBeforeRepair } from '../trial/rollback.js'
 import type { PeerState, VersionProgress } from '../../state/state.js'
@@ -113,6 +113,8 @@ function findRunningVersionWait(state: PeerState, { version }: VersionProgress):
   const { running, versions } = state
   const phase = versions.get(running)?.phase
   if (phase !== 'trial' && phase !== 'rollingBack') return undefined
+  // A trial whose code is lost cannot start, and so would never end.
+  if (phase === 'trial' && state.givesUpLostCode === true && state.host.status === 'down') return undefined
   const isRepair = listVersionsSupersededBy(state, version).includes(running)
   if (isRepair && (phase === 'trial' || isStuckRollingBack(state))) return undefined
   const reason =
@@ -142,9 +144,9 @@ export function findHostSwitchWait({ host }: PeerState): Wait | undefined {
   return host.switching && { code: 'switching', reason: 'its host process is being replaced' }
 }
 
-/** Returns the wait for a host process that is down. During a restart loop, the peer upgrades without one. */
+/** Returns the wait for a host process that is down. If the old version cannot start, the peer upgrades without one. */
 export function findHostDownWait(state: PeerState, _: VersionProgress, now: Now): Wait | undefined {
-  if (state.host.status === 'up' || isInRestartLoop({ state, now })) return undefined
+  if (state.host.status === 'up' || mustUpgradeDirectly({ state, now })) return undefined
   return createHostDownWait(state, error => `the host process is down: ${error}; the upgrade waits for it`)
 }
 
