@@ -81,8 +81,10 @@ export function describeKills(name: string, window: FaultWindow, kills: readonly
         const recoverySteps = await runWindowAndRecover(stage, window, where)
         await strike
         const all = [...recoverySteps, ...(await recoverAsOperator(peer, window.closed, where))]
+        // The ledger has a kept volume, so its operator must decide whether interrupted steps run again (R25).
+        const unexpected = all.filter(each => !each.includes('another attempt repeats the steps'))
         if (serviceOf(window.module).hasFiles)
-          expect(all.join(), `${where}: needs no person: ${all.join()}`).not.toContain('resume of')
+          expect(unexpected.join(), `${where}: needs no person: ${all.join()}`).not.toContain('resume of')
       } finally {
         await load.stop()
       }

@@ -33,7 +33,15 @@ function upgrade(over: Partial<ClassUpgrade> = {}, compact = true) {
     else if (object.version === 2 && world.data === 'old') world.data = 'begun'
   }
   const config = () => ({ programs: { platform: 'linux-x64' } })
-  const simulation = new Simulation({ peers: 1, seed: 1, config, compact, onServe, faults: { switch: onSwitch } })
+  const simulation = new Simulation({
+    peers: 1,
+    seed: 1,
+    config,
+    compact,
+    onServe,
+    writesOutside: () => world.writesOutside,
+    faults: { switch: onSwitch }
+  })
   const peer = simulation.peers[0]!
   const patch = (version: number): ClassUpgrade => ({
     ...first,
@@ -89,6 +97,67 @@ function onTrial(over?: Partial<ClassUpgrade>, writesOutside = false) {
   story.until(() => phaseOf(story.peer, 2) === 'trial')
   return story
 }
+
+describe('a kill inside a switch (R25)', () => {
+  function killIn(phase: string, writesOutside: boolean, compact = true) {
+    const story = upgrade({}, compact)
+    story.world.writesOutside = writesOutside
+    story.until(() => phaseOf(story.peer, 2) === phase)
+    return story
+  }
+
+  it.for([true, false])('asks the operator if the steps can write kept data, with compaction %s', compact => {
+    const { peer, pass, reboot, reason, order } = killIn('transforming', true, compact)
+    reboot()
+    expect([pass(), peer.state.host.status, reason()]).toEqual([
+      'failed',
+      'up',
+      expect.stringContaining('repeats the steps')
+    ])
+    reboot()
+    expect(pass()).toBe('failed')
+    order('resume')
+    expect(pass()).toBe('trial')
+  })
+
+  it('asks the operator if only such a step is killed', () => {
+    const { peer, pass, reason } = killIn('transforming', true)
+    const cause = createFailureReason('migration', 'SIGKILL')
+    const outcome = {
+      of: 'switchHost',
+      ok: false,
+      stage: 'transforming',
+      restored: true,
+      wasKilled: true,
+      cause
+    } as const
+    peer.input({ fact: 'done', id: peer.state.host.switching!.effect, outcome })
+    expect([phaseOf(peer, 2), reason()]).toEqual(['failed', expect.stringMatching(/repeats the steps: SIGKILL/)])
+    peer.kill()
+    peer.boot()
+    expect(pass()).toBe('failed')
+  })
+
+  it.for([
+    ['transforming', false],
+    ['preparing', true],
+    ['draining', true]
+  ] as const)('needs no person in the phase %s, if kept data is writable: %s', ([phase, writesOutside]) => {
+    const { pass, reboot } = killIn(phase, writesOutside)
+    reboot()
+    expect(pass()).toBe('trial')
+  })
+
+  it('needs no person at the next attempt, if the kept data is no longer writable', () => {
+    const { peer, world, until, pass, reboot, order } = killIn('transforming', true)
+    reboot()
+    world.writesOutside = false
+    order('resume')
+    until(() => phaseOf(peer, 2) === 'transforming')
+    reboot()
+    expect(pass()).toBe('trial')
+  })
+})
 
 describe('a first start (R25)', () => {
   it('delays the commit and new values, and does not make the trial time out', () => {

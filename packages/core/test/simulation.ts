@@ -98,6 +98,8 @@ interface ScheduledEvent {
 export interface SimulationOptions {
   /** Called when a switch succeeds. Returns a value if the newly started program may still be migrating its data. */
   readonly onServe?: (plan: HostPlan) => { isMigrating: true; writesOutside?: true } | undefined
+  /** Returns whether the migration steps of a switch can write data outside the snapshot. */
+  readonly writesOutside?: () => boolean
   readonly peers: number
   readonly seed: number
   readonly timing?: Partial<Timing>
@@ -755,7 +757,8 @@ export class SimulatedPeer {
         return fail('cancelled', stage, true)
       // A single write to the disk makes the new state the current one.
       if (stage === (isTakenOver ? 'activated' : 'transformed')) this.#moveTo(this.#metaAfter(plan))
-      this.input({ fact: 'switchStage', id, stage })
+      const writesOutside = stage === 'transforming' && simulation.options.writesOutside?.() === true
+      this.input({ fact: 'switchStage', id, stage, ...(writesOutside && { writesOutside }) })
       simulation.later(this, 1 + simulation.random(10), () => advance(i + 1))
     }
     simulation.later(this, 1, () => advance(0))

@@ -67,6 +67,8 @@ export interface SwitchStageDetail {
   readonly awaitsTransfers?: true
   /** Set while the new program starts alongside the old one, which still serves. */
   readonly startsBeside?: true
+  /** Set when a migration begins whose steps can write data that the snapshot does not cover. */
+  readonly writesOutside?: true
   readonly transform?: { readonly to: number; readonly done?: number; readonly total?: number }
 }
 

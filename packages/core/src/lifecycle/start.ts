@@ -26,6 +26,8 @@ import {
   closeUpgradeAttempt,
   describeFirstStartInterruptions,
   endFirstStart,
+  interruptedStepsReason,
+  mayHaveRunStepsOutsideSnapshot,
   recordFirstStartState
 } from './trial/first-start.js'
 import { replayTrialEntry, toCompactTrialEntry, toFirstStartJournalFields } from './trial/trial-journal.js'
@@ -254,6 +256,8 @@ function handleInterruptedUpgrade(
 ): void {
   const { state } = context
   const { version, phase } = progress
+  if (mayHaveRunStepsOutsideSnapshot(progress))
+    return setPhase(context, version, 'failed', { cause: interruptedStepsReason, reason: interruptedStepsReason })
   // Count the interruption, because the migration itself may have crashed the machine, for example by using all memory.
   if (
     phase === 'transforming' &&
@@ -329,7 +333,7 @@ export function buildCompactedJournal(state: Readonly<PeerState>, now: Now): rea
       entries.push({ type: 'rehearsed', ...of, ...toStoredTestResults(rehearsal.passed) })
     if (progress.trial !== undefined)
       entries.push({ type: 'trial', ...of, ...toCompactTrialEntry(progress.trial, now, progress) })
-    if (progress.firstStart !== undefined || progress.interruptions > 0)
+    if (progress.firstStart !== undefined || progress.interruptions > 0 || progress.undoNeedsOperator)
       entries.push({ type: 'trial', ...of, ...toFirstStartJournalFields(progress) })
     for (const word of approvalCommands)
       if (progress.approval.has(word)) entries.push({ type: 'operator', word, ...of })

@@ -196,9 +196,15 @@ export type CoreEvent =
   | { readonly fact: 'machineFault' }
   /**
    * The replacement of the host process has reached a new stage. `awaitsTransfers` is set if the peer now waits for requests whose bodies
-   * are still being transferred.
+   * are still being transferred. `writesOutside` is set if migration steps begin that can write data outside the snapshot.
    */
-  | { readonly fact: 'switchStage'; readonly id: number; readonly stage: SwitchStage; readonly awaitsTransfers?: true }
+  | {
+      readonly fact: 'switchStage'
+      readonly id: number
+      readonly stage: SwitchStage
+      readonly awaitsTransfers?: true
+      readonly writesOutside?: true
+    }
   /** The result of a rehearsal that an operator requested. It runs the transform on a copy of the state. */
   | { readonly fact: 'stateRehearsed'; readonly version: number; readonly outcome: RehearsalOutcome }
   /** The recent rate of calls to the object, per second. Sent whenever the rate changes. */

@@ -277,7 +277,7 @@ export interface VersionProgress {
   firstStart?: 'running' | 'interrupted' | 'undone' | undefined
   /**
    * Set if only the operator may decide on a rollback. The program was interrupted when it first started with this version, and may have
-   * been migrating its data.
+   * been migrating its data. During a switch, it is set if the migration steps can write data outside the snapshot.
    */
   undoNeedsOperator?: true | undefined
   /** How often the program was interrupted while it first started with this version, and so may have been migrating its data. */

@@ -234,8 +234,9 @@ export class EffectRunner {
       signal: cancelled,
       onStage: (stage, detail) => {
         onStage(version, detail)
+        const { awaitsTransfers, writesOutside } = detail
         if (!signal.aborted)
-          input({ fact: 'switchStage', id, stage, ...omitUndefined({ awaitsTransfers: detail.awaitsTransfers }) })
+          input({ fact: 'switchStage', id, stage, ...omitUndefined({ awaitsTransfers, writesOutside }) })
       }
     })
     onPause(version, result.timings.pauseMs)

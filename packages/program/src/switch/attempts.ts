@@ -88,6 +88,16 @@ export function canConsumeDataOutsideSnapshot(job: JobAccess): boolean {
   )
 }
 
+/**
+ * Whether a second run of these migration commands could change the same data twice, because no rollback undoes their first run. The command
+ * `onUpgrade` does not count, because it runs at every upgrade and so must be idempotent.
+ */
+export function hasStepsOutsideSnapshot(
+  migrations: ReadonlyArray<{ readonly job: JobAccess; readonly words: readonly string[] }>
+): boolean {
+  return migrations.some(({ job, words }) => words !== job.program.onUpgrade && canWriteOutsideSnapshot(job))
+}
+
 /** Whether a program can write to a folder or a declared database that a rollback would not restore. */
 export function canWriteOutsideSnapshot(job: JobAccess): boolean {
   const { program, values } = job

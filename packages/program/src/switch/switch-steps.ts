@@ -6,6 +6,7 @@ import {
   InstarError,
   invariant,
   messageOf,
+  omitUndefined,
   readyCheckTimeoutMs,
   type HostPlan,
   type ProgramPlan,
@@ -47,6 +48,7 @@ import { createJobDatabases, type ProgramRunner } from '../processes/program-run
 import {
   assertDiskSpaceForRetry,
   canConsumeDataOutsideSnapshot,
+  hasStepsOutsideSnapshot,
   isAnyDiskFull,
   planReturnToRecordedState,
   protectAttemptStateFromDeletion,
@@ -341,7 +343,8 @@ export async function migrateProgramData(
   await runner.activateStateFiles({ space: from.spaces.object }, signal)
   // Delete unused states first. Otherwise a multi-version upgrade could fill the disk with one state for each version.
   await deleteUnreferencedSnapshots(newer.stateDirectory, collectReferencedKeySpaces(recorded), signal)
-  clock.reached('transforming', { transform: { to: to.current, done: 0 } })
+  const writesOutside = hasStepsOutsideSnapshot(migrations) || undefined
+  clock.reached('transforming', { transform: { to: to.current, done: 0 }, ...omitUndefined({ writesOutside }) })
   try {
     const job = { ...newer, previousVersion: from.current, ...buildUpgradeJobFields(init, change) }
     return await snapshotAndMigrate(

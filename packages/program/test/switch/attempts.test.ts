@@ -5,6 +5,7 @@ import { describe, expect, it } from 'vitest'
 import {
   canConsumeDataOutsideSnapshot,
   canWriteOutsideSnapshot,
+  hasStepsOutsideSnapshot,
   planReturnToRecordedState,
   protectAttemptStateFromDeletion,
   protectUnfinishedUpgradeState
@@ -72,4 +73,12 @@ it.each([true, false])('a snapshot covers all writes only if a kept volume is re
     image: { ...minimalImage, mounts: { '/media': { volume: 'media', readOnly } } }
   }
   expect(canWriteOutsideSnapshot({ program, values: {}, launcher: createLauncher() })).toBe(!readOnly)
+})
+
+it('a retry repeats work outside the snapshot only if a step can write there, and not for --on-upgrade (R25)', () => {
+  const onUpgrade = ['./migrate']
+  const job = { program: { ...minimalProgram, onUpgrade }, values: {}, launcher: createLauncher(['/a']) }
+  expect(hasStepsOutsideSnapshot([{ job, words: ['./1-a'] }])).toBe(true)
+  expect(hasStepsOutsideSnapshot([{ job, words: onUpgrade }])).toBe(false)
+  expect(hasStepsOutsideSnapshot([{ job: { ...job, launcher: createLauncher() }, words: ['./1-a'] }])).toBe(false)
 })

@@ -10,6 +10,9 @@
 // stopped the peer. The operator also decides if the snapshot lacks some of the data, because another attempt would run the migration steps
 // on that data a second time.
 //
+// The same holds for a kill while the switch still runs the migration steps. The old version then serves again, and the new version counts
+// as failed until a person resumes it.
+//
 // The program's supervisor reports how a first start ends. After a restart of the peer, a first start that was still running counts as
 // interrupted.
 
@@ -51,6 +54,29 @@ export function beginFirstStart(context: StepContext, progress: VersionProgress,
   if (progress.firstStart === 'interrupted') return
   if (writesOutside) progress.undoNeedsOperator = true
   recordFirstStartState(context, progress, 'running')
+}
+
+/** The cause of a failed upgrade whose migration steps a kill has interrupted, if they can write data outside the snapshot. */
+export const interruptedStepsReason: Reason = {
+  code: 'interrupted',
+  words:
+    'its migration was interrupted, and may have changed data outside the snapshot, such as a kept volume or a shared database; check that data first, because another attempt repeats the steps'
+}
+
+/** Records whether the migration steps that begin now can write data outside the snapshot. A restart must know that after a kill. */
+export function beginMigrationSteps(
+  context: StepContext,
+  progress: VersionProgress,
+  writesOutside: true | undefined
+): void {
+  if (progress.firstStart !== undefined || progress.undoNeedsOperator === writesOutside) return
+  progress.undoNeedsOperator = writesOutside
+  appendTrialEntry(context, progress.version, toFirstStartJournalFields(progress))
+}
+
+/** Whether the switch has reached migration steps that can write data outside the snapshot. Only a person may repeat such a switch. */
+export function mayHaveRunStepsOutsideSnapshot({ phase, undoNeedsOperator }: VersionProgress): boolean {
+  return phase === 'transforming' && undoNeedsOperator === true
 }
 
 /**

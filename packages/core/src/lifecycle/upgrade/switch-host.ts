@@ -19,7 +19,13 @@ import { recordRollback, recordUpgradeTo } from './record-upgrade.js'
 import { findHeldVersionOnPath, findReasonToStopVersion } from '../../state/stop.js'
 import { needsUnrunnableVersion } from '../../hosting/programs.js'
 import { currentHostGoal, recordHostCrash, restartPendingIntroductions } from '../../hosting/supervise.js'
-import { assumeFirstStartInterrupted, beginFirstStart } from '../trial/first-start.js'
+import {
+  assumeFirstStartInterrupted,
+  beginFirstStart,
+  beginMigrationSteps,
+  interruptedStepsReason,
+  mayHaveRunStepsOutsideSnapshot
+} from '../trial/first-start.js'
 import { crashesToFailTrial } from '../../health/evaluate-health.js'
 import { recordUnreadableData, restartStablePeriod } from '../trial/health-signals.js'
 import { handleRollbackFailure, maybeCancelRollbackAndResumeTrial } from '../trial/rollback.js'
@@ -187,13 +193,15 @@ const phaseOfStage: Readonly<Partial<Record<SwitchStage, Phase>>> = {
 /** Updates the version's phase as the host switch progresses, so that other peers can see the progress. */
 export function recordSwitchStage(
   context: StepContext,
-  { id, stage, awaitsTransfers }: Extract<CoreEvent, { fact: 'switchStage' }>
+  { id, stage, awaitsTransfers, writesOutside }: Extract<CoreEvent, { fact: 'switchStage' }>
 ): void {
   const { switching } = context.state.host
   if (switching?.effect !== id) return
   switching.stage = stage
   if (switching.purpose !== 'upgrade' || switching.version === undefined) return
   const phase = phaseOfStage[stage]
+  if (stage === 'transforming')
+    beginMigrationSteps(context, progressOf(context.state, switching.version), writesOutside)
   if (phase !== undefined) setPhase(context, switching.version, phase)
   switching.awaitsTransfers = phase === undefined && (awaitsTransfers ?? switching.awaitsTransfers) === true
 }
@@ -290,7 +298,17 @@ function handleSwitchFailure(
     const walk = activeMultiVersionUpgrade(state, version)
     if (moved) assumeFirstStartInterrupted(context, progressOf(state, version))
     if (moved) recordUpgradeTo(context, version)
-    else if (walk !== undefined && switching.isCancelled) abortMultiVersionUpgrade(context, walk)
+    else if (
+      outcome.wasKilled === true &&
+      !switching.isCancelled &&
+      mayHaveRunStepsOutsideSnapshot(progressOf(state, version))
+    ) {
+      const cause = {
+        ...interruptedStepsReason,
+        withOutput: `${interruptedStepsReason.words}: ${fullTextOf(outcome.cause)}`
+      }
+      setPhase(context, version, 'failed', { cause, reason: cause })
+    } else if (walk !== undefined && switching.isCancelled) abortMultiVersionUpgrade(context, walk)
     else if (walk !== undefined) failMultiVersionUpgrade(context, walk, outcome.step)
     else if (switching.isCancelled) setPhase(context, version, 'introduced')
     else if (isOldVersionDownToo(state, switching.plan)) {
