@@ -63,6 +63,8 @@ function add(sample: RecentReadSampler, url: string, given: Record<string, strin
 interface Variant {
   readonly passMs?: number
   readonly headers?: Record<string, string>
+  /** The headers of a second caller. */
+  readonly otherHeaders?: Record<string, string>
   /** How the old site has changed after the replay. */
   readonly later?: Site
 }
@@ -71,10 +73,11 @@ interface Variant {
 async function differences(
   old: Site,
   changes: Site,
-  { passMs = pace.passMs, headers, later }: Variant = {}
+  { passMs = pace.passMs, headers, otherHeaders, later }: Variant = {}
 ): Promise<string[]> {
   const sample = new RecentReadSampler(() => 0)
   for (const url of Object.keys(old)) add(sample, url, headers)
+  if (otherHeaders !== undefined) for (const url of Object.keys(old)) add(sample, url, otherHeaders)
   const baselines = await recordReplayBaselines(sample.reads(), async work => work(await serve(old)), pace)
   const replay = await replayReads(baselines, await serve({ ...old, ...changes }), { ...pace, passMs }, false)
   const confirmed = await reclassifyLockOutIfTokensExpired(
@@ -168,9 +171,9 @@ it('does not count a read for which it has no time', async () => {
   expect(await differences(three, { '/a': hangs, '/b': hangs, '/c': hangs }, { passMs: 100 })).toEqual([])
 })
 
-describe('a caller with an Authorization header', () => {
-  const headers = { authorization: 'Basic secret' }
-  const guarded = (stranger: Reply) => (given: IncomingHttpHeaders) => (given.authorization ? long : stranger)
+describe.for(['authorization', 'x-api-key'])('a caller with a key in %s', name => {
+  const headers = { [name]: 'secret' }
+  const guarded = (stranger: Reply) => (given: IncomingHttpHeaders) => (given[name] ? long : stranger)
   const api = { '/a': guarded(401), '/b': guarded(401) }
   const locked = { '/a': 401, '/b': 401 }
 
@@ -180,6 +183,7 @@ describe('a caller with an Authorization header', () => {
     ['is locked out by a redirect to the login', { '/a': guarded(302) }, { '/a': 302 }, '/a lockOut!'],
     ['is locked out of a site that accepted any password', { '/a': long }, locked, '/a lockOut!'],
     ['is locked out although a public route still works', { ...api, '/c': 'text' }, locked, '/a lockOut!'],
+    ['is locked out by 403 beside a public route', { ...api, '/c': 'text' }, { '/a': 403, '/b': 403 }, '/a lockOut!'],
     ['is not locked out while a private route works', api, { '/a': 401 }, '/a refused'],
     ['is not locked out by one new permission', three, { '/a': 403 }, '/a refused'],
     ['is not locked out by routes that have moved', api, { '/a': 308, '/b': 308 }, '/a logout']
@@ -200,6 +204,30 @@ describe('a caller with an Authorization header', () => {
     expect(await differences({ '/a': loggedIn(long, 401) }, locked, both)).toEqual(['/a logout'])
     expect(await differences(api, locked, both)).toEqual(['/a lockOut!'])
   })
+
+  it('is not compared if the running release loses its key at a restart too', async () => {
+    expect(await differences({ ...locked, '/c': 'text' }, {}, { headers })).toEqual([])
+  })
+
+  describe('beside a caller with a token in another header', () => {
+    const either = (given: IncomingHttpHeaders) => (given[name] || given['private-token'] ? long : 401)
+    const tokensOnly = { '/a': (given: IncomingHttpHeaders) => (given['private-token'] ? long : 401) }
+    const callers = { headers, otherHeaders: { 'private-token': 'secret' } }
+
+    it('is locked out although that token works', async () => {
+      expect(await differences({ '/a': either }, tokensOnly, callers)).toEqual(['/a lockOut!'])
+    })
+
+    it('is only logged out if its own key has expired', async () => {
+      expect(await differences({ '/a': either }, tokensOnly, { ...callers, later: tokensOnly })).toEqual(['/a logout'])
+    })
+  })
+})
+
+it('only names the end of a session whose cookie goes with a CSRF token, even if a public page now needs a login', async () => {
+  const headers = { cookie: 'secret', 'x-csrf-token': 'secret' }
+  const old = { '/a': loggedIn(long, 401), '/b': 'text' }
+  expect(await differences(old, { '/a': 401, '/b': 401 }, { headers })).toEqual(['/a logout', '/b refused'])
 })
 
 describe('a stranger', () => {

@@ -11,10 +11,12 @@ export interface ReadRequestBaseline {
   /** The running release's response to the same request without its credentials. */
   readonly stranger?: ResponseSummary | undefined
   /**
-   * Whether the running release accepts the request with only its `Authorization` header, without any cookie. The mere presence of the
-   * header proves nothing, because a login at a proxy also leaves such a header.
+   * Whether the request has a key in a header, and the running release admits it without a cookie. The mere presence of such a header proves
+   * nothing, because a CSRF token goes with a cookie, and a login at a proxy leaves an `Authorization` header.
    */
-  readonly isAuthorized?: boolean
+  readonly hasKey?: boolean
+  /** Whether the new release has locked this request's caller out. `replayReads` sets it, so that the running release can try the key again. */
+  isLockedOut?: boolean
 }
 
 /** The running release's responses to a sampled request, together with the new release's response. */
@@ -42,11 +44,11 @@ export function listReplayDifferences(all: readonly ComparedReadRequest[], hasNe
     found.set(`${check} ${route}`, { check, subject: route, result })
   }
   for (const each of all) if (each.isExposed === true) add(each, ['exposed', 'shows private content without a login'])
-  const lockedOut = findLockedOut(all, loggedOut)
+  const lockedOut = findLockedOut(all)
   if (lockedOut[0] !== undefined)
     add(lockedOut[0], [
       'lockOut',
-      `shows that callers with an Authorization header are locked out (status ${lockedOut[0].next.status})`
+      `shows that callers with a key in a header are locked out (status ${lockedOut[0].next.status})`
     ])
   else if (loggedOut[0] !== undefined) add(loggedOut[0], ['logout', 'shows that callers are logged out'])
   const others = all.filter(each => !loggedOut.includes(each) && !lockedOut.includes(each))
@@ -148,24 +150,25 @@ function isLoggedOut(compared: ComparedReadRequest, all: readonly ComparedReadRe
 }
 
 /**
- * Detects a lock-out, in which the new release no longer accepts any `Authorization` header. Returns the rejected requests, or an empty
- * list if there is no lock-out. An upgrade may end sessions, but passwords must keep working.
+ * Detects a lock-out, in which the new release accepts no key in some header any more. Returns the rejected requests, or an empty list if
+ * there is no lock-out. An upgrade may end sessions, but passwords and API keys must keep working.
  */
-function findLockedOut(
-  all: readonly ComparedReadRequest[],
-  loggedOut: readonly ComparedReadRequest[]
-): ComparedReadRequest[] {
-  const authorized = all.filter(each => each.isAuthorized === true)
-  const refused = authorized.filter(
+export function findLockedOut(all: readonly ComparedReadRequest[]): ComparedReadRequest[] {
+  const keyed = all.filter(each => each.hasKey === true)
+  const refused = keyed.filter(
     each =>
-      [401, 403].includes(each.next.status) || (loggedOut.includes(each) && each.next.status === each.stranger?.status)
+      [401, 403].includes(each.next.status) || (each.next.status === each.stranger?.status && isLoggedOut(each, all))
   )
-  const accepted = authorized.filter(each => hasSuccessStatus(each.next) && !refused.includes(each))
-  if (accepted.length === 0) return refused
-  // Clients also send the `Authorization` header to public routes, which ignore it. So a success there does not prove that the header still
-  // works. If only public routes succeed, report a lock-out, provided that at least one request was rejected with status 401.
-  const arePublic = accepted.every(each => !isPrivateReadRequest(each) && each.stranger?.bytes === each.old[0]?.bytes)
-  return arePublic && refused.some(each => each.next.status === 401) ? refused : []
+  const accepted = keyed.filter(each => hasSuccessStatus(each.next) && !refused.includes(each))
+  return refused.filter(lost => {
+    // Judge each header by itself, because a release can break API keys while passwords still work.
+    const names = lost.read.listKeyHeaders()
+    const working = accepted.filter(each => each.read.listKeyHeaders().some(name => names.includes(name)))
+    // Clients also send their key to public routes, which ignore it, so a success there does not prove that the key works. But a public route
+    // that now returns 403 only needs a new permission.
+    const arePublic = working.every(each => !isPrivateReadRequest(each) && each.stranger?.bytes === each.old[0]?.bytes)
+    return working.length === 0 || (arePublic && (isPrivateReadRequest(lost) || lost.next.status === 401))
+  })
 }
 
 /** Whether a later response shows that the release still accepts the request's credentials. */

@@ -20,6 +20,7 @@ import {
 } from './response-summary.js'
 import {
   areCredentialsStillAccepted,
+  findLockedOut,
   findWorstDifference,
   isAuthErrorOrRedirect,
   isPrivateReadRequest,
@@ -114,13 +115,15 @@ async function queryRunningRelease(
   // mistaken for data loss.
   const known = listSuccessful(second).filter(read => strangers.has(read) || read.withoutCredentials() === undefined)
   const withoutCookies = await runReplayPass(known, pace, async (read, signal) => {
-    const bare = read.withAuthorizationOnly?.()
+    const bare = read.listKeyHeaders().length > 0 ? read.withoutCookies() : undefined
     return bare === read ? second.get(read) : ask(bare, signal)
   })
   const baselines = known.map(read => {
     const baseline = { read, old: [first, second].flatMap(each => each.get(read) ?? []), stranger: strangers.get(read) }
     const bare = withoutCookies.get(read)
-    return { ...baseline, isAuthorized: bare !== undefined && areCredentialsStillAccepted(baseline, bare) }
+    // A public route admits every request, so its success says nothing about a header that goes with a cookie.
+    const isTelling = isPrivateReadRequest(baseline) || read.withoutCookies() === read
+    return { ...baseline, hasKey: bare !== undefined && isTelling && areCredentialsStillAccepted(baseline, bare) }
   })
   return { baselines, harmful: findSuspectedLogouts(listSuccessful(first), second) }
 }
@@ -178,6 +181,8 @@ export async function replayReads(
     served
   )
   const judged = compared.map(each => ({ ...each, isExposed: exposed.includes(each.read) }))
+  const lockedOut = findLockedOut(judged).map(each => each.read)
+  for (const each of baselines) each.isLockedOut = lockedOut.includes(each.read)
   return { reads: compared.length, routes, findings: listReplayDifferences(judged, hasNewContract) }
 }
 
@@ -202,7 +207,7 @@ async function findExposedReads(
 }
 
 /**
- * A lock-out means that the new release rejects callers' `Authorization` headers. If the running release now rejects those callers too,
+ * A lock-out means that the new release rejects the keys in callers' headers. If the running release now rejects those callers too,
  * their tokens have merely expired, so this function reclassifies the lock-out as a harmless logout. Call it after the new release has
  * stopped.
  */
@@ -215,7 +220,7 @@ export async function reclassifyLockOutIfTokensExpired(
   const lockOut = replay.findings.find(each => each.check === 'lockOut')
   if (lockOut === undefined) return replay
   const refused = baselines.filter(
-    each => each.isAuthorized === true && (isPrivateReadRequest(each) || each.read.route === lockOut.subject)
+    each => each.isLockedOut === true && (isPrivateReadRequest(each) || each.read.route === lockOut.subject)
   )
   const served = new Set<string>()
   const responses = await withRunning(

@@ -33,11 +33,10 @@ export interface SampledRead {
   hasSameCaller(other: SampledRead): boolean
   /** Returns the same request without its credentials, as an anonymous caller would send it. Returns undefined if it has none. */
   withoutCredentials(): SampledRead | undefined
-  /**
-   * Returns the same request without its cookies. If it has no cookies, returns the request itself. Returns undefined if the request has no
-   * `Authorization` header.
-   */
-  withAuthorizationOnly?(): SampledRead | undefined
+  /** Returns the lower-case names of the request's credential headers, except `cookie`. */
+  listKeyHeaders(): readonly string[]
+  /** Returns the same request without its cookies. If it has no cookies, returns the request itself. */
+  withoutCookies(): SampledRead
   /** Returns the request that a browser would send to load a link found in this request's response. Returns undefined for a link to another site. */
   follow(link: string, base: string | undefined): SampledRead | undefined
   /** Sends the request to a release. Rejects if the release does not respond before `signal` aborts. */

@@ -11,7 +11,7 @@ import { toProblemResponse } from '../http/problem.js'
 import { toJsonText } from '../http/reply.js'
 import { createCallHeader } from '../http/route-request.js'
 import { sampleAgeMsMax, sampledRoutesMax, sampleRefreshIntervalMs } from './read-sample.js'
-import { credentialHeaderPattern, replayHostCallTimeoutMs } from './recorded-read.js'
+import { credentialHeaderPattern, listKeyHeaders, replayHostCallTimeoutMs } from './recorded-read.js'
 
 /**
  * The number of sampled calls per method. It is higher than the number per route of a program, because one method is called with many kinds
@@ -117,8 +117,11 @@ class RecordedQuery implements SampledRead {
     return this.#credentials.length === 0 ? undefined : this.#withoutHeaders(credentialHeaderPattern)
   }
 
-  withAuthorizationOnly(): SampledRead | undefined {
-    if (findHeaderValue(this.#credentials, 'authorization') === undefined) return undefined
+  listKeyHeaders(): readonly string[] {
+    return listKeyHeaders(this.#credentials)
+  }
+
+  withoutCookies(): SampledRead {
     return findHeaderValue(this.#credentials, 'cookie') === undefined ? this : this.#withoutHeaders(/^cookie$/)
   }
 

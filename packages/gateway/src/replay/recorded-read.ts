@@ -16,6 +16,12 @@ import { createCallHeader } from '../http/route-request.js'
 /** Matches the lower-case names of the headers in which services expect credentials. */
 export const credentialHeaderPattern = /cookie|auth(?!ority)|token|session|key/
 
+/** Returns the lower-case names of the credential headers in a list of alternating names and values, except `cookie`. */
+export function listKeyHeaders(headers: readonly string[]): string[] {
+  const names = headers.flatMap((each, at) => (at % 2 === 0 ? each.toLowerCase() : []))
+  return names.filter(name => name !== 'cookie' && credentialHeaderPattern.test(name))
+}
+
 interface RecordedRequest extends SuccessfulReadRequest {
   readonly caller: string
   /** A key that is equal for all reads of one user. */
@@ -57,9 +63,12 @@ export class RecordedRead implements SampledRead {
     return headers.length < this.#recorded.headers.length ? new RecordedRead({ ...this.#recorded, headers }) : undefined
   }
 
-  withAuthorizationOnly(): SampledRead | undefined {
+  listKeyHeaders(): readonly string[] {
+    return listKeyHeaders(this.#recorded.headers)
+  }
+
+  withoutCookies(): SampledRead {
     const { headers } = this.#recorded
-    if (findHeaderValue(headers, 'authorization') === undefined) return undefined
     if (findHeaderValue(headers, 'cookie') === undefined) return this
     return new RecordedRead({ ...this.#recorded, headers: omitHeaders(headers, new Set(['cookie'])) })
   }

@@ -12,7 +12,8 @@ const notes = ['buy a ring', 'call the bank']
 const guarded =
   (forStranger: Page, login = 'id=ada'): Page =>
   ctx =>
-    ctx.caller === 'member' || (ctx.header('cookie') ?? ctx.header('authorization')) === login
+    ctx.caller === 'member' ||
+    (ctx.header('cookie') ?? ctx.header('authorization') ?? ctx.header('x-api-key')) === login
       ? notes
       : forStranger(ctx)
 const refuse: Page = () => Promise.reject(new Failed('log in'))
@@ -60,8 +61,9 @@ it('passes a public page that a logged-in user has read', async () => {
   ).toEqual([])
 })
 
-it('only names ended sessions, and catches a lock-out of callers with Authorization', async () => {
+it('only names ended sessions, and catches a lock-out of callers with a key in a header', async () => {
   const pages = [guarded(refuse), guarded(refuse, 'other')] as const
   expect(await replay(...pages)).toMatchObject([{ check: 'logout' }])
-  expect(await replay(...pages, 'authorization')).toMatchObject([{ check: 'lockOut' }])
+  for (const name of ['authorization', 'x-api-key'])
+    expect(await replay(...pages, name)).toMatchObject([{ check: 'lockOut' }])
 })

@@ -129,6 +129,8 @@ it.for([0, 1])(
       revision: 1,
       hasSameCaller: () => true,
       withoutCredentials: () => undefined,
+      listKeyHeaders: () => [],
+      withoutCookies: () => read,
       follow: () => undefined,
       async send({ connect }) {
         await once((await connect('port')!).end('a-session').resume(), 'close')
