@@ -3,6 +3,7 @@
 // 1. The running release gets each request twice, which shows what varies between runs, and once without its credentials.
 // 2. After the migration, the new release gets the requests that succeeded both times.
 // 3. Ten seconds later, the requests whose responses differed are retried, because many programs report ready while they still load data.
+//    A slow request is measured several times, without the time that the release waits for a CPU.
 // 4. The new release gets the requests with private content, without their credentials.
 // 5. If it has locked callers out, the running release gets their requests once more, because their tokens may have expired meanwhile.
 //
@@ -58,6 +59,7 @@ type WithRunningRelease = <T>(work: (target: ReplayTarget) => Promise<T>, isFres
 type OnLeftOut = (read: SampledRead, cause: RouteOmissionCause) => void
 
 const attemptsMax = 3
+const latencySamplesMax = 5
 const leftOutRoutesMax = 10
 
 /**
@@ -153,24 +155,29 @@ export async function replayReads(
   hasNewContract: boolean
 ): Promise<ReplayResult> {
   const served = new Set<string>()
-  const ask = async (baseline: ReadRequestBaseline, signal: AbortSignal): Promise<ComparedReadRequest> => {
+  const ask = async (
+    baseline: ReadRequestBaseline,
+    signal: AbortSignal,
+    isMetered = false
+  ): Promise<ComparedReadRequest> => {
     const slowMs = 10 * Math.min(...baseline.old.map(each => each.elapsedMs))
     // Cap the timeout at twice `hangMs`, because a longer wait would not fit into the time limit of one pass over the sampled requests.
     const timeoutMs = Math.min(2 * pace.hangMs, Math.max(pace.hangMs, slowMs))
+    const send = createReadSender(target, timeoutMs, signal)
     return {
       ...baseline,
-      next: await sendAndSummarise(baseline.read, createReadSender(target, timeoutMs, signal), served)
+      next: await (isMetered
+        ? sendWithoutCpuWait(baseline.read, send, served, target)
+        : sendAndSummarise(baseline.read, send, served))
     }
   }
   const first = [...(await runReplayPass(baselines, pace, ask)).values()]
   const differing = first.filter(each => findWorstDifference(each.old, each.next) !== undefined)
   if (differing.length > 0) await delay(pace.settleMs, undefined, { signal: pace.signal })
-  // Retry the differing requests strictly sequentially. A slow request is sent once more, so that it meets warm caches. The running release
-  // also received each request twice.
-  const again = await runReplayPass(differing, { ...pace, headStartMs: pace.passMs }, async (each, signal) => {
-    const compared = await ask(each, signal)
-    return findWorstDifference(each.old, compared.next)?.[0] === 'slow' ? ask(each, signal) : compared
-  })
+  // Retry the differing requests strictly sequentially, so that they do not delay each other.
+  const again = await runReplayPass(differing, { ...pace, headStartMs: pace.passMs }, (each, signal) =>
+    repeatWhileSlow(() => ask(each, signal, true), pace)
+  )
   const compared = [...first.filter(each => !differing.includes(each)), ...again.values()]
   if (compared.length === 0) return createSkippedReplay('the time was too short for any request')
   const routes = [...new Set(compared.map(each => each.read.route))]
@@ -184,6 +191,43 @@ export async function replayReads(
   const lockedOut = findLockedOut(judged).map(each => each.read)
   for (const each of baselines) each.isLockedOut = lockedOut.includes(each.read)
   return { reads: compared.length, routes, findings: listReplayDifferences(judged, hasNewContract) }
+}
+
+/** Sends a request like `sendAndSummarise`, but subtracts the time that the release has waited for a CPU from the latency. */
+async function sendWithoutCpuWait(
+  read: SampledRead,
+  send: SendSampledRead,
+  served: Set<string>,
+  { startCpuMeter }: ReplayTarget
+): Promise<ResponseSummary> {
+  let elapsedMs = 0
+  const sendMetered: SendSampledRead = async each => {
+    if (each !== read) return send(each)
+    const [endMeter, begunMs] = [startCpuMeter?.(), performance.now()]
+    const response = await send(read)
+    const totalMs = performance.now() - begunMs
+    const { runMs = 0, waitMs = 0 } = endMeter?.() ?? {}
+    // Several threads can wait at once, so their sum can exceed the latency. Never subtract the time in which the release has computed.
+    elapsedMs = Math.min(totalMs, Math.max(totalMs - waitMs, runMs))
+    return response
+  }
+  return { ...(await sendAndSummarise(read, sendMetered, served)), elapsedMs }
+}
+
+/**
+ * Repeats a slow request, because noise only ever adds latency: one fast response proves that the release can be fast. A slow request is sent
+ * at least twice, as it was to the running release, so that it meets warm caches.
+ */
+async function repeatWhileSlow(
+  ask: () => Promise<ComparedReadRequest>,
+  { hangMs }: ReplayTiming
+): Promise<ComparedReadRequest> {
+  const begunMs = performance.now()
+  for (let count = 1; ; count++) {
+    const compared = await ask()
+    const isOver = count === latencySamplesMax || (count > 1 && performance.now() - begunMs > hangMs)
+    if (isOver || findWorstDifference(compared.old, compared.next)?.[0] !== 'slow') return compared
+  }
 }
 
 /**

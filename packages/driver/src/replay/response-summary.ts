@@ -17,6 +17,8 @@ export interface ReplayTarget {
    * such a conversion.
    */
   readonly host?: IsolatedHost | undefined
+  /** Starts to measure how long the release's threads run, and how long they wait for a CPU. The returned function ends the measurement. */
+  readonly startCpuMeter?: () => () => { readonly runMs: number; readonly waitMs: number }
 }
 
 /**

@@ -21,6 +21,7 @@ import {
   type StateRehearsalReport,
   type StateRehearsalResult
 } from '@instar/driver'
+import { startCpuMeter } from '@instar/sandbox'
 import type { FacadeDescription } from '@instar/simulator-runtime/host'
 import type { HostProcess } from '../supervisor/host-process.js'
 import {
@@ -154,5 +155,5 @@ async function withMutedHost<T>(
 }
 
 function toReplayTarget(host: HostProcess): ReplayTarget {
-  return { connect: () => undefined, host: toCallableHost(host) }
+  return { connect: () => undefined, host: toCallableHost(host), startCpuMeter: () => startCpuMeter([host.pid]) }
 }

@@ -4,7 +4,7 @@
 import { createConnection } from 'node:net'
 import { InstarError, invariant, messageOf, type HostPlan } from '@instar/core'
 import type { IsolatedHost, ReplayTarget, SampledRead } from '@instar/driver'
-import type { SharedNamespaces } from '@instar/sandbox'
+import { startCpuMeter, type SharedNamespaces } from '@instar/sandbox'
 import { loopback } from '../network/ports.js'
 import { forwardFromNamespace } from '../network/relays.js'
 import { withProgramPort, type ProgramRunner } from '../processes/program-runner.js'
@@ -46,14 +46,15 @@ export async function withReplayTarget<T>(
     const endpoint = processes.endpoints.find(each => each.name === name)
     return endpoint && processes.network?.connect(endpoint)
   }
+  const target = { connect, startCpuMeter: () => startCpuMeter(processes.runs.map(each => each.command.pid)) }
   if (reads.length > 0) launcher.mute()
-  if (!needsHost) return work({ connect })
+  if (!needsHost) return work(target)
   let working: Promise<T> | undefined
   const visiting = withNetworkTo(launcher, started.port, network =>
     visit(
       withProgramPort(plan, started),
       signal,
-      host => (working = work({ connect, host })),
+      host => (working = work({ ...target, host })),
       reads.length > 0,
       network
     )
