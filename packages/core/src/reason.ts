@@ -38,6 +38,7 @@ const publicFailureMessages = {
   unreadable: 'the previous version cannot read its data',
   bothFail: 'neither the new nor the running version starts in isolation',
   writesOutside: 'the new version cannot write outside its data folder in isolation',
+  noNetwork: 'the new version needs the network, which a rehearsal does not have',
   failsOnOverlay: 'the new version fails on an overlay of the data, and the disk has no room for a plain copy',
   listener: 'a listener failed the check',
   misreadsData: "it misreads the peer's data",

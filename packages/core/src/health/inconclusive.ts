@@ -43,9 +43,10 @@ export interface InconclusiveTrial {
  *
  * - `bothFail`: the running release also fails in the isolated environment of the rehearsal.
  * - `writesOutside`: the new release writes outside its data folder.
+ * - `noNetwork`: the new release or its migration needs the network.
  * - `failsOnOverlay`: the new release could only be tested on an overlay file system.
  */
-export const inconclusiveRehearsalKinds = ['bothFail', 'writesOutside', 'failsOnOverlay'] as const
+export const inconclusiveRehearsalKinds = ['bothFail', 'writesOutside', 'noNetwork', 'failsOnOverlay'] as const
 /** Why a rehearsal is inconclusive. */
 export type InconclusiveRehearsalKind = (typeof inconclusiveRehearsalKinds)[number]
 

@@ -48,6 +48,7 @@ import { createVersionJob } from '../switch/switch-steps.js'
 import { discardDatabaseCopies, recreateDatabaseCopies, type RehearsalData } from './database-copies.js'
 import { estimateMissingSocketLikelihood, listPathsSharedWithLiveProcesses } from './live-paths.js'
 import { createOutputSuppressingLauncher } from './muting-launcher.js'
+import { mentionsMissingNetwork } from './network-errors.js'
 import { runOldRelease, type OldReleaseBaseline } from './old-release.js'
 import {
   assertNoCopyBlocker,
@@ -264,8 +265,13 @@ async function attributeFailureToIsolation(init: RehearsalContext, thrown: unkno
   const spared = failure === undefined ? listRequiredGrants(init.serving.plan.object.program) : []
   if (listRequiredGrants(init.plan.object.program, 'outside').some(each => !spared.includes(each)))
     return { skipped: "the new version does not start without the machine's network or devices" }
-  if (failure !== undefined)
-    return inconclusive('bothFail', 'neither the new nor the running version starts in isolation', failure)
+  if (failure !== undefined) {
+    const isolation = mentionsMissingNetwork(failure) ? 'isolation, which has no network' : 'isolation'
+    return inconclusive('bothFail', `neither the new nor the running version starts in ${isolation}`, failure)
+  }
+  // A mistyped host name causes the same error as a download that works outside the rehearsal, so only a person can decide.
+  if (mentionsMissingNetwork(message))
+    return inconclusive('noNetwork', 'the new version needs the network, which a rehearsal does not have', message)
   // Some releases write outside their data folder only the first time that they start. The old version has already done so, and starts in
   // isolation. The new version fails, but only because the isolation blocks that write.
   if (/read-only file system/i.test(message))

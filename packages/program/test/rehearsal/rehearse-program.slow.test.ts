@@ -116,6 +116,17 @@ it.for([
   }
 )
 
+it.for([
+  ['a download', `fetch('https://example.invalid/')`],
+  ['a connection to an address', `net.connect(80, '192.0.2.1')`]
+])('is inconclusive if the migration needs the network for %s, and says so', needs('bubblewrap'), async ([, code]) => {
+  const { result } = await rehearse(['{node}', '-e', code!])
+  expect(result).toMatchObject({
+    ok: true,
+    report: { doubt: 'noNetwork', skipped: expect.stringMatching(/needs the network.*exit code 1/) as unknown }
+  })
+})
+
 it.for([0, 1])(
   'R23: no command prints replayed credentials if the migration exits with %i',
   needs('bubblewrap'),
