@@ -1,4 +1,4 @@
-// The variants, and classes, need no processes: see test/storm/reports.slow.test.ts.
+// The variants need no processes: see test/storm/reports.slow.test.ts.
 
 import { readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -9,14 +9,11 @@ import { eagerReleaseOptions, options, restartOptions, startPeers, stepScript, w
 test('a release arrives although the files of the running release exist nowhere', options, async () => {
   const { author, peers, read } = await startPeers(['stable'])
   const [peer] = peers
-  const loseProgramFiles = async (): Promise<void> => {
-    const bundles = join(peer.dataDirectory, 'bundles')
-    for (const each of await readdir(bundles, { recursive: true }))
-      if (each.endsWith('/files/name')) await rm(join(bundles, each))
-  }
+  const bundles = join(peer.dataDirectory, 'bundles')
   await fetchJson(peer, '/a', {})
 
-  await loseProgramFiles()
+  for (const each of await readdir(bundles, { recursive: true }))
+    if (each.endsWith('/files/name')) await rm(join(bundles, each))
   await writeRelease(author, 'two', { '1-a': stepScript })
   const refusal = await author.fail(1, `release two --migrations migrations ${eagerReleaseOptions}`)
   expect(refusal).toContain('instar peer approve 2')
@@ -25,7 +22,7 @@ test('a release arrives although the files of the running release exist nowhere'
   expect(await read()).toEqual(['two: a 1-a/two'])
 
   await peer.stop()
-  await loseProgramFiles()
+  await rm(bundles, { recursive: true })
   await peer.start({ words: restartOptions })
   await writeRelease(author, 'three', { '1-a': stepScript, '2-b': stepScript })
   await author.succeed(`release three ${eagerReleaseOptions}`)

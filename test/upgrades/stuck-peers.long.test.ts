@@ -1,5 +1,6 @@
 // A peer that lacks code or configuration must have a way forward, and must not delay the others.
 
+import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { runCliCaptured } from '@instar/cli'
 import { runInstar, type LocalPeer } from '@instar/local-network'
@@ -48,6 +49,24 @@ test('a late peer needs only the code of the last patch, and its status names th
   expect(await readVersionsRun(away)).toEqual([1, 3])
   expect(await (await at()).increment()).toBe(11)
 })
+
+test('a patch arrives at a peer that is down, although the code of its running version exists nowhere', async () => {
+  await createNetwork({ classes: [fixtureModule('counter')] })
+  const [peer] = (await network.startPeers(['one'], { timing })) as [LocalPeer]
+  const at = async () => (await network.client()).object(counter, peer.id, { version: 1, deadlineMs })
+  await (await at()).increment()
+  const patch = await network.buildUpgrade(peer, {
+    modules: [fixtureModule('counter-by-ten')],
+    stable: '0s',
+    schedule: 'eager'
+  })
+  await peer.stop()
+  await rm(join(peer.dataDirectory, 'bundles'), { recursive: true })
+  await peer.start()
+  await network.publish(peer, patch)
+  await peer.until('commits the patch', ({ versions }) => versions.at(-1)?.phase === 'committed', 150_000)
+  expect(await (await at()).increment()).toBe(11)
+}, 200_000)
 
 test('the plan lists a new configuration value, and a peer that lacks it still answers the patched peers', async () => {
   const [ready, lacking] = await twoPeers('relay')
