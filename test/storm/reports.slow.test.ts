@@ -103,6 +103,12 @@ describe('damaged code that no other peer has', () => {
     expect(running()).toEqual([4, 4, 4])
   })
 
+  it('does not keep a later release behind a trial that cannot start', async () => {
+    const update: StormStep = { does: 'update', isBad: false }
+    const steps: StormStep[] = [{ ...damage, at: 0 }, update, release({}, 0), { does: 'crash' }]
+    await new Storm({ seed: 0, peersCount: 3, isProgram: false, steps }).run()
+  })
+
   it('is named although another peer stays in the trial of a halted version', async () => {
     const steps: StormStep[] = [
       { does: 'return', thenMs },
