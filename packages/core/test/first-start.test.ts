@@ -128,6 +128,7 @@ describe('a kill inside a switch (R25)', () => {
       ok: false,
       stage: 'transforming',
       restored: true,
+      stateVersion: 1,
       wasKilled: true,
       cause
     } as const
