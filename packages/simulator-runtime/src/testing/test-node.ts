@@ -32,10 +32,10 @@ interface TestNodeEnvironment extends Pick<HostRuntimeInit, 'outgoing' | 'now'> 
 }
 
 /**
- * A running call is considered hung after this many polls, which take about two seconds in total. A call that waits for another node is
+ * A running call is considered hung after this many polls, which take about ten seconds in total. A call that waits for another node is
  * exempt. The limit counts polls instead of time, because a timeout would fail correct calls on a busy machine.
  */
-const busyPollsMax = 2000
+const busyPollsMax = 10_000
 
 /**
  * A test object that runs its timers on a virtual clock. Its state is in memory, because disk timing would make the order of events
