@@ -104,7 +104,11 @@ test(
 
     // The replay of this read mutes the copy (R23).
     expect(await (await fetch(peer.httpUrl, { headers: { cookie: 'session=1' } })).text()).toBe('home')
-    writeStack(author, toServices('alter table if exists notes rename to memos', 'rename table if exists orders to sales'), top)
+    writeStack(
+      author,
+      toServices('alter table if exists notes rename to memos', 'rename table if exists orders to sales'),
+      top
+    )
     await author.succeed(release)
     expect((await peer.status()).replay).toMatchObject({ reads: 1 })
     expect(await count()).toMatchObject({ counted: { tables: 2, rows: 400 }, gaps: [], losses: [] })

@@ -2,7 +2,7 @@
 import { carryOverOperatorRestrictions, findRestoreBlocker } from '@instar/core'
 import type { SimulatedPeer } from '../../packages/core/test/simulation.js'
 import { dataAfterRestore } from './data.js'
-import type { OperatorChoices } from './promises.js'
+import type { OperatorChoices } from './world.js'
 import { stateOf, type SimulatedMachine } from './world.js'
 
 /** Runs `instar peer restore` with an old state, and releases the hold that follows. Returns the reason if the restore is not possible. */

@@ -1,7 +1,7 @@
 // test/storm/reports.slow.test.ts has the stories in which the upgrade does not need the lost code.
 
 import { expect, it } from 'vitest'
-import { fullTextOf, type ClassUpgrade } from '../src/index.js'
+import type { ClassUpgrade } from '../src/index.js'
 import { classUpgrade, createVersionLog } from './descriptors.js'
 import { phaseOf } from './one-peer.js'
 import { Simulation } from './simulation.js'
@@ -43,7 +43,7 @@ it('keeps a release waiting whose command names the lost files, until a release 
 
   simulation.publish(two!.descriptor)
   pass()
-  expect(fullTextOf(peer.state.versions.get(2)?.reason)).toContain('supersede version 2 with a release that does not')
+  expect(peer.reasonOf(2)).toContain('supersede version 2 with a release that does not')
   simulation.publish(three!.descriptor)
   pass()
   expect(phaseOf(peer, 3)).toBe('committed')

@@ -257,7 +257,7 @@ function handleInterruptedUpgrade(
   const { state } = context
   const { version, phase } = progress
   if (mayHaveRunStepsOutsideSnapshot(progress))
-    return setPhase(context, version, 'failed', { cause: interruptedStepsReason, reason: interruptedStepsReason })
+    return setPhase(context, version, 'failed', { cause: interruptedStepsReason })
   // Count the interruption, because the migration itself may have crashed the machine, for example by using all memory.
   if (
     phase === 'transforming' &&

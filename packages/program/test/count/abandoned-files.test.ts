@@ -23,7 +23,13 @@ function writeAndCount(root: string, files: Files, modifiedSeconds: number): str
     if (text === undefined) rmSync(path)
   }
   const lines: string[] = []
-  const request = { folders: [{ name: 'data', path: root }], databases: [], searchMs: 60_000, foldersMax: 100 }
+  const request = {
+    folders: [{ name: 'data', path: root }],
+    databases: [],
+    declared: [],
+    searchMs: 60_000,
+    foldersMax: 100
+  }
   countFilesAndRows(request, line => lines.push(JSON.stringify(line)))
   return lines
 }

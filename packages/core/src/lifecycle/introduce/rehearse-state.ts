@@ -124,7 +124,8 @@ function lacksRehearsal(state: PeerState, progress: VersionProgress, now: Now): 
   const isNeeded = needsRehearsal(state, progress.version) || findSampleRequest(state, progress) !== undefined
   // Skip the rehearsal if the host keeps crashing. Only a running host can copy the state, and a failed upgrade would disturb no calls
   // anyway. A rehearsal also needs the code of the running version, to compare the two.
-  const isImpossible = (state.host.status === 'down' && isInRestartLoop({ state, now })) || state.givesUpLostCode === true
+  const isImpossible =
+    (state.host.status === 'down' && isInRestartLoop({ state, now })) || state.givesUpLostCode === true
   return isNeeded && !isImpossible && findValidRehearsal(state, progress) === undefined
 }
 

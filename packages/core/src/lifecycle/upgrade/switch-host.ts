@@ -307,7 +307,7 @@ function handleSwitchFailure(
         ...interruptedStepsReason,
         withOutput: `${interruptedStepsReason.words}: ${fullTextOf(outcome.cause)}`
       }
-      setPhase(context, version, 'failed', { cause, reason: cause })
+      setPhase(context, version, 'failed', { cause })
     } else if (walk !== undefined && switching.isCancelled) abortMultiVersionUpgrade(context, walk)
     else if (walk !== undefined) failMultiVersionUpgrade(context, walk, outcome.step)
     else if (switching.isCancelled) setPhase(context, version, 'introduced')
