@@ -21,8 +21,13 @@ export function hashTransform({
   const changes = derivation?.declared?.changes
   if ((transform ?? entries ?? map) === undefined) return undefined
   if (to?.program !== undefined || (isDerived && changes === undefined)) return undefined
+  const byHand = Object.entries(derivation?.declared?.collections ?? {}).map(([name, each]) => [
+    name,
+    each.renamed,
+    each.up
+  ])
   const parts = isDerived
-    ? [derivation.stored, changes?.map(({ up, renamed, added, removed }) => [up, renamed, added, removed])]
+    ? [derivation.stored, changes?.map(({ up, renamed, added, removed }) => [up, renamed, added, removed]), ...byHand]
     : [transform, entries?.entries, entries?.futureEntries, map]
   const text = JSON.stringify(parts, (_, part: unknown) => {
     if (typeof part === 'bigint') return String(part)

@@ -281,6 +281,7 @@ export {
   type SimulationPlan,
   type StateKeyPrefixes,
   type StateKind,
+  type CollectionCatalog,
   type StateMeta,
   type SwitchStage,
   switchStages,

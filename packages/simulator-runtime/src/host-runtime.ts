@@ -2,6 +2,7 @@ import {
   InstarError,
   invariant,
   listPlanModules,
+  planLeavesStateUnchanged,
   messageOf,
   type HostPlan,
   type OldStateBackup,
@@ -42,7 +43,7 @@ import { putMetaRecord } from './state/meta.js'
 import { toKeySpacePrefix } from './state/key-spaces.js'
 import { startRollbackCompatibilityCheck } from './open/rollback-read-check.js'
 import { estimateStateSizeBytes, listOldStatesWithSizes } from './state/state-sizes.js'
-import { UpgradeStatePreparation } from './build/state-preparation.js'
+import { planIndexPreparation, planStatePreparation, UpgradeStatePreparation } from './build/state-preparation.js'
 import { ProgramClient } from './call/program-client.js'
 import { copyState, type CopiedState, type StateCopyProgress, type StateSampleLimits } from './rehearse/copy-state.js'
 import { WriteLayer } from './state/write-layer.js'
@@ -51,6 +52,8 @@ import type { OutboxControl } from './outbox/queued-call.js'
 import type { TimerControl } from './timers/timers.js'
 import { planInPlaceSwitch } from './open/in-place-switch.js'
 import { listStatesToSetAside } from './state/set-aside.js'
+import { maintainsListedIndexes } from './open/reconcile-collections.js'
+import type { IndexDefinition } from './collections/indexes.js'
 
 /**
  * Runs the object and its simulation objects. It contains no sockets and no code for talking to the parent process. Call `load`, then
@@ -204,7 +207,7 @@ export class HostRuntime {
       // would keep running the dropped version's code (P1).
       if (builds.underWay.some(revision => !next.future.some(each => each.revision === revision))) return undefined
       const nextMeta = planInPlaceSwitch(next, simulations.meta, simulations.chain.building, this.#init.now())
-      if (nextMeta === undefined) return undefined
+      if (nextMeta === undefined || !maintainsListedIndexes(nextMeta, loaded)) return undefined
       const layer = new WriteLayer()
       putMetaRecord(layer, { className: next.className, meta: nextMeta })
       await store.commitDurably(layer)
@@ -280,29 +283,34 @@ export class HostRuntime {
   }
 
   /**
-   * Builds an upgrade's new state in advance while calls continue, which shortens the pause during the upgrade (§8). This works only for
-   * entry-by-entry transforms whose code is already loaded. If a call changes an entry after the build, `close` converts that entry later.
-   * Resolves immediately if there is nothing to prepare.
+   * Builds an upgrade's new state in advance while calls continue, which shortens the pause during the upgrade (§8). This works for
+   * entry-by-entry transforms whose code is already loaded, and for new indexes. If a call changes an entry after the build, `close`
+   * converts that entry later. Resolves immediately if there is nothing to prepare.
    *
+   * @param indexes the indexes of the next version
    * @param signal aborting this signal discards the new state
    * @throws InstarError TransformFailed
    */
-  async prepare(next: HostPlan, signal: AbortSignal): Promise<void> {
+  async prepare(next: HostPlan, indexes: readonly IndexDefinition[], signal: AbortSignal): Promise<void> {
     const serving = this.#serving
-    const step = next.steps.find(each => each.from === serving?.simulations.meta.current)
-    if (serving === undefined || this.#draining || step?.transform !== 'entries' || !this.#modules.has(step)) return
-    const code = await loadUpgradeStepCode(step, this.#modules.importOnce)
+    const steps = next.steps.filter(each => each.from >= (serving?.simulations.meta.current ?? Infinity))
+    const step = planLeavesStateUnchanged({ steps }) ? steps.at(-1) : steps[0]
+    if (serving === undefined || this.#draining || step === undefined || next.rollBack !== undefined) return
     if (this.#preparation?.isFor(step) !== true) {
+      const code =
+        step.transform === 'entries' &&
+        this.#modules.has(step) &&
+        (await loadUpgradeStepCode(step, this.#modules.importOnce))
       await this.#preparation?.abandon()
-      this.#preparation = new UpgradeStatePreparation({
-        ...this.#init,
-        ...this.#backgroundWork,
-        ...serving,
-        step,
-        code
-      })
+      const [{ meta }, { random }] = [serving.simulations, this.#init]
+      const work = code
+        ? planStatePreparation(meta, step, code, random)
+        : planIndexPreparation(meta, planLeavesStateUnchanged({ steps }) ? indexes : [], random)
+      this.#preparation =
+        work && new UpgradeStatePreparation({ ...this.#init, ...this.#backgroundWork, ...serving, step, work })
     }
     const begun = this.#preparation
+    if (begun === undefined) return
     const giveUp = (): void => void begun.abandon()
     signal.addEventListener('abort', giveUp, { once: true })
     if (signal.aborted) giveUp()
@@ -313,7 +321,7 @@ export class HostRuntime {
       signal.throwIfAborted()
       const fault = findDiskOrSystemError(error)
       if (fault !== undefined) throw toStateBuildError(fault, this.#init.stateDirectory)
-      const what = `The transform to version ${step.to} of ${next.className} failed: ${messageOf(error)}.`
+      const what = `The ${step.transform === 'none' ? 'upgrade' : 'transform'} to version ${step.to} of ${next.className} failed: ${messageOf(error)}.`
       throw new InstarError('TransformFailed', what, { cause: error })
     }
   }

@@ -8,6 +8,7 @@ import type { HttpFailed } from './definition/call-refusal.js'
 import type { MembershipSnapshot } from './members.js'
 import type { QueryReadSet } from './state/read-set.js'
 import type { defaultHostLimits } from './default-limits.js'
+import type { IndexDefinition } from './collections/indexes.js'
 
 /** The options and callbacks that the host process passes to its `HostRuntime`. */
 export interface HostRuntimeInit {
@@ -226,7 +227,10 @@ export interface FacadeDescription {
   readonly methods: readonly DescribedMethod[]
   /** The contract's fingerprint, from `fingerprintContract`. The fetch-based client sends it to identify the contract that it uses. */
   readonly fingerprint?: string
+  /** Set if the code can validate stored entries, by its collections or by `readEntry`. */
   readonly hasReadEntry?: true
+  /** The indexes of the code's collections. Absent if it has no collection. */
+  readonly indexes?: readonly IndexDefinition[]
   readonly usesHeaders?: true
 }
 

@@ -43,12 +43,33 @@ export { Disallowed, Failed, GrpcFailed, HttpFailed } from './definition/call-re
 export {
   change,
   type Change,
+  type CollectionChange,
+  type CollectionChanges,
+  type CollectionChangeStates,
   type Convert,
   type FieldChange,
+  type LookupsOf,
   type MethodsByHand,
   type StoredTypes,
   type ValueChange
 } from './definition/change.js'
+export {
+  collection,
+  type Collection,
+  type CollectionDefinition,
+  type CollectionDefinitions,
+  type CollectionIndex,
+  type CollectionKey,
+  type CollectionRange,
+  type CollectionRanges,
+  type CollectionsOf,
+  type IndexInit,
+  type KeyPart,
+  type NoCollections,
+  type ReadOnlyCollection,
+  type ReadOnlyCollectionsOf,
+  type WriteOnlyCollectionsOf
+} from './definition/collection.js'
 export { revision } from './definition/revision.js'
 export type { ConfigOptions, ConfigValues } from './definition/config.js'
 export type { Member, ObjectContext, SimulationContext } from './definition/context.js'

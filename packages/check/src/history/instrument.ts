@@ -256,7 +256,14 @@ async function checkReverseTransform(reverse: ReverseTransform, states: ReverseS
   }
   // Wrap the reverse transform as an ordinary transform, whose input is the new state instead of the old one.
   const turned: Transform = ({ oldState, futureState, newState, signal }) =>
-    reverse({ newState: oldState, pastState: futureState, oldState: newState, signal })
+    reverse({
+      newState: oldState,
+      pastState: futureState,
+      oldState: newState,
+      oldCollections: {},
+      newCollections: {},
+      signal
+    })
   return assertTransformRepeatable(turned, inputs, 'the reverse transform')
 }
 
@@ -319,6 +326,8 @@ async function runTransformInMemory(
           futureState: inputs.future.view(),
           newState,
           pastState,
+          oldCollections: {},
+          newCollections: {},
           signal: new AbortController().signal
         }),
       onWrite

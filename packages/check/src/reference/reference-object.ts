@@ -104,7 +104,7 @@ export class ReferenceObject {
 
   static async create(definition: ClassUnderTest, version: number): Promise<ReferenceObject> {
     const state = new MemoryState()
-    if (definition.initialize !== undefined) await state.change(definition.initialize)
+    if (definition.initialize !== undefined) await state.change(view => definition.initialize?.(view, {}))
     return new ReferenceObject(definition, version, state)
   }
 
@@ -183,6 +183,7 @@ export class ReferenceObject {
         return new ConfigResolver(exampleConfig).resolve({ ...facade, config })
       },
       state,
+      collections: {},
       // Create the signal lazily. Creating it takes longer than running most methods, and few methods use it.
       get signal() {
         return new AbortController().signal

@@ -292,7 +292,11 @@ export const correctUpgrades: Readonly<Record<string, UpgradeUnderTest>> = {
         ...fromPlain,
         to: createNotesClass(Short),
         changes: [
-          change(Plain, Short, { up: ({ text }) => ({ text: text || '?' }), down: note => note, loses: 'empty texts' })
+          change(Plain, Short, {
+            up: ({ text }) => ({ text: text || '?' }),
+            down: note => note,
+            loses: { text: 'empty texts' }
+          })
         ]
       })
     ]

@@ -287,6 +287,8 @@ export interface StateMeta {
   /** Increases each time a new state is built. The number is part of the state's key prefixes. */
   readonly generation: number
   readonly spaces: StateKeyPrefixes
+  /** The catalog of each state that has collections, by the state's key prefix. */
+  readonly collections?: Readonly<Record<string, CollectionCatalog>>
   /**
    * The bundle of each future simulation object. The key is the version that introduced the simulation object's contract. That version
    * alone does not identify the code that has written a state, because a repair has a separate module for each version from which it can be
@@ -330,6 +332,18 @@ export interface StateMeta {
    * files that version `from` created, and that still exist after the rollback to version `to`.
    */
   readonly traces?: { readonly from: number; readonly to: number; readonly added: readonly string[] }
+}
+
+/** What a host must know about the stored collections of one state. */
+export interface CollectionCatalog {
+  /** The key prefix of each complete index, by the index's id. */
+  readonly indexes: Readonly<Record<string, string>>
+  /** A hash of the types with which each collection was last served, by its name. */
+  readonly types?: Readonly<Record<string, string>>
+  /** The unique indexes from before the last upgrade. They are no longer maintained. A rollback reads them to learn which of two duplicates is older. */
+  readonly former?: Readonly<Record<string, string>>
+  /** The version that was rolled back. Set until the entries have been fitted to the old version's collections. */
+  readonly rolledBackFrom?: number
 }
 
 /** The stored state of one version. */

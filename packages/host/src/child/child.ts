@@ -337,12 +337,12 @@ process.on(
         const taken = await runtime?.takeOver(plan)
         return taken && { ...taken, facades: runtime?.describe() ?? [] }
       },
-      prepare: (plan, { signal }) => {
+      prepare: ({ plan, indexes }, { signal }) => {
         watchdog.wake()
         const begun = new AbortController()
         preparing = begun
         signal.addEventListener('abort', () => begun.abort(signal.reason), { once: true })
-        return runtime?.prepare(plan, begun.signal)
+        return runtime?.prepare(plan, indexes, begun.signal)
       },
       unreadConfig: values => runtime?.unreadConfig(values) ?? [],
       checkConfig: values => runtime?.checkConfig(values),

@@ -49,7 +49,7 @@ export interface HostRequests {
   /** Changes the served versions without restarting the process. The response is undefined if the change needs a new process. */
   takeOver: Request<HostPlan, (InPlaceSwitchResult & { readonly facades: readonly FacadeDescription[] }) | undefined>
   /** Builds the new state for the next host process, while the current host keeps serving calls. */
-  prepare: Request<HostPlan, void>
+  prepare: Request<{ readonly plan: HostPlan; readonly indexes: NonNullable<FacadeDescription['indexes']> }, void>
   /** Returns a message listing the configuration values that are missing or invalid for the loaded code. */
   checkConfig: Request<ConfigValues, string | undefined>
   /** Lists the configuration values that the loaded code does not read. */

@@ -188,9 +188,11 @@ export function replaySampledEntries(init: StateRehearsalInit): Promise<StateReh
 function toReplay({ readCount, refused }: EntryReplayResult): ReplayResult {
   const replay = { isOfEntries: true, reads: readCount, findings: [] } as const
   if (refused === undefined) return replay
-  const more = refused.count > 1 ? ` and ${refused.count - 1} more` : ''
-  const result = `refuses the entry ${messageOf(refused.key, 100)}${more}: ${stripFullStop(messageOf(refused.error, 300))}`
-  return { ...replay, findings: [{ check: 'storedEntry', subject: 'the new readEntry', result }] }
+  const { count, keys, error } = refused
+  const more = count > keys.length ? ` and ${count - keys.length} more` : ''
+  const names = `${count === 1 ? 'entry' : 'entries'} ${keys.map(key => messageOf(key, 60)).join(', ')}${more}`
+  const result = `refuses the ${names}: ${stripFullStop(messageOf(error, 250))}`
+  return { ...replay, findings: [{ check: 'storedEntry', subject: 'the new version', result }] }
 }
 
 /** Makes the serving host copy its state into `folder`. @throws RehearsalNotRunError */

@@ -2,6 +2,7 @@ import {
   type DataCountRequest,
   type HostPlan,
   InstarError,
+  isSameJson,
   listPlanModules,
   messageOf,
   type OldStateBackup,
@@ -197,11 +198,13 @@ export class HostProcess {
     // A rollback may run a reverse transform, so it gets the same time limit as an upgrade's transform (§8).
     const transforms = steps.filter(step => step.transform !== 'none').length + (reverse?.length ?? 0) + copies
     const transforming = transforms > 0
+    // So does a class with collections, because its host may have to build an index, or to fit entries after a rollback.
+    const repairs = this.#facades.some(each => each.indexes !== undefined) ? 1 : 0
     this.building.clear()
     this.sendMembers()
     return this.#control.request('open', undefined, {
       task: transforming ? 'transform its state' : 'open its state',
-      timeoutMs: Math.min(noTimeoutMs, this.#openMs + transforms * limits.transformMs),
+      timeoutMs: Math.min(noTimeoutMs, this.#openMs + (transforms + repairs) * limits.transformMs),
       late: transforming ? 'TransformTimeout' : 'HostStartTimeout',
       ended: transforming ? 'TransformFailed' : 'HostFailed',
       signal,
@@ -227,19 +230,28 @@ export class HostProcess {
   }
 
   /**
-   * Builds the new state for the next host process, while the current host keeps serving calls; see `HostRuntime.prepare`.
+   * Builds the new state and the new indexes for the next host process, while the current host keeps serving calls; see `HostRuntime.prepare`.
    *
    * @throws InstarError TransformFailed, HostFailed, Stopped
    */
-  async prepare(next: HostPlan, signal: AbortSignal): Promise<void> {
-    this.#preparedRevision = next.steps.find(each => each.transform === 'entries')?.toRevision
+  async prepare({ plan, facades }: HostProcess, signal: AbortSignal): Promise<void> {
+    const [running, indexes] = [listObjectIndexes(this.#facades), listObjectIndexes(facades)]
+    // Ask nothing of this host without need, because the next version may repair a fault that makes it hang.
+    const hasNewIndex = indexes.some(index => !running.some(each => isSameJson(each, index)))
+    const step = plan.steps.find(each => each.transform === 'entries') ?? (hasNewIndex ? plan.steps.at(-1) : undefined)
+    if (step === undefined) return
+    this.#preparedRevision = step.toRevision
     // This request needs no timeout, because the host limits the duration of each call to the upgrade's code (§8).
-    await this.#control.request('prepare', next, {
-      task: 'build the new state',
-      timeoutMs: noTimeoutMs,
-      signal,
-      graceMs: cancelGraceMs
-    })
+    await this.#control.request(
+      'prepare',
+      { plan, indexes },
+      {
+        task: 'build the new state',
+        timeoutMs: noTimeoutMs,
+        signal,
+        graceMs: cancelGraceMs
+      }
+    )
   }
 
   /** Sends the current list of members to the host, unless the list is unchanged since it was last sent. */
@@ -403,4 +415,8 @@ export class HostProcess {
       }
     })
   }
+}
+
+function listObjectIndexes(facades: readonly FacadeDescription[]): NonNullable<FacadeDescription['indexes']> {
+  return facades.find(each => each.role === 'object')?.indexes ?? []
 }

@@ -90,10 +90,10 @@ export async function runHostSwitch(init: HostSwitchInit): Promise<SwitchResult>
    * Asks the running host to build the new state. If an unrelated call crashes that host, throws `Stopped` so that the new version is not
    * blamed.
    */
-  async function prepare(): Promise<void> {
+  async function prepare(loaded: HostProcess): Promise<void> {
     const host = init.serving()?.host
     try {
-      await host?.prepare(plan, signal)
+      await host?.prepare(loaded, signal)
     } catch (thrown) {
       if (host === undefined || host.alive || !init.endedByCall(host)) throw thrown
       const cause = `The host that built the new state ended for another reason: ${describeHostExit(await host.exited)}.`
@@ -109,7 +109,7 @@ export async function runHostSwitch(init: HostSwitchInit): Promise<SwitchResult>
     await next.load(signal)
     reached('loaded')
     // Build the new state as late as possible, so that few changes remain to be applied while calls are paused (§8).
-    if (plan.steps.some(each => each.transform === 'entries')) await prepare()
+    await prepare(next)
     await init.checkTables(init.serving() === undefined ? 0 : pauseToWorkRatioMax)
     await settle()
     if (signal.aborted) throw new InstarError('Stopped', 'The switch was cancelled before calls were held.')

@@ -6,6 +6,7 @@ import { iterateEntryChunks, iterateStoredEntries } from '../state/merged-entrie
 import { toPrefixKeyRange } from '../state/view.js'
 import type { NewStateAccessForTransform } from './transform-access.js'
 import { splitSublevelKey, type StateMapping } from './state-mapping.js'
+import { formatKeyBytes } from '../collections/ordered-key.js'
 
 export interface EntryConverterInit {
   readonly stateMapping: StateMapping
@@ -16,12 +17,16 @@ export interface EntryConverterInit {
 
 /** Thrown if two old entries map to the same key of the new state. The stored value would otherwise depend on the conversion order. */
 export class MappingKeyConflictError extends Error {
-  /** @param owner the key of the old entry whose conversion wrote the conflicting key first */
+  /**
+   * @param owner the key of the old entry whose conversion wrote the conflicting key first
+   * @param conflict what the two entries do
+   */
   constructor(
     readonly owner: ByteKey,
-    readonly key: ByteKey
+    readonly key: ByteKey,
+    conflict = 'write the same key of the new state'
   ) {
-    super(`the entries ${formatStateKey(owner)} and ${formatStateKey(key)} write the same key of the new state`)
+    super(`the entries ${formatStateKey(owner)} and ${formatStateKey(key)} ${conflict}`)
   }
 }
 
@@ -143,7 +148,8 @@ export class EntryConverter {
   #assertFree(written: ByteKey, key: ByteKey, isMapped: (key: ByteKey) => boolean): void {
     const { read, stateMapping } = this.#init
     const owner = this.#ownerOf(written)
-    if (owner !== undefined && owner !== key) throw new MappingKeyConflictError(owner, key)
+    if (owner !== undefined && owner !== key)
+      throw new MappingKeyConflictError(owner, key, stateMapping.describeConflict?.(written))
     if (owner === key || written === stateMapping.toTargetKey(key)) return
     const resident = stateMapping.toSourceKey(written)
     if (resident === undefined || !isMapped(resident) || read(resident) === undefined) return
@@ -194,5 +200,5 @@ const forbiddenAccess: StateAccess = {
 /** Formats a key for messages: first its sublevels, then the rest of the key. */
 export function formatStateKey(key: ByteKey): string {
   const { names, rest } = splitSublevelKey(stripKeySpacePrefix(key))
-  return JSON.stringify([...names, Buffer.from(rest, 'latin1').toString('utf8')].join('/'))
+  return JSON.stringify([...names, formatKeyBytes(rest)].join('/'))
 }

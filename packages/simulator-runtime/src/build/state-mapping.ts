@@ -6,10 +6,13 @@ import type { ReverseEntries } from '../definition/reverse.js'
 import type { EncodingOptions } from '../definition/state-view.js'
 import type { Mapping, MappedEntry } from '../definition/twin.js'
 import type { StateAccess } from '../state/access.js'
-import { buildInitialState } from '../state/initial-state.js'
+import { buildInitialState } from './initial-state.js'
 import type { ByteKey, WriteLayer } from '../state/write-layer.js'
 import { stripKeySpacePrefix, toConversionRecordsPrefix, toKeySpacePrefix } from '../state/key-spaces.js'
 import { PrefixedStateView, toDecodedStateKey, toDecodedStateValue } from '../state/view.js'
+import { mountCollections, type MountedCollection } from '../collections/catalog.js'
+import { createCollectionViews } from '../collections/collection-view.js'
+import type { OldAndNew } from '../definition/derive/link.js'
 
 /** Defines how to build a new state from an old one, entry by entry (§8). All keys are full database keys, including the prefix. */
 export interface StateMapping {
@@ -28,6 +31,10 @@ export interface StateMapping {
    * build converts `source` again. So the build need not track reads of that key.
    */
   findRelatedKey(source: ByteKey): ByteKey | undefined
+  /** Says what two entries do that both write this key, if there is more to say than that. */
+  describeConflict?(written: ByteKey): string | undefined
+  /** Present if a conflict must not fail the conversion. Returns the key under which the later of the two entries is set aside. */
+  toAsideKey?: ((source: ByteKey) => ByteKey) | undefined
   apply(
     source: ByteKey,
     value: Buffer,
@@ -42,6 +49,9 @@ export interface StateBuildKeyPrefixes {
   readonly notes: ByteKey
 }
 
+/** The collections of the old and of the new version, each at its place in the database. */
+export type ConvertedCollections = OldAndNew<readonly MountedCollection[]>
+
 /**
  * Returns the mapping that builds a twin's state from the previous version's state. A twin is a simulation object with a complete state of
  * its own.
@@ -49,6 +59,7 @@ export interface StateBuildKeyPrefixes {
 export function createTwinStateMapping(
   map: Mapping,
   prefixes: StateBuildKeyPrefixes,
+  collections: ConvertedCollections,
   initial: WriteLayer
 ): StateMapping {
   return {
@@ -60,32 +71,46 @@ export function createTwinStateMapping(
     apply: (source, value, { old, made }) =>
       map(new LazyStateEntry(stripKeySpacePrefix(source), value), {
         oldState: new PrefixedStateView(old, prefixes.old),
-        newState: new PrefixedStateView(made, prefixes.new)
+        newState: new PrefixedStateView(made, prefixes.new),
+        oldCollections: createCollectionViews(old, collections.old),
+        newCollections: createCollectionViews(made, collections.new)
       })
   }
 }
 
-/** Returns the mapping that rebuilds the old object's state for a rollback. It reads the states of the new object and the past simulation object. */
+/**
+ * Returns the mapping that rebuilds the old object's state for a rollback. It reads the states of the new object and the past simulation object.
+ *
+ * @param options `reader` reads the new collections, also in ranges, because no call changes them during a rollback. With `fits`, an entry
+ *   that does not fit the old version is set aside, instead of failing the rollback
+ */
 export function createRollbackStateMapping(
   { entries, pastEntries }: ReverseEntries,
   prefixes: StateBuildKeyPrefixes & { readonly past: ByteKey; readonly aside: ByteKey },
-  initial: WriteLayer
+  collections: ConvertedCollections,
+  { initial, reader, fits }: { readonly initial: WriteLayer; readonly reader: StateAccess; readonly fits: boolean }
 ): StateMapping {
   // In a rollback, the conversion runs backwards: it reads the new state and writes the old state.
   const { new: source, old: made, past, aside, notes } = prefixes
+  const toAsideKey = (key: ByteKey): ByteKey => aside + stripKeySpacePrefix(key)
+  const newCollections = createCollectionViews(reader, collections.new)
   return {
     ...createKeyTranslators({ old: source, new: made, notes }),
     findRelatedKey: key => replacePrefix(key, source, past) ?? replacePrefix(key, past, source),
     sources: pastEntries === undefined ? [source] : [source, past],
     notes,
     initial,
+    toAsideKey: fits ? toAsideKey : undefined,
     apply: (key, value, access) => {
+      const setAside = (): void => void access.made.write(toAsideKey(key), value)
       const transform = key.startsWith(source) ? entries : pastEntries
       return transform?.(new LazyStateEntry(stripKeySpacePrefix(key), value), {
         newState: new PrefixedStateView(access.old, source),
         pastState: new PrefixedStateView(access.old, past),
         oldState: new PrefixedStateView(access.made, made),
-        aside: new PrefixedStateView(access.made, aside)
+        aside: new PrefixedStateView(access.made, aside),
+        newCollections,
+        oldCollections: createCollectionViews(access.made, collections.old, fits ? setAside : undefined)
       })
     }
   }
@@ -112,10 +137,11 @@ function replacePrefix(key: ByteKey, from: ByteKey, to: ByteKey): ByteKey | unde
  */
 export async function createUpgradeStateMapping(
   db: BinaryLevelDatabase,
-  code: Pick<UpgradeStepCode, 'initialize' | 'initializePast'> & { readonly entries: EntriesTransform },
+  code: Pick<UpgradeStepCode, 'initialize' | 'initializePast' | 'collections'> & { readonly entries: EntriesTransform },
   step: UpgradeStep,
   spaces: StateKeyPrefixes,
-  made: { readonly object: string; readonly past: string }
+  made: { readonly object: string; readonly past: string },
+  oldCollections: readonly MountedCollection[]
 ): Promise<StateMapping> {
   const prefixes = {
     old: toKeySpacePrefix(spaces.object),
@@ -125,8 +151,10 @@ export async function createUpgradeStateMapping(
     notes: toConversionRecordsPrefix(made.object)
   }
   const { entries, futureEntries, startsEmpty } = code.entries
-  const initial = await buildInitialState(db, startsEmpty === true ? undefined : code.initialize, prefixes.new)
-  initial.merge(await buildInitialState(db, code.initializePast, prefixes.past))
+  const initialize = startsEmpty === true ? undefined : code.initialize
+  const initial = await buildInitialState(db, { initialize, collections: code.collections.new }, prefixes.new)
+  initial.merge(await buildInitialState(db, { initialize: code.initializePast, collections: new Map() }, prefixes.past))
+  const newCollections = mountCollections(code.collections.new, prefixes.new)
   return {
     ...createKeyTranslators(prefixes),
     // Converting an entry of the old state usually reads the same key in the future simulation object's state, and vice versa.
@@ -141,7 +169,9 @@ export async function createUpgradeStateMapping(
         oldState: new PrefixedStateView(old, prefixes.old),
         futureState: new PrefixedStateView(old, prefixes.future),
         newState: new PrefixedStateView(made, prefixes.new),
-        pastState: new PrefixedStateView(made, prefixes.past)
+        pastState: new PrefixedStateView(made, prefixes.past),
+        oldCollections: createCollectionViews(old, oldCollections),
+        newCollections: createCollectionViews(made, newCollections)
       })
     }
   }

@@ -1,29 +1,98 @@
-import { messageOf, type StateMeta, type UpgradeStep } from '@instar/core'
+import { invariant, messageOf, type StateMeta, type UpgradeStep } from '@instar/core'
+import type { BinaryLevelDatabase } from '@instar/disk/level'
 import type { ServedVersionRegistry } from '../code/served-version-registry.js'
-import type { HostLog, HostRuntimeInit, TwinBuildProgress } from '../host-types.js'
+import type { HostLog, TwinBuildProgress } from '../host-types.js'
 import type { UpgradeStepCode } from '../code/load-code.js'
 import { putMetaRecord } from '../state/meta.js'
-import { createKeySpaceNameGenerator } from '../state/key-spaces.js'
-import { createUpgradeStateMapping } from './state-mapping.js'
+import { createKeySpaceNameGenerator, toConversionRecordsPrefix, toKeySpacePrefix } from '../state/key-spaces.js'
+import { createUpgradeStateMapping, type StateMapping } from './state-mapping.js'
 import { BackgroundStateBuild, type BackgroundStateBuildInit } from './background-build.js'
+import {
+  addIndexesToCatalog,
+  indexSpacesOf,
+  mountCollections,
+  mountIndexes,
+  nameMissingIndexes
+} from '../collections/catalog.js'
+import { listIndexDefinitions } from '../collections/collection-type.js'
+import { toCollectionPrefix, type IndexDefinition } from '../collections/indexes.js'
+import { createIndexMapping, withIndexRows } from './index-mapping.js'
 
 export interface UpgradeStatePreparationInit extends Pick<
   BackgroundStateBuildInit,
   'store' | 'lane' | 'deadlines' | 'limits' | 'calls'
 > {
   readonly simulations: ServedVersionRegistry
-  readonly random: HostRuntimeInit['random']
   readonly log: HostLog
   readonly onProgress: (progress: TwinBuildProgress) => void
   readonly step: UpgradeStep
-  readonly code: UpgradeStepCode
+  readonly work: PreparedWork
+}
+
+/** What a host builds for the next upgrade. */
+export interface PreparedWork {
+  /** The key spaces that the build fills. */
+  readonly spaces: readonly string[]
+  createMapping(db: BinaryLevelDatabase): Promise<StateMapping>
+  /** Returns the `meta` record which says that the work is complete. */
+  record(meta: StateMeta): StateMeta
+}
+
+/** Plans the build of the new state and its indexes, for an entry-by-entry transform. */
+export function planStatePreparation(
+  meta: StateMeta,
+  step: UpgradeStep,
+  code: UpgradeStepCode,
+  random: () => number
+): PreparedWork {
+  const { entries, collections } = code
+  invariant(entries !== undefined, 'only an entry-by-entry transform runs in the background')
+  const name = createKeySpaceNameGenerator(meta.generation + 1, random)
+  const made = { object: name('object', step.toRevision), past: name('past', step.fromRevision) }
+  const indexes = nameMissingIndexes(listIndexDefinitions(collections.new), made.object, {}, random)
+  const { object } = meta.spaces
+  const old = mountCollections(collections.old, toKeySpacePrefix(object), indexSpacesOf(meta, object))
+  return {
+    spaces: [made.object, made.past, `${made.object}.notes`, ...Object.values(indexes)],
+    createMapping: async db =>
+      withIndexRows(
+        await createUpgradeStateMapping(db, { ...code, entries }, step, meta.spaces, made, old),
+        mountCollections(collections.new, toKeySpacePrefix(made.object), indexes)
+      ),
+    record: last => ({
+      ...addIndexesToCatalog(last, made.object, indexes),
+      prepared: { chainId: step.chainId, ...made }
+    })
+  }
+}
+
+/** Plans the build of the next version's indexes, for an upgrade that keeps the state. Returns `undefined` if they all exist. */
+export function planIndexPreparation(
+  meta: StateMeta,
+  definitions: readonly IndexDefinition[],
+  random: () => number
+): PreparedWork | undefined {
+  const { object } = meta.spaces
+  const added = nameMissingIndexes(definitions, object, indexSpacesOf(meta, object), random)
+  const [first] = Object.values(added)
+  if (first === undefined) return undefined
+  const collections = Array.from(
+    Map.groupBy(mountIndexes(definitions, added), each => each.collection),
+    ([name, indexes]) => ({ prefix: toCollectionPrefix(toKeySpacePrefix(object), name), indexes })
+  )
+  return {
+    spaces: [...Object.values(added), `${first}.notes`],
+    createMapping: () => Promise.resolve(createIndexMapping(collections, toConversionRecordsPrefix(first))),
+    record: last => addIndexesToCatalog(last, object, added)
+  }
 }
 
 /** The interval at which changed entries are reconverted once the rest of the state is built. */
 const reconvertIntervalMs = 20
 
 /**
- * Builds the state for an upgrade in advance, while this process still serves calls (§8). This works only for entry-by-entry transforms.
+ * Builds the state for an upgrade in advance, while this process still serves calls (§8). This works for entry-by-entry transforms, and for
+ * new indexes.
  *
  * At shutdown, this process converts the last changes, and records in `meta` that the new state is complete. The next process then uses the
  * new state. If this process is killed first, the record is missing, and the next process runs the whole transform while calls wait.
@@ -32,7 +101,6 @@ const reconvertIntervalMs = 20
  */
 export class UpgradeStatePreparation {
   readonly #init: UpgradeStatePreparationInit
-  readonly #newSpaces: { readonly object: string; readonly past: string }
   /**
    * The names of the states that were in use when the build began. If other states are in use when the build ends, the result of the build
    * must be discarded.
@@ -54,11 +122,8 @@ export class UpgradeStatePreparation {
   #isFinishing = false
 
   constructor(init: UpgradeStatePreparationInit) {
-    const { simulations, step, random } = init
-    const name = createKeySpaceNameGenerator(simulations.meta.generation + 1, random)
     this.#init = init
-    this.#newSpaces = { object: name('object', step.toRevision), past: name('past', step.fromRevision) }
-    this.#spaces = simulations.meta.spaces
+    this.#spaces = init.simulations.meta.spaces
     this.#build = this.#begin()
     this.ready = this.#build.then(build => build.catchUp())
     this.#updateLoop = this.#runUpdateLoop()
@@ -72,8 +137,7 @@ export class UpgradeStatePreparation {
   }
 
   isBuilding(space: string): boolean {
-    const { object, past } = this.#newSpaces
-    return space === object || space === past || space === `${object}.notes`
+    return this.#init.work.spaces.includes(space)
   }
 
   /** Abandons the new state. Resolves when the build has stopped. */
@@ -91,7 +155,7 @@ export class UpgradeStatePreparation {
    * process has ended.
    */
   async finish(): Promise<void> {
-    const { store, simulations, step, log } = this.#init
+    const { store, simulations, step, work, log } = this.#init
     this.#isFinishing = true
     try {
       if (!this.#isReady) throw new Error('it was not complete')
@@ -100,8 +164,7 @@ export class UpgradeStatePreparation {
       await this.#updateLoop
       if (simulations.meta.spaces !== this.#spaces) throw new Error('a simulation object was withdrawn meanwhile')
       const last = await build.runFinalRound()
-      const prepared = { chainId: step.chainId, ...this.#newSpaces }
-      putMetaRecord(last, { className: simulations.className, meta: { ...simulations.meta, prepared } })
+      putMetaRecord(last, { className: simulations.className, meta: work.record(simulations.meta) })
       await store.commitDurably(last)
     } catch (error) {
       log.warn({ to: step.to }, `the state that was built before the upgrade cannot be used: ${messageOf(error)}`)
@@ -111,18 +174,10 @@ export class UpgradeStatePreparation {
   }
 
   async #begin(): Promise<BackgroundStateBuild> {
-    const { store, code, step, onProgress } = this.#init
-    const { entries } = code
-    if (entries === undefined) throw new TypeError('the transform is not by entries')
+    const { store, work, step, onProgress } = this.#init
     return new BackgroundStateBuild({
       ...this.#init,
-      stateMapping: await createUpgradeStateMapping(
-        store.db,
-        { ...code, entries },
-        step,
-        this.#spaces,
-        this.#newSpaces
-      ),
+      stateMapping: await work.createMapping(store.db),
       signal: this.#stopping.signal,
       onProgress: progress => onProgress({ revision: step.toRevision, ...progress })
     })

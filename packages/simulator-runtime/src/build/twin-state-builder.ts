@@ -2,16 +2,20 @@ import { messageOf } from '@instar/core'
 import { BackgroundStateBuild } from './background-build.js'
 import type { UpgradeStatePreparationInit } from './state-preparation.js'
 import { createTwinStateMapping } from './state-mapping.js'
-import { formatFacadeName, type FacadeCode } from '../code/facade.js'
+import { formatFacadeName, type Facade, type FacadeCode } from '../code/facade.js'
 import { exceptionChannel } from '../code/call-errors.js'
-import type { SimulationObjectFailure } from '../host-types.js'
+import type { HostRuntimeInit, SimulationObjectFailure } from '../host-types.js'
 import { findDiskOrSystemError, toStateBuildError } from '../state/database.js'
-import { buildInitialState } from '../state/initial-state.js'
+import { buildInitialState } from './initial-state.js'
 import { putMetaRecord } from '../state/meta.js'
 import { createKeySpaceNameGenerator, toConversionRecordsPrefix, toKeySpacePrefix } from '../state/key-spaces.js'
 import type { WriteLayer } from '../state/write-layer.js'
+import { addIndexesToCatalog, mountCollections, nameMissingIndexes, type IndexSpaces } from '../collections/catalog.js'
+import { listIndexDefinitions } from '../collections/collection-type.js'
+import { withIndexRows } from './index-mapping.js'
 
-export interface TwinStateBuilderInit extends Omit<UpgradeStatePreparationInit, 'log' | 'step' | 'code'> {
+export interface TwinStateBuilderInit extends Omit<UpgradeStatePreparationInit, 'log' | 'step' | 'work'> {
+  readonly random: HostRuntimeInit['random']
   readonly directory: string
   readonly onBuilt: (revision: number) => void
   readonly onFailed: (failed: SimulationObjectFailure) => void
@@ -105,17 +109,19 @@ export class TwinStateBuilder {
     const { store, lane, simulations, random, onProgress } = this.#init
     const { revision } = twin
     const mapping = simulations.code.mappings.get(revision)
-    const old = this.#findDelegatePrefix(revision)
-    if (mapping === undefined || old === undefined) throw new Error('its delegate is not served')
+    const delegate = this.#findDelegate(revision)
+    if (mapping === undefined || delegate === undefined) throw new Error('its delegate is not served')
     const space = createKeySpaceNameGenerator(simulations.meta.generation + 1, random)('future', revision)
-    const prefixes = { old, new: toKeySpacePrefix(space), notes: toConversionRecordsPrefix(space) }
-    this.#spaces = [space, `${space}.notes`]
+    const prefixes = { old: delegate.prefix, new: toKeySpacePrefix(space), notes: toConversionRecordsPrefix(space) }
+    const indexes = nameMissingIndexes(listIndexDefinitions(twin.collections), space, {}, random)
+    this.#spaces = [space, `${space}.notes`, ...Object.values(indexes)]
+    const collections = { old: delegate.mounted, new: mountCollections(twin.collections, prefixes.new) }
+    const initial = await buildInitialState(store.db, twin, prefixes.new)
     const build = new BackgroundStateBuild({
       ...this.#init,
-      stateMapping: createTwinStateMapping(
-        mapping,
-        prefixes,
-        await buildInitialState(store.db, twin.initialize, prefixes.new)
+      stateMapping: withIndexRows(
+        createTwinStateMapping(mapping, prefixes, collections, initial),
+        mountCollections(twin.collections, prefixes.new, indexes)
       ),
       signal: this.#stopping.signal,
       onProgress: progress => onProgress({ revision, ...progress })
@@ -125,7 +131,7 @@ export class TwinStateBuilder {
       // Block commands until the new state is complete. After that, every command also updates the new state.
       await lane.runExclusive(async () => {
         this.#stopping.signal.throwIfAborted()
-        await this.#finish(revision, space, await build.runFinalRound())
+        await this.#finish(revision, space, indexes, await build.runFinalRound())
       })
     } finally {
       build.end()
@@ -133,22 +139,22 @@ export class TwinStateBuilder {
     }
   }
 
-  /** Returns the key prefix of the previous version's state, from which the state of the twin for `revision` is built. */
-  #findDelegatePrefix(revision: number): string | undefined {
+  /** Returns the previous version, from whose state the state of the twin for `revision` is built. */
+  #findDelegate(revision: number): Facade | undefined {
     const { code, chain } = this.#init.simulations
     const at = code.future.findIndex(each => each.revision === revision)
     const delegate = code.future[at - 1] ?? code.object
-    return chain.facades.get(delegate.revision)?.prefix
+    return chain.facades.get(delegate.revision)
   }
 
   /**
    * Stores the last entries of the twin's state and marks the state as complete. From then on, the twin serves calls and mirrors all
    * commands.
    */
-  async #finish(revision: number, space: string, last: WriteLayer): Promise<void> {
+  async #finish(revision: number, space: string, indexes: IndexSpaces, last: WriteLayer): Promise<void> {
     const { store, simulations } = this.#init
-    if (this.#findDelegatePrefix(revision) === undefined) throw new Error('its delegate is not served any more')
-    const { meta } = simulations
+    if (this.#findDelegate(revision) === undefined) throw new Error('its delegate is not served any more')
+    const meta = addIndexesToCatalog(simulations.meta, space, indexes)
     const future = { ...meta.spaces.future, [String(revision)]: space }
     const completed = { ...meta, generation: meta.generation + 1, spaces: { ...meta.spaces, future } }
     putMetaRecord(last, { className: simulations.className, meta: completed })

@@ -7,7 +7,7 @@ import type { Member, SimulationContext } from '../definition/context.js'
 import type { ProgramContext } from '../definition/define-program.js'
 import type { StateView } from '../definition/state-view.js'
 import type { MembershipSnapshot } from '../members.js'
-import { PrefixedStateView } from '../state/view.js'
+import { createCollectionViews, createUntypedStateView, type CollectionViews } from '../collections/collection-view.js'
 import type { StateAccess } from '../state/access.js'
 import type { StagedTimers } from '../timers/staged-timers.js'
 import type { DelegateCallRunner, Facade } from '../code/facade.js'
@@ -42,6 +42,7 @@ export class FacadeContext implements SimulationContext<Contract>, ProgramContex
   readonly #scope: RequestScope
   readonly #facade: Facade
   #state: StateView | undefined
+  #collections: CollectionViews | undefined
   #delegate: object | undefined
 
   constructor(scope: RequestScope, facade: Facade) {
@@ -50,7 +51,11 @@ export class FacadeContext implements SimulationContext<Contract>, ProgramContex
   }
 
   get state(): StateView {
-    return (this.#state ??= new PrefixedStateView(this.#scope.access, this.#facade.prefix))
+    return (this.#state ??= createUntypedStateView(this.#scope.access, this.#facade.prefix, this.#facade.mounted))
+  }
+
+  get collections(): CollectionViews {
+    return (this.#collections ??= createCollectionViews(this.#scope.access, this.#facade.mounted))
   }
 
   get config(): unknown {

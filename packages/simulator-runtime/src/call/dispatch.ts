@@ -10,6 +10,7 @@ import { isGrpcPassThrough, isGrpcStream } from '../contract/grpc.js'
 import type { RouteValidators } from '../contract/route-input.js'
 import type { FacadeDescription, HostCallRequest } from '../host-types.js'
 import { fingerprintContract } from '../web/fingerprint.js'
+import { listIndexDefinitions } from '../collections/collection-type.js'
 
 export type ValidatedArgumentsGetter = () => readonly unknown[] | Promise<readonly unknown[]>
 
@@ -152,6 +153,7 @@ export function describeFacade(code: FacadeCode): FacadeDescription {
     implementation: code.implementation.name,
     fingerprint: fingerprintContract(code.contract),
     ...(code.readEntry && { hasReadEntry: true }),
+    ...(code.collections.size > 0 && { indexes: listIndexDefinitions(code.collections) }),
     ...(code.usesHeaders === true && { usesHeaders: true }),
     methods: [...code.methods.values()].map(({ name, kind, disallowed, http, grpc, run }) => ({
       name,

@@ -1,6 +1,7 @@
 import { invariant, type StateMeta } from '@instar/core'
 import type { LoadedCode } from './load-code.js'
 import { createFacade, type Facade, type FacadeCode } from './facade.js'
+import { indexSpacesOf } from '../collections/catalog.js'
 
 /**
  * The versions that this host serves, and those that it cannot serve. Each served version has a façade, which is either the running object
@@ -31,7 +32,7 @@ export function buildFacadeChain(code: LoadedCode, meta: StateMeta): FacadeChain
   let count = 0
   const place = (each: FacadeCode, space: string | undefined, delegate: Facade | undefined): Facade => {
     invariant(space !== undefined, `no space for the façade of version ${each.revision}`)
-    return createFacade(each, count++, space, delegate)
+    return createFacade(each, count++, { space, indexes: indexSpacesOf(meta, space) }, delegate)
   }
   const object = place(code.object, meta.spaces.object, undefined)
   const interceptor = [past[0], future[0]].find(each => each?.model === 'interceptor')

@@ -15,6 +15,7 @@ import type { Mapping } from '../definition/twin.js'
 import { deriveExtension } from '../definition/derive/derive.js'
 import type { FacadeCode, FacadeMethod, ShadowMethod, ShadowMethodTable } from './facade.js'
 import { validateWithSchema } from './validate.js'
+import { compileCollections, createEntryValidator } from '../collections/collection-type.js'
 
 // The following functions each extract one part of a bundle's default export. They throw a TypeError if that part is missing.
 
@@ -288,6 +289,7 @@ function buildFacadeCode(
       run: run as FacadeMethod['run']
     })
   }
+  const collections = compileCollections(code.collections)
   return {
     ...place,
     contract,
@@ -298,7 +300,8 @@ function buildFacadeCode(
     reverseShadows: undefined,
     instead: undefined,
     initialize: code.initialize,
-    readEntry: code.readEntry,
+    collections,
+    readEntry: createEntryValidator(collections, code.readEntry),
     config: code.config,
     isProgram: false
   }

@@ -6,6 +6,8 @@ import type { HttpRoute } from '../contract/route-url.js'
 import type { ClassDefinition, Initialize, ReadEntry } from '../definition/define-class.js'
 import { toKeySpacePrefix } from '../state/key-spaces.js'
 import type { ByteKey } from '../state/write-layer.js'
+import { mountCollections, type IndexSpaces, type MountedCollection } from '../collections/catalog.js'
+import type { CollectionTypes } from '../collections/collection-type.js'
 
 /** The loaded code for one version (the object or a simulation object), before it is linked to its neighbouring versions. */
 export interface FacadeCode {
@@ -46,6 +48,8 @@ export interface FacadeCode {
    */
   readonly interceptorRevision: number | undefined
   readonly initialize: Initialize | undefined
+  readonly collections: CollectionTypes
+  /** Validates a stored entry, by the type of its collection or by the author's `readEntry`. */
   readonly readEntry: ReadEntry | undefined
   /** Whether the methods forward their calls to a program, whose changes the host cannot undo. */
   readonly isProgram: boolean
@@ -110,7 +114,9 @@ export interface Facade extends FacadeCode {
   /** Creates a read-only view of this version. When another version mirrors a command, its shadow method uses the view to query this version. */
   readonly viewFor: (request: DelegateCallRunner) => object
   readonly prefix: ByteKey
-  /** The key prefix of this version's state, plus the key prefixes of all simulation objects that forward their calls through this version. */
+  /** The collections and their indexes in this version's state. */
+  readonly mounted: readonly MountedCollection[]
+  /** The key prefixes of this version's state and indexes, plus those of all simulation objects that forward their calls through this version. */
   readonly ownAndOuterPrefixes: readonly ByteKey[]
   /** The neighbouring versions that mirror each command of this version in their own state (§7). */
   readonly shadowedBy: readonly ShadowingVersion[]
@@ -131,8 +137,14 @@ export interface ShadowingVersion extends ShadowMethodTable {
  * Connects the code of one version to its delegate, which serves the neighbouring version that is closer to the running object. The stub
  * for calling the delegate is a class with real methods, because a Proxy would make calls slower.
  */
-export function createFacade(code: FacadeCode, id: number, space: string, delegate: Facade | undefined): Facade {
+export function createFacade(
+  code: FacadeCode,
+  id: number,
+  { space, indexes }: { readonly space: string; readonly indexes: IndexSpaces },
+  delegate: Facade | undefined
+): Facade {
   const prefix = toKeySpacePrefix(space)
+  const ownPrefixes = [prefix, ...Object.values(indexes).map(toKeySpacePrefix)]
   const facade: Facade = {
     ...code,
     id,
@@ -144,7 +156,8 @@ export function createFacade(code: FacadeCode, id: number, space: string, delega
         : request => createDelegateStub(delegate, facade, request),
     viewFor: request => createDelegateStub(facade, undefined, request),
     prefix,
-    ownAndOuterPrefixes: [prefix],
+    mounted: mountCollections(code.collections, prefix, indexes),
+    ownAndOuterPrefixes: [...ownPrefixes],
     shadowedBy: []
   }
   if (delegate !== undefined) {
@@ -156,7 +169,7 @@ export function createFacade(code: FacadeCode, id: number, space: string, delega
     }
   }
   for (let inner = delegate; inner !== undefined; inner = inner.delegate)
-    (inner.ownAndOuterPrefixes as ByteKey[]).push(prefix)
+    (inner.ownAndOuterPrefixes as ByteKey[]).push(...ownPrefixes)
   return facade
 }
 

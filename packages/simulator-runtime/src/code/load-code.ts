@@ -4,6 +4,7 @@ import {
   messageOf,
   type CodeRef,
   type HostPlan,
+  type StateKeyPrefixes,
   type UpgradeStep
 } from '@instar/core'
 import type { Initialize, ReadEntry } from '../definition/define-class.js'
@@ -25,6 +26,8 @@ import {
   toBundleDefinition
 } from './facade-code.js'
 import { findDiskOrSystemError } from '../state/database.js'
+import { compileCollections, type CollectionTypes } from '../collections/collection-type.js'
+import type { OldAndNew } from '../definition/derive/link.js'
 
 /** The validated code for all versions that a host serves, and for the upgrade steps that the host runs at startup. */
 export interface LoadedCode {
@@ -49,7 +52,10 @@ export interface LoadedCode {
   readonly old: Pick<FacadeCode, 'className' | 'version' | 'config'> | undefined
 }
 
-type ReverseCode = Omit<ReverseDefinition, 'loses'> & { readonly toOldCall: NewToOldCallConverter | undefined }
+type ReverseCode = Omit<ReverseDefinition, 'loses'> & {
+  readonly toOldCall: NewToOldCallConverter | undefined
+  readonly collections: OldAndNew<CollectionTypes>
+}
 
 export interface UpgradeStepCode {
   /** At most one of `transform`, `entries` and `map` is defined. If none is, the new class uses the old state unchanged. */
@@ -61,6 +67,8 @@ export interface UpgradeStepCode {
   readonly initialize?: Initialize | undefined
   readonly initializePast?: Initialize | undefined
   readonly verify?: Verify | undefined
+  /** The collections that the transform reads and writes. */
+  readonly collections: OldAndNew<CollectionTypes>
   /** The transforms that run before this step's own transform, in order. Each reads the result of the previous transform. */
   readonly earlier?: readonly UpgradeStepCode[]
 }
@@ -103,10 +111,16 @@ export async function loadHostPlanCode(plan: HostPlan, load: (ref: CodeRef) => P
   let old: LoadedCode['old']
   if (plan.rollback?.by === 'exact' && plan.rollback.isRepaired !== true && plan.rollback.isLost !== true) {
     const before = plan.rollback.object
-    const { contract, config, readEntry } = await read(before, `${plan.className} version ${before.version}`, each =>
-      resolveClassDefinition(each, before)
-    )
-    if (before.revision === plan.object.revision || plan.rollback.isExtended === true) readByOld = readEntry
+    const {
+      contract,
+      config,
+      readEntry,
+      collections = {}
+    } = await read(before, `${plan.className} version ${before.version}`, each => resolveClassDefinition(each, before))
+    // A rollback fits the entries of collections to the old types, so only other entries can be unreadable.
+    if (before.revision === plan.object.revision || plan.rollback.isExtended === true)
+      readByOld =
+        readEntry && (entry => (Object.hasOwn(collections, entry.sublevel[0] ?? '') ? undefined : readEntry(entry)))
     old = { className: contract.name, version: before.version, config }
   }
   // Check now that the reverse transform exists, rather than failing during a rollback.
@@ -131,6 +145,19 @@ export async function loadHostPlanCode(plan: HostPlan, load: (ref: CodeRef) => P
     if (step.program === undefined)
       reverse.set(step.from, await read(step, `The rollback from version ${step.from}`, buildReverseCode))
   return { object, past, future, steps, mappings, reverse, readByOld, old }
+}
+
+/** Maps each key space to the code of the object or simulation object that uses it. */
+export function mapKeySpacesToCode(
+  spaces: StateKeyPrefixes,
+  { object, past, future }: LoadedCode
+): Map<string, FacadeCode> {
+  const owners = new Map<string, FacadeCode>()
+  for (const facade of [object, ...past, ...future]) {
+    const space = facade.role === 'object' ? spaces.object : spaces[facade.role][facade.revision]
+    if (space !== undefined) owners.set(space, facade)
+  }
+  return owners
 }
 
 /** Loads the code of one upgrade step. @throws InstarError BundleLoadFailed */
@@ -200,18 +227,27 @@ function assertNoShadows(simulations: readonly FacadeCode[], plan: HostPlan): vo
 function buildReverseCode(definition: BundleDefinition): ReverseCode {
   return {
     ...requireReverseTransform(definition),
-    toOldCall: requireUpgradeDefinition(definition).derivation?.toOldCall
+    toOldCall: requireUpgradeDefinition(definition).derivation?.toOldCall,
+    collections: compileBothCollections(definition)
   }
 }
 
+function compileBothCollections(definition: BundleDefinition): OldAndNew<CollectionTypes> {
+  const [old, next] =
+    definition.instar === 'class' ? [undefined, definition] : [definition.oldCollections, definition.to]
+  return { old: compileCollections(old), new: compileCollections(next.collections) }
+}
+
 function buildStepCode(definition: BundleDefinition, step: UpgradeStep): UpgradeStepCode {
+  const collections = compileBothCollections(definition)
   // The upgrade only replaces the class, and the new class uses the old state unchanged. So there is no transform to run.
-  if (definition.instar === 'class' && step.transform === 'none') return {}
+  if (definition.instar === 'class' && step.transform === 'none') return { collections }
   const { transform, entries, map, to, past, verify } = requireUpgradeDefinition(definition)
   const code: UpgradeStepCode = {
     initialize: to.initialize,
     initializePast: past?.initialize,
-    verify
+    verify,
+    collections
   }
   switch (step.transform) {
     case 'none': {

@@ -1,5 +1,6 @@
 import type { StandardSchemaV1 } from '@standard-schema/spec'
 import type { Contract, DelegateOf, ObjectOf } from '../contract/contract.js'
+import type { CollectionDefinition, ReadOnlyCollectionsOf, WriteOnlyCollectionsOf } from './collection.js'
 import type { SimulationContext } from './context.js'
 
 /** The input type of a validator. Converters work on input values, before defaults are filled in, so a field with a default can be absent. */
@@ -12,7 +13,7 @@ export interface Change {
   readonly renamed?: Readonly<Record<string, string>>
   readonly added?: Readonly<Record<string, unknown>>
   readonly removed?: Readonly<Record<string, unknown>>
-  readonly loses?: string
+  readonly loses?: string | Readonly<Record<string, string>>
   /** Converts an old value to the new type. */
   readonly up?: (value: unknown, convert: Convert) => unknown
   /** Converts a new value to the old type. */
@@ -25,6 +26,19 @@ export interface Convert {
   up<Old extends StandardSchemaV1, New extends StandardSchemaV1>(from: Old, to: New, value: Value<Old>): Value<New>
   /** Converts a value of a new type to an old type. */
   down<New extends StandardSchemaV1, Old extends StandardSchemaV1>(from: New, to: Old, value: Value<New>): Value<Old>
+  /**
+   * Reads a value through a query, for example `convert.lookup(contract).amount(id)`. Both versions must have that query with the same
+   * types. The query may read entries by their keys or through a unique index, and may use nothing else of `ctx`. The converter runs again
+   * once the result is known.
+   */
+  lookup<C extends Contract>(contract: C): LookupsOf<C>
+}
+
+/** The methods of a contract as synchronous functions. Only a query can be looked up. */
+export type LookupsOf<C extends Contract> = {
+  readonly [M in keyof C['methods']]: (
+    ...args: Extract<Value<C['methods'][M]['input']>, readonly unknown[]>
+  ) => StandardSchemaV1.InferOutput<C['methods'][M]['output']>
 }
 
 /**
@@ -60,10 +74,10 @@ export interface FieldChange<Old, New, Renamed, Added extends keyof New, Removed
   /** Converts a new value to the old type. */
   readonly down?: (value: New, convert: Convert) => NoInfer<Computed<New, Old, keyof Renamed | Removed>>
   /**
-   * Describes the data that `up` discards on purpose. Set it to allow that loss. Otherwise a peer refuses the upgrade if `up` followed by
-   * `down` does not restore a stored entry.
+   * Names the old fields of which `up` discards something on purpose, each with a description: `{ createdAt: 'the seconds' }`. A peer
+   * refuses the upgrade if `up` followed by `down` does not restore any other field of a stored entry.
    */
-  readonly loses?: string
+  readonly loses?: { readonly [Key in keyof Old]?: string }
 }
 
 /**
@@ -116,7 +130,52 @@ export function change<
 }
 
 /**
- * The types of the stored JSON values. Each value in this record is the old type, or a pair of the old and the new type.
+ * Replaces the derived conversion of one collection. Give either `renamed`, or a function for each version that has a collection of this
+ * name. A function converts one entry. It may write any number of entries to any collections, and must always give the same result. No two
+ * entries may write the same key.
+ */
+export interface CollectionChange<
+  Old = never,
+  New = never,
+  OldEntry extends readonly unknown[] = [unknown, unknown],
+  NewEntry extends readonly unknown[] = [unknown, unknown]
+> {
+  /** The collection's name in the new version. Instar still derives its conversion. */
+  readonly renamed?: string
+  /** Converts an entry of the old collection. It can read other old entries by their keys, or through a unique index. */
+  up?(
+    key: OldEntry[0],
+    value: OldEntry[1],
+    states: CollectionChangeStates<ReadOnlyCollectionsOf<Old>, WriteOnlyCollectionsOf<New>>
+  ): unknown
+  /** Converts an entry of the new collection in a rollback. It can also read ranges. The peer sets the original entry aside. */
+  down?(
+    key: NewEntry[0],
+    value: NewEntry[1],
+    states: CollectionChangeStates<WriteOnlyCollectionsOf<Old>, ReadOnlyCollectionsOf<New>>
+  ): unknown
+}
+
+/** The collections that a function of a {@link CollectionChange} reads and writes. */
+export interface CollectionChangeStates<OldCollections, NewCollections> {
+  readonly oldCollections: OldCollections
+  readonly newCollections: NewCollections
+  readonly convert: Convert
+}
+
+/** The option `collections` of a derived upgrade. */
+export type CollectionChanges<Old, New> = {
+  readonly [Name in keyof Old | keyof New]?: CollectionChange<Old, New, EntryOf<Old, Name>, EntryOf<New, Name>>
+}
+
+type EntryOf<Definitions, Name> = Name extends keyof Definitions
+  ? Definitions[Name] extends CollectionDefinition<infer Key, infer Type, unknown>
+    ? [StandardSchemaV1.InferOutput<Key>, StandardSchemaV1.InferOutput<Type>]
+    : never
+  : never
+
+/**
+ * The types of the JSON values outside collections. Each value in this record is the old type, or a pair of the old and the new type.
  *
  * Each name in this record selects the entries that have the type. A name can be a key, a key prefix that ends before a `/`, or the name of
  * a sublevel (a named section of the state). Nested sublevels are joined by `/`, and `*` stands for any text without `/`. If several names

@@ -1,4 +1,5 @@
 import type { AtomicOf, Contract, DelegateOf, SendsOf, StubOf, TimersOf } from '../contract/contract.js'
+import type { CollectionsOf, NoCollections } from './collection.js'
 import type { StateView } from './state-view.js'
 import type { TimerOptions } from './timer.js'
 
@@ -11,14 +12,19 @@ export interface Member {
   readonly isReachable: boolean
 }
 
-/** Everything that the code of a class can use during a request. Each request gets a new instance of the class, with its own context. */
-export interface ObjectContext<Config = unknown> {
+/**
+ * Everything that the code of a class can use during a request. Each request gets a new instance of the class, with its own context.
+ * A class with collections declares it as `ObjectContext<unknown, typeof collections>`.
+ */
+export interface ObjectContext<Config = unknown, Collections = NoCollections> {
   /**
    * The operator's configuration, parsed by the class's `config` validator. Do not change it, because all requests share it. If the class
    * has no validator, reading this field throws.
    */
   readonly config: Config
-  /** The state of this object or simulation object. Flows cannot use it. They read and change the state through {@link self}. */
+  /** The typed collections that the class declares. Flows cannot use them. They read and change the state through {@link self}. */
+  readonly collections: CollectionsOf<Collections>
+  /** The untyped state of this object or simulation object. It refuses the keys of a collection. Flows cannot use it either. */
   readonly state: StateView
   /**
    * Aborted when the request is cancelled. While the request waits for other peers, the signal also aborts if the host is about to stop.

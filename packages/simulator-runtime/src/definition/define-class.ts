@@ -2,15 +2,19 @@ import { omitUndefined } from '@instar/core/defined'
 import type { Contract, DeclaredCall, ObjectOf, TimersOf } from '../contract/contract.js'
 import type { StateView } from './state-view.js'
 import type { ConfigOptions } from './config.js'
+import type { CollectionDefinitions, CollectionsOf, NoCollections } from './collection.js'
 import type { ObjectContext } from './context.js'
 import type { ProgramDefinition } from './program-options.js'
 import type { MappedEntry } from './twin.js'
 
 /** Writes the initial state of a new object or simulation object. Without this function, the state is empty at first. */
-export type Initialize = (state: StateView) => void | Promise<void>
+export type Initialize<Collections = NoCollections> = (
+  state: StateView,
+  collections: CollectionsOf<Collections>
+) => void | Promise<void>
 
 /**
- * Validates one stored entry, and throws if the class could not read it. Before a peer upgrades, it runs this function on every entry of
+ * Validates one stored entry outside the collections, and throws if the class could not read it. Before a peer upgrades, it runs this function on every entry of
  * the new state (R13).
  */
 export type ReadEntry = (entry: MappedEntry) => void | Promise<void>
@@ -42,13 +46,16 @@ export interface MemberOptions<C extends Contract = Contract> {
 }
 
 /** Options of a class. */
-export interface ClassOptions<Config = unknown> extends ConfigOptions<Config>, ClassRelations {
+export interface ClassOptions<Config = unknown, Collections = NoCollections>
+  extends ConfigOptions<Config>, ClassRelations {
+  /** The typed collections of the class, each made by `collection(…)`. Its methods use them through `ctx.collections`. */
+  readonly collections?: Collections
   /**
    * The folder with the files of a web page, relative to the file that calls `defineClass`. Peers serve them over HTTP. `false` drops the
    * page of the previous version.
    */
   readonly assets?: string | false
-  readonly initialize?: Initialize
+  readonly initialize?: Initialize<NoInfer<Collections>>
   readonly readEntry?: ReadEntry
   /**
    * Allows `ctx.header`, `ctx.setHeader` and `ctx.redirect`. The peer then refuses commands and flows from web pages of other origins, to
@@ -58,10 +65,11 @@ export interface ClassOptions<Config = unknown> extends ConfigOptions<Config>, C
 }
 
 /**
- * A class: its contract and its code. Each request gets a new, frozen instance, so the class must store everything in `ctx.state` (§9). The
- * methods must be on the prototype.
+ * A class: its contract and its code. Each request gets a new, frozen instance, so the class must store everything in `ctx.collections` or
+ * `ctx.state` (§9). The methods must be on the prototype.
  */
-export interface ClassDefinition<C extends Contract = Contract> extends ConfigOptions, ClassRelations {
+export interface ClassDefinition<C extends Contract = Contract, Collections = CollectionDefinitions>
+  extends ConfigOptions, ClassRelations {
   readonly instar: 'class'
   readonly format: 1
   readonly contract: C
@@ -70,6 +78,7 @@ export interface ClassDefinition<C extends Contract = Contract> extends ConfigOp
    * against the contract.
    */
   readonly implementation: new (ctx: ObjectContext) => object
+  readonly collections?: Collections
   readonly initialize?: Initialize
   readonly readEntry?: ReadEntry
   /** See {@link ClassOptions.headers}. */
@@ -90,16 +99,21 @@ export interface ClassDefinition<C extends Contract = Contract> extends ConfigOp
 }
 
 /** Defines a class. Use the result as the default export of the first version, or as `to` of an upgrade. */
-export function defineClass<C extends Contract, Config = unknown>(
+export function defineClass<
+  C extends Contract,
+  Config = unknown,
+  Collections extends CollectionDefinitions = NoCollections
+>(
   contract: C,
-  implementation: new (ctx: ObjectContext<NoInfer<Config>>) => ObjectOf<C>,
-  options: ClassOptions<Config> & MemberOptions<NoInfer<C>> = {}
-): ClassDefinition<C> {
+  implementation: new (ctx: ObjectContext<NoInfer<Config>, NoInfer<Collections>>) => ObjectOf<C>,
+  options: ClassOptions<Config, Collections> & MemberOptions<NoInfer<C>> = {}
+): ClassDefinition<C, Collections> {
   if ((options as { state?: unknown }).state === 'directory')
     throw new TypeError(
       `${contract.name} has \`state: 'directory'\`, but a class cannot keep files of its own: keep its state in ctx.state, or run it as a program (defineProgram)`
     )
-  const { config, exampleConfig, calls, simulations, initialize, readEntry } = options
+  const { config, exampleConfig, calls, simulations, collections, readEntry } = options
+  const initialize = options.initialize as Initialize | undefined
   const onMembersChanged = options.onMembersChanged === false ? undefined : options.onMembersChanged
   const assets = options.assets === false ? undefined : options.assets
   const turnedOff = (['assets', 'headers', 'onMembersChanged'] as const).filter(name => options[name] === false)
@@ -111,6 +125,15 @@ export function defineClass<C extends Contract, Config = unknown>(
     contract,
     ...(options.headers === true && { headers: true }),
     implementation: implementation as ClassDefinition['implementation'],
-    ...omitUndefined({ config, exampleConfig, calls, simulations, onMembersChanged, initialize, readEntry })
+    ...omitUndefined({
+      config,
+      exampleConfig,
+      calls,
+      simulations,
+      onMembersChanged,
+      collections,
+      initialize,
+      readEntry
+    })
   }
 }

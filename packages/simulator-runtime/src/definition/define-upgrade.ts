@@ -1,9 +1,9 @@
 import { omitUndefined } from '@instar/core/defined'
 import type { Contract, DeclaredCall, ObjectOf } from '../contract/contract.js'
 import { deriveUpgrade, type DerivedUpgradeMetadata, type DeriveOptions } from './derive/derive.js'
-import { assertNoMisspeltStoredNames } from './derive/stored.js'
 import { isObjectWithFields } from './derive/values.js'
-import type { Change, MethodsByHand, StoredTypes } from './change.js'
+import type { CollectionDefinitions, CollectionsOf, NoCollections, ReadOnlyCollectionsOf } from './collection.js'
+import type { Change, CollectionChanges, MethodsByHand, StoredTypes } from './change.js'
 import type { ReadOnlyStateView, StateView } from './state-view.js'
 import type { ClassDefinition, Initialize, ReadEntry } from './define-class.js'
 import type { EntriesTransform } from './entries.js'
@@ -19,10 +19,14 @@ import type { Mapping, TwinClass, TwinInit, TwinSideInit } from './twin.js'
  * The host can stop the transform at any point and start it again. The input never changes, and the output is used only after the transform
  * has finished (R13). A transform must not call other peers (R14).
  */
-export type Transform = (states: TransformStates) => void | Promise<void>
+export type Transform<Old = NoCollections, New = NoCollections> = (
+  states: TransformStates<Old, New>
+) => void | Promise<void>
 
 /** The states that a transform reads and builds. */
-export interface TransformStates {
+export interface TransformStates<Old = NoCollections, New = NoCollections> {
+  readonly oldCollections: ReadOnlyCollectionsOf<Old>
+  readonly newCollections: CollectionsOf<New>
   readonly oldState: ReadOnlyStateView
   /** The state of the simulation object that has served the new version so far. Empty if there was none. */
   readonly futureState: ReadOnlyStateView
@@ -37,10 +41,14 @@ export interface TransformStates {
  * Checks the new state, and throws if that state is wrong, for example if entries are missing or sums differ. Before upgrading, each peer
  * runs this function on a copy of its real state (R13). The function has the same time limit as the transform, and cannot change anything.
  */
-export type Verify = (states: VerifiedStates) => void | Promise<void>
+export type Verify<Old = NoCollections, New = NoCollections> = (
+  states: VerifiedStates<Old, New>
+) => void | Promise<void>
 
 /** The states before and after an upgrade. */
-export interface VerifiedStates {
+export interface VerifiedStates<Old = NoCollections, New = NoCollections> {
+  readonly oldCollections: ReadOnlyCollectionsOf<Old>
+  readonly newCollections: ReadOnlyCollectionsOf<New>
   readonly oldState: ReadOnlyStateView
   readonly futureState: ReadOnlyStateView
   readonly newState: ReadOnlyStateView
@@ -48,20 +56,20 @@ export interface VerifiedStates {
   readonly pastState: ReadOnlyStateView
 }
 
-interface CommonUpgradeInit<From extends Contract, To extends Contract> {
+interface CommonUpgradeInit<From extends Contract, To extends Contract, Old, New> {
   /**
-   * The contract of the old class. In a twin upgrade, the old class may have an initial state, a configuration, `calls` or `headers`. If it
-   * does, pass the class itself instead of its contract.
+   * The old class, or its contract. Pass the class if it has collections. In a twin upgrade, also pass it if it has an initial state, a
+   * configuration, `calls` or `headers`.
    */
-  readonly from: From | ClassDefinition<From>
-  readonly to: ClassDefinition<To>
+  readonly from: From | ClassDefinition<From, Old>
+  readonly to: ClassDefinition<To, New>
   /**
    * Further contracts that the simulation objects call. You need not list `from`, `to`, or the contracts in the new class's `calls`. In a
    * twin upgrade, you need not list those in the old class's `calls` either.
    */
   readonly calls?: readonly DeclaredCall[]
-  /** Checks the new state as a whole. The `readEntry` function of the new class checks only individual entries. */
-  readonly verify?: Verify
+  /** Checks the new state as a whole. Collections and `readEntry` check only individual entries. */
+  readonly verify?: Verify<NoInfer<Old>, NoInfer<New>>
   /** How the peer decides whether the trial is successful (§15). */
   readonly health?: HealthInit<To>
   /**
@@ -76,28 +84,39 @@ interface CommonUpgradeInit<From extends Contract, To extends Contract> {
   readonly loses?: Readonly<Record<string, string>>
 }
 
+type AnyTransform<Old, New> = Transform<NoInfer<Old>, NoInfer<New>> | EntriesTransform<NoInfer<Old>, NoInfer<New>>
+
 /** An upgrade that lists only its changed types. From them, Instar derives the two simulation objects, the transform and the reverse transform. */
-export interface DerivedUpgradeInit<From extends Contract, To extends Contract> extends CommonUpgradeInit<From, To> {
+export interface DerivedUpgradeInit<
+  From extends Contract,
+  To extends Contract,
+  Old = NoCollections,
+  New = NoCollections
+> extends CommonUpgradeInit<From, To, Old, New> {
   /**
    * One `change(…)` for each type that differs. You need none for a new method, a new optional field, or an argument that accepts more
    * values than before.
    */
   readonly changes: readonly Change[]
-  /**
-   * The types of the stored entries. An upgrade of a class needs this option, even if no stored type changes. Entries that are not listed
-   * here are copied unchanged.
-   */
+  /** The collections that are renamed, or that have a hand-written conversion. Instar derives the conversion of all others. */
+  readonly collections?: CollectionChanges<NoInfer<Old>, NoInfer<New>>
+  /** The types of the entries outside collections. `stored: {}` says that all of those entries keep their form. */
   readonly stored?: StoredTypes
+  /**
+   * The names of the data outside collections that keeps its form, written as in `stored`. A peer refuses the upgrade if it has data that
+   * no option covers.
+   */
+  readonly unchanged?: readonly string[]
   /** The new name of each renamed method, by its old name. */
   readonly renamed?: { readonly [M in keyof From['methods']]?: keyof To['methods'] }
   /** Hand-written methods of the new contract. They serve new callers on a peer that still runs the old class. */
   readonly future?: MethodsByHand<To, From>
   /** Hand-written methods of the old contract. They serve old callers on a peer that runs the new class. */
   readonly past?: MethodsByHand<From, To>
-  /** A hand-written transform. Use it instead of `stored` if the layout of the state changes, or if `to` is a program. */
-  readonly transform?: Transform | EntriesTransform
+  /** A hand-written transform. It replaces the derived conversion of all data. */
+  readonly transform?: AnyTransform<Old, New>
   /** The reverse of `transform`. */
-  readonly reverse?: ReverseInit
+  readonly reverse?: ReverseInit<NoInfer<Old>, NoInfer<New>>
   readonly twin?: never
 }
 
@@ -108,9 +127,11 @@ interface TwinUpgradeInit<
   FutureRefuses extends Disallow<To>,
   PastRefuses extends Disallow<From>,
   Future,
-  Past
-> extends CommonUpgradeInit<From, To> {
-  readonly twin: TwinInit<From, To, FutureRefuses, PastRefuses, Future, Past>
+  Past,
+  Old,
+  New
+> extends CommonUpgradeInit<From, To, Old, New> {
+  readonly twin: TwinInit<From, To, FutureRefuses, PastRefuses, Future, Past, NoInfer<Old>, NoInfer<New>>
   readonly changes?: never
   readonly future?: never
   readonly past?: never
@@ -129,8 +150,10 @@ interface SimulatedUpgradeInit<
   FutureRefuses extends Disallow<To>,
   PastRefuses extends Disallow<From>,
   Future,
-  Past
-> extends CommonUpgradeInit<From, To> {
+  Past,
+  Old,
+  New
+> extends CommonUpgradeInit<From, To, Old, New> {
   readonly twin?: never
   readonly changes?: never
   /** Serves the new version on a peer that still runs the old class. */
@@ -141,9 +164,9 @@ interface SimulatedUpgradeInit<
    * Converts the old state into the new state. Pass a function to convert the whole state while calls are paused. Pass an object to convert
    * entry by entry, mostly before the pause. Without a transform, the new class uses the old state unchanged.
    */
-  readonly transform?: Transform | EntriesTransform
+  readonly transform?: AnyTransform<Old, New>
   /** Restores the old state if the trial fails (§8). */
-  readonly reverse?: ReverseInit
+  readonly reverse?: ReverseInit<NoInfer<Old>, NoInfer<New>>
 }
 
 /** All parts of a class upgrade. Only `from` and `to` are required. */
@@ -153,17 +176,21 @@ export type UpgradeInit<
   FutureRefuses extends Disallow<To>,
   PastRefuses extends Disallow<From>,
   Future,
-  Past
+  Past,
+  Old = NoCollections,
+  New = NoCollections
 > =
-  | DerivedUpgradeInit<From, To>
-  | TwinUpgradeInit<From, To, FutureRefuses, PastRefuses, Future, Past>
-  | SimulatedUpgradeInit<From, To, FutureRefuses, PastRefuses, Future, Past>
+  | DerivedUpgradeInit<From, To, Old, New>
+  | TwinUpgradeInit<From, To, FutureRefuses, PastRefuses, Future, Past, Old, New>
+  | SimulatedUpgradeInit<From, To, FutureRefuses, PastRefuses, Future, Past, Old, New>
 
 /** The code of an upgrade, as the host reads it from a bundle. */
 export interface UpgradeDefinition<From extends Contract = Contract, To extends Contract = Contract> {
   readonly instar: 'upgrade'
   readonly format: 1
   readonly from: From
+  /** The collections of the old class. Absent if it has none, or if the author has passed only its contract. */
+  readonly oldCollections?: CollectionDefinitions
   readonly to: ClassDefinition<To>
   readonly future?: SimulationDefinition
   readonly past?: SimulationDefinition
@@ -198,26 +225,31 @@ export function defineUpgrade<
   // oxlint-disable-next-line typescript/no-empty-object-type -- nothing is refused
   PastRefuses extends Disallow<From> = {},
   Future = object,
-  Past = object
->(init: UpgradeInit<From, To, FutureRefuses, PastRefuses, Future, Past>): UpgradeDefinition<From, To> {
+  Past = object,
+  Old extends CollectionDefinitions = NoCollections,
+  New extends CollectionDefinitions = NoCollections
+>(options: UpgradeInit<From, To, FutureRefuses, PastRefuses, Future, Past, Old, New>): UpgradeDefinition<From, To> {
+  // Only the author's functions need the types of the collections. The host passes them whatever the classes declare.
+  const init = options as unknown as UpgradeInit<From, To, FutureRefuses, PastRefuses, Future, Past>
   const { to, twin } = init
   if (to.program !== undefined && init.verify !== undefined)
     throw new TypeError("`verify` cannot read a program's files: check them in its migration, and exit with an error")
-  assertCompatibleOptions(init)
+  const oldClass: Partial<ClassDefinition> = 'instar' in init.from ? init.from : {}
+  assertCompatibleOptions(init, oldClass)
   assertValidLosses(init.loses)
   const from = contractOf(init.from)
   const verify = init.verify === undefined ? {} : { verify: init.verify }
   const health = init.health === undefined ? {} : { health: toHealthDefinition(init.health) }
   const losses = omitUndefined({ drops: init.drops, loses: init.loses })
-  const old = twin !== undefined && 'instar' in init.from ? init.from : undefined
+  const old = twin === undefined ? undefined : oldClass
   const calls = [...new Set([to, old, init].flatMap(each => each?.calls ?? []))]
-  const headers = omitUndefined({ headers: to.headers ?? ('instar' in init.from ? init.from.headers : undefined) })
-  const ends = { instar: 'upgrade', format: 1, from, to, calls, ...verify, ...health, ...losses, ...headers } as const
+  const ofClasses = omitUndefined({ headers: to.headers ?? oldClass.headers, oldCollections: oldClass.collections })
+  const ends = { instar: 'upgrade', format: 1, from, to, calls, ...verify, ...health, ...losses, ...ofClasses } as const
   if (twin !== undefined) {
     return {
       ...ends,
       future: toTwinDefinition(twin.future, to),
-      past: toTwinDefinition(twin.past, 'instar' in init.from ? init.from : {}),
+      past: toTwinDefinition(twin.past, oldClass),
       map: twin.map
     }
   }
@@ -228,38 +260,40 @@ export function defineUpgrade<
           future: init.future && toSimulationDefinition(init.future),
           past: init.past && toSimulationDefinition(init.past)
         })
-      : deriveCode(from, init)),
+      : deriveUpgrade({ old: from, new: to.contract }, init as DeriveOptions, { old: oldClass, new: to })),
     ...toTransformFields(init.transform),
-    ...omitUndefined({ reverse: init.reverse && toReverseDefinition(init.reverse, initializeOf(init.from)) })
+    ...omitUndefined({ reverse: init.reverse && toReverseDefinition(init.reverse, oldClass.initialize) })
   }
 }
 
-function deriveCode<From extends Contract, To extends Contract>(from: From, init: DerivedUpgradeInit<From, To>) {
-  const code = deriveUpgrade({ old: from, new: init.to.contract }, init as DeriveOptions)
-  const verify: Verify = async states => {
-    await assertNoMisspeltStoredNames(code.derivation.stored, code.derivation.findStored, states.oldState)
-    await init.verify?.(states)
-  }
-  return init.stored === undefined ? code : { ...code, verify }
-}
-
-type KindOption = 'changes' | 'stored' | 'renamed' | 'twin' | 'transform' | 'reverse'
+const dataOptions = ['stored', 'unchanged', 'collections'] as const
+type KindOption = 'changes' | 'renamed' | 'twin' | 'transform' | 'reverse' | (typeof dataOptions)[number]
 
 /** Throws if an option would have no effect, or if a derived upgrade does not declare how its stored data is converted. */
-function assertCompatibleOptions(init: { readonly to: ClassDefinition } & Partial<Record<KindOption, unknown>>): void {
-  const { to, changes, stored, renamed, twin, transform, reverse } = init
+function assertCompatibleOptions(
+  init: { readonly to: ClassDefinition } & Partial<Record<KindOption, unknown>>,
+  old: Partial<ClassDefinition>
+): void {
+  const { to, changes, renamed, twin, transform, reverse } = init
+  const option = dataOptions.find(each => init[each] !== undefined)
   if (changes === undefined) {
-    if ((stored ?? renamed) === undefined) return
-    throw new TypeError('`stored` and `renamed` work only beside `changes`: add `changes: []` if no type has changed')
+    if ((option ?? renamed) === undefined) return
+    throw new TypeError(
+      `\`${option ?? 'renamed'}\` works only beside \`changes\`: add \`changes: []\` if no type has changed`
+    )
   }
   if (twin !== undefined) throw new TypeError('an upgrade has either `changes` or `twin`: remove one')
-  if (stored !== undefined && to.program !== undefined)
-    throw new TypeError("`stored` cannot convert a program's files: remove it, and give the program a migration")
-  if (stored !== undefined && (transform ?? reverse) !== undefined)
-    throw new TypeError('`stored` derives both transforms: remove it, or remove `transform` and `reverse`')
-  if ((stored ?? transform ?? to.program) === undefined)
+  if (option !== undefined && to.program !== undefined)
+    throw new TypeError(`\`${option}\` cannot convert a program's files: remove it, and give the program a migration`)
+  if (option !== undefined && (transform ?? reverse) !== undefined)
+    throw new TypeError(`\`${option}\` derives both transforms: remove it, or remove \`transform\` and \`reverse\``)
+  if (transform === undefined && reverse !== undefined && old.collections !== undefined)
+    throw new TypeError('Instar derives both transforms for collections: remove `reverse`, or also write `transform`')
+  if ((init.stored ?? init.unchanged ?? old.collections ?? transform ?? to.program) === undefined)
     throw new TypeError(
-      'an upgrade with `changes` must say what is stored: add `stored: { <sublevel>: <old type> }`, or `stored: {}` if no entry has a changed type'
+      to.collections === undefined
+        ? 'an upgrade with `changes` must say what is stored: add `stored: { <sublevel>: <old type> }`, or `stored: {}` if no entry has a changed type'
+        : 'an upgrade with `changes` must say what is stored: pass the old class as `from`, or add `stored: { <sublevel>: <old type> }` if it has no collections'
     )
 }
 
@@ -276,10 +310,6 @@ function toReverseDefinition(
   return { entries: transform, ...rest, ...omitUndefined({ initialize }) }
 }
 
-function initializeOf(from: Contract | ClassDefinition): Initialize | undefined {
-  return 'instar' in from ? from.initialize : undefined
-}
-
 function toTransformFields(
   given: Transform | EntriesTransform | undefined
 ): Pick<UpgradeDefinition, 'transform' | 'entries'> {
@@ -293,12 +323,12 @@ function contractOf<C extends Contract>(from: C | ClassDefinition<C>): C {
 
 function toTwinDefinition<Serves extends Contract, Other extends Contract, Instance, Refused>(
   given: TwinClass<Serves, Other, Instance, Refused> | TwinSideInit<Serves, Other, Instance, Refused>,
-  { initialize, readEntry, config }: Pick<ClassDefinition, 'initialize' | 'readEntry' | 'config'>
+  { initialize, readEntry, config, collections }: Partial<ClassDefinition>
 ): SimulationDefinition {
   const side = typeof given === 'function' ? { implementation: given } : given
   return {
     ...toSimulationDefinition({ ...side, model: 'twin', ...omitUndefined({ initialize, readEntry }) }),
-    ...omitUndefined({ config })
+    ...omitUndefined({ config, collections })
   }
 }
 

@@ -1,3 +1,4 @@
+import type { NoCollections, ReadOnlyCollectionsOf, WriteOnlyCollectionsOf } from './collection.js'
 import type { MappedEntry, MappingReads, MappingWrites } from './twin.js'
 
 /**
@@ -8,11 +9,11 @@ import type { MappedEntry, MappingReads, MappingWrites } from './twin.js'
  * first. No two conversions may write the same key. Before the first conversion, each new state already contains the initial entries of its
  * class.
  */
-export interface EntriesTransform {
+export interface EntriesTransform<Old = NoCollections, New = NoCollections> {
   /** Called for each entry of the old object's state. */
-  readonly entries: EntryTransform
+  readonly entries: EntryTransform<Old, New>
   /** Called for each entry of the future simulation object's state. Use it to carry over data that only the new version stores. */
-  readonly futureEntries?: EntryTransform
+  readonly futureEntries?: EntryTransform<Old, New>
   /**
    * If true, the new state starts empty, and not with the initial entries of the new class. Use it so that an initial entry does not
    * reappear after the old class has deleted it.
@@ -21,10 +22,15 @@ export interface EntriesTransform {
 }
 
 /** Writes the new entries for one old entry. It must not call other peers (R14), and must always give the same result. */
-export type EntryTransform = (entry: MappedEntry, states: EntryTransformStates) => void | Promise<void>
+export type EntryTransform<Old = NoCollections, New = NoCollections> = (
+  entry: MappedEntry,
+  states: EntryTransformStates<Old, New>
+) => void | Promise<void>
 
 /** The states that an {@link EntryTransform} can use. The old states can be read by key, and the new states are write-only. */
-export interface EntryTransformStates {
+export interface EntryTransformStates<Old = NoCollections, New = NoCollections> {
+  readonly oldCollections: ReadOnlyCollectionsOf<Old>
+  readonly newCollections: WriteOnlyCollectionsOf<New>
   readonly oldState: MappingReads
   /** The state of the simulation object that has served the new version so far. Empty if there was none. */
   readonly futureState: MappingReads

@@ -1,3 +1,4 @@
+import type { CollectionsOf, NoCollections, ReadOnlyCollectionsOf, WriteOnlyCollectionsOf } from './collection.js'
 import type { ReadOnlyStateView, StateView } from './state-view.js'
 import type { Initialize } from './define-class.js'
 import type { MappedEntry, MappingReads, MappingWrites } from './twin.js'
@@ -7,9 +8,9 @@ import type { MappedEntry, MappingReads, MappingWrites } from './twin.js'
  * and the output is used only after the transform has finished (R13). It must not call other peers (R14). Twin upgrades need no reverse
  * transform.
  */
-export interface ReverseInit {
+export interface ReverseInit<Old = NoCollections, New = NoCollections> {
   /** Pass a function to convert the whole state in one step while calls are paused, or an object to convert entry by entry. */
-  readonly transform: ReverseTransform | ReverseEntries
+  readonly transform: ReverseTransform<Old, New> | ReverseEntries<Old, New>
   /**
    * One short sentence that describes the data lost in a rollback. It is shown to the people who plan, sign or operate the upgrade (R22).
    */
@@ -22,10 +23,14 @@ export interface ReverseInit {
 }
 
 /** Builds the old object's state from the states of the new object and of the past simulation object. */
-export type ReverseTransform = (states: ReverseStates) => void | Promise<void>
+export type ReverseTransform<Old = NoCollections, New = NoCollections> = (
+  states: ReverseStates<Old, New>
+) => void | Promise<void>
 
 /** The states that a reverse transform reads and builds. */
-export interface ReverseStates {
+export interface ReverseStates<Old = NoCollections, New = NoCollections> {
+  readonly oldCollections: CollectionsOf<Old>
+  readonly newCollections: ReadOnlyCollectionsOf<New>
   readonly newState: ReadOnlyStateView
   /** The state of the simulation object that has served the old version during the trial. Empty if there was none. */
   readonly pastState: ReadOnlyStateView
@@ -38,11 +43,11 @@ export interface ReverseStates {
  * A reverse transform that converts each entry separately. No two conversions may write the same key. If the upgrade's `from` is a class
  * rather than a contract, the rebuilt state starts from that class's initial state.
  */
-export interface ReverseEntries {
+export interface ReverseEntries<Old = NoCollections, New = NoCollections> {
   /** Called for each entry of the new object's state. */
-  readonly entries: ReverseEntry
+  readonly entries: ReverseEntry<Old, New>
   /** Called for each entry of the past simulation object's state. Use it to restore data that the new object does not have. */
-  readonly pastEntries?: ReverseEntry
+  readonly pastEntries?: ReverseEntry<Old, New>
   /**
    * Set this if the `entries` function saves to `aside` every entry whose data the rollback would lose. After a rollback, the peer then
    * keeps only the saved entries for the operator. By default, the peer keeps the whole new state.
@@ -51,10 +56,15 @@ export interface ReverseEntries {
 }
 
 /** Converts one entry of the new state back, by writing the corresponding entries of the old state. The function must be deterministic. */
-export type ReverseEntry = (entry: MappedEntry, states: ReverseEntryStates) => void | Promise<void>
+export type ReverseEntry<Old = NoCollections, New = NoCollections> = (
+  entry: MappedEntry,
+  states: ReverseEntryStates<Old, New>
+) => void | Promise<void>
 
 /** The states that a {@link ReverseEntry} can use. The new states can be read by key, and the old state is write-only. */
-export interface ReverseEntryStates {
+export interface ReverseEntryStates<Old = NoCollections, New = NoCollections> {
+  readonly oldCollections: WriteOnlyCollectionsOf<Old>
+  readonly newCollections: ReadOnlyCollectionsOf<New>
   readonly newState: MappingReads
   /** The state of the simulation object that has served the old version during the trial. Empty if there was none. */
   readonly pastState: MappingReads

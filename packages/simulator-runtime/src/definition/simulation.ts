@@ -1,5 +1,6 @@
 import type { StandardSchemaV1 } from '@standard-schema/spec'
 import type { Contract, ObjectOf } from '../contract/contract.js'
+import type { CollectionDefinitions } from './collection.js'
 import type { ConfigOptions } from './config.js'
 import type { SimulationContext } from './context.js'
 import type { Initialize, ReadEntry } from './define-class.js'
@@ -75,6 +76,8 @@ export type SimulationInit<Delegate extends Contract, Serves extends Contract, R
 export interface SimulationDefinition {
   /** The validator of the configuration. Only the simulation objects of a twin upgrade have one. */
   readonly config?: NonNullable<ConfigOptions['config']>
+  /** Only the simulation objects of a twin upgrade have collections. */
+  readonly collections?: CollectionDefinitions
   readonly model: 'direct' | 'shadowed' | 'interceptor' | 'twin'
   readonly implementation: new (ctx: never) => object
   /** The class that handles the calls addressed to the delegate's version, in place of the delegate. Present only for the model `interceptor`. */

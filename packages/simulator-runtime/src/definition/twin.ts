@@ -1,5 +1,6 @@
 import type { Contract, ObjectOf } from '../contract/contract.js'
 import type { EncodingOptions } from './state-view.js'
+import type { NoCollections, ReadOnlyCollectionsOf, WriteOnlyCollectionsOf } from './collection.js'
 import type { ObjectContext } from './context.js'
 import type { NoOtherShadows, ShadowsOf } from './shadow.js'
 
@@ -8,7 +9,7 @@ import type { NoOtherShadows, ShadowsOf } from './shadow.js'
  * adding a method `$m` for every command `m` of the other version.
  */
 export type TwinClass<Serves extends Contract, Other extends Contract, Instance, Refused> = new (
-  ctx: ObjectContext<never>
+  ctx: ObjectContext<never, never>
 ) => Instance & NoOtherShadows<Instance, Other> & Omit<ObjectOf<Serves>, keyof Refused> & ShadowsOf<Other, Serves>
 
 /** One of the two classes of a twin upgrade, together with its options. If you need no options, pass the class directly. */
@@ -23,9 +24,18 @@ export interface TwinSideInit<Serves extends Contract, Other extends Contract, I
  * state, and a shadow method updates the other state in the same atomic step. Because both states stay current, upgrade and rollback are
  * fast and lose no data (R22).
  */
-export interface TwinInit<From extends Contract, To extends Contract, FutureRefuses, PastRefuses, Future, Past> {
+export interface TwinInit<
+  From extends Contract,
+  To extends Contract,
+  FutureRefuses,
+  PastRefuses,
+  Future,
+  Past,
+  Old = NoCollections,
+  New = NoCollections
+> {
   /** Builds the new state from the old one, entry by entry, before the peer starts to serve the new version. */
-  readonly map: Mapping
+  readonly map: Mapping<Old, New>
   /** Serves the new version before the upgrade. It is the new class, plus a method `$m` that mirrors each command `m` of the old class. */
   readonly future: TwinClass<To, From, Future, FutureRefuses> | TwinSideInit<To, From, Future, FutureRefuses>
   /** Serves the old version after the upgrade. It is the old class, plus a method `$m` that mirrors each command `m` of the new class. */
@@ -39,7 +49,10 @@ export interface TwinInit<From extends Contract, To extends Contract, FutureRefu
  * The function runs again if the old entry changes during the build, or if any other entry that it has read changes. The earlier output is
  * deleted first. No two entries may map to the same key.
  */
-export type Mapping = (entry: MappedEntry, states: MappingStates) => void | Promise<void>
+export type Mapping<Old = NoCollections, New = NoCollections> = (
+  entry: MappedEntry,
+  states: MappingStates<Old, New>
+) => void | Promise<void>
 
 /** One entry of the old state. */
 export interface MappedEntry {
@@ -54,7 +67,9 @@ export interface MappedEntry {
 }
 
 /** The two states that a {@link Mapping} can use. */
-export interface MappingStates {
+export interface MappingStates<Old = NoCollections, New = NoCollections> {
+  readonly oldCollections: ReadOnlyCollectionsOf<Old>
+  readonly newCollections: WriteOnlyCollectionsOf<New>
   readonly oldState: MappingReads
   readonly newState: MappingWrites
 }

@@ -5,9 +5,8 @@ import {
   createTwinStateMapping,
   createUpgradeStateMapping
 } from '../build/state-mapping.js'
-import { addFailedVersionToError, type LoadedCode, type UpgradeStepCode } from '../code/load-code.js'
-import type { HostRuntimeInit } from '../host-types.js'
-import { buildInitialState } from '../state/initial-state.js'
+import { addFailedVersionToError, type UpgradeStepCode } from '../code/load-code.js'
+import { buildInitialState } from '../build/initial-state.js'
 import { WriteLayer } from '../state/write-layer.js'
 import type { StoredMetaRecord } from '../state/meta.js'
 import {
@@ -24,13 +23,19 @@ import {
   createInitialMetaRecord,
   prepareMetaRecordForServing,
   readValidatedMetaRecord,
-  writeMetaRecord,
-  type HostDatabaseContext
+  writeMetaRecord
 } from './meta-record.js'
 import { createEntryByEntryTransform, createKeySpaceView, runTransform, type StateTransformTask } from './transform.js'
+import { mountCollections } from '../collections/catalog.js'
+import { createCollectionViews } from '../collections/collection-view.js'
+import {
+  mountSourceCollections,
+  prepareCollectionsForChange,
+  reconcileCollections,
+  type CollectionsInit
+} from './reconcile-collections.js'
 
-export interface ApplyHostPlanInit extends HostDatabaseContext, Pick<HostRuntimeInit, 'onProgress'> {
-  readonly code: LoadedCode
+export interface ApplyHostPlanInit extends CollectionsInit {
   /** Called after each change of the state's version, so that a rehearsal can check the result. The next change waits for this callback. */
   readonly onChanged?: (change: StateVersionChange) => Promise<void>
   /**
@@ -44,6 +49,8 @@ export interface ApplyHostPlanInit extends HostDatabaseContext, Pick<HostRuntime
 export interface CompletedTransform {
   readonly old: string
   readonly made: NewKeySpaces
+  /** The collections of the two states, as the transform's code declares them. */
+  readonly collections: UpgradeStepCode['collections']
   /** The converter of an entry-by-entry transform. Undefined if the transform is a single function over the whole state. */
   readonly run: EntryConverter | undefined
 }
@@ -59,16 +66,17 @@ export async function applyHostPlanToState(init: ApplyHostPlanInit): Promise<Sta
     try {
       if (change.made !== undefined) await buildChangedState(init, change, change.made, stored.meta)
       await convertPendingCallsAfterRollback(init, init.code, change)
-      stored = await change.record()
+      const catalogs = to === init.plan.object.version ? await prepareCollectionsForChange(init, change) : {}
+      stored = await change.record(catalogs)
       const { step } = change
       if (step !== undefined && !('transform' in step && step.transform === 'none'))
         init.onProgress({ stage: 'transformed', to })
-      await init.onChanged?.(change)
+      await init.onChanged?.({ ...change, to: { ...change.to, ...catalogs } })
     } catch (error) {
       throw init.plan.rollBack === undefined ? addFailedVersionToError(to, error) : error
     }
   }
-  return (await prepareMetaRecordForServing(init, init.code)).meta
+  return reconcileCollections(init, await prepareMetaRecordForServing(init, init.code))
 }
 
 async function createFirstState(init: ApplyHostPlanInit): Promise<StoredMetaRecord> {
@@ -109,46 +117,50 @@ async function runUpgradeTransforms(
   init: ApplyHostPlanInit,
   step: UpgradeStep,
   name: string,
-  { spaces }: StateMeta,
+  from: StateMeta,
   made: NewKeySpaces
 ): Promise<void> {
   const last = init.code.steps.get(step.to)
   invariant(last !== undefined, 'a host has loaded the code of each transform')
-  let { object } = spaces
+  let { object } = from.spaces
   for (const [i, code] of [...(last.earlier ?? []), last].entries()) {
     const next = code === last ? made : { object: `${made.object}-${i}`, past: `${made.past}-${i}` }
     const run = await runTransform(
       init,
       step.to,
       name,
-      await createUpgradeWork(init, step, code, { ...spaces, object }, next)
+      await createUpgradeWork(init, step, code, { ...from, spaces: { ...from.spaces, object } }, next)
     )
-    if (code.map === undefined) await init.onTransformed?.({ old: object, made: next, run })
+    if (code.map === undefined)
+      await init.onTransformed?.({ old: object, made: next, collections: code.collections, run })
     object = next.object
   }
 }
 
 async function createUpgradeWork(
-  { db }: ApplyHostPlanInit,
+  init: ApplyHostPlanInit,
   step: UpgradeStep,
   stepCode: UpgradeStepCode,
-  spaces: StateMeta['spaces'],
+  from: StateMeta,
   made: NewKeySpaces
 ): Promise<StateTransformTask> {
-  const { map, entries, transform } = stepCode
+  const [{ db }, { spaces }, { map, entries, transform, initialize }] = [init, from, stepCode]
+  const collections = {
+    old: await mountSourceCollections(init, stepCode.collections.old, from, spaces.object),
+    new: mountCollections(stepCode.collections.new, toKeySpacePrefix(made.object))
+  }
   if (map !== undefined) {
     const prefixes = {
       old: toKeySpacePrefix(spaces.object),
       new: toKeySpacePrefix(made.object),
       notes: toConversionRecordsPrefix(made.object)
     }
-    return createEntryByEntryTransform(
-      createTwinStateMapping(map, prefixes, await buildInitialState(db, stepCode.initialize, prefixes.new))
-    )
+    const initial = await buildInitialState(db, { initialize, collections: stepCode.collections.new }, prefixes.new)
+    return createEntryByEntryTransform(createTwinStateMapping(map, prefixes, collections, initial))
   }
   if (entries !== undefined)
     return createEntryByEntryTransform(
-      await createUpgradeStateMapping(db, { ...stepCode, entries }, step, spaces, made)
+      await createUpgradeStateMapping(db, { ...stepCode, entries }, step, spaces, made, collections.old)
     )
   return async ({ old, built, signal }) =>
     transform?.({
@@ -156,24 +168,35 @@ async function createUpgradeWork(
       futureState: createKeySpaceView(old, spaces.future[step.toRevision] ?? `${made.object}.none`),
       newState: createKeySpaceView(built, made.object),
       pastState: createKeySpaceView(built, made.past),
+      oldCollections: createCollectionViews(old, collections.old),
+      newCollections: createCollectionViews(built, collections.new),
       signal
     })
 }
 
 async function createReverseWork(
-  { db, code }: ApplyHostPlanInit,
+  init: ApplyHostPlanInit,
   { from, to }: StateVersionChange,
   made: NewKeySpaces
 ): Promise<StateTransformTask> {
-  const reverse = code.reverse.get(from.current)
+  const reverse = init.code.reverse.get(from.current)
   invariant(reverse !== undefined, 'a host has loaded the code of each reverse transform')
   const past = (from.revision === to.revision ? undefined : from.spaces.past[to.revision]) ?? made.past
-  if (reverse.entries === undefined)
+  const collections = {
+    old: mountCollections(reverse.collections.old, toKeySpacePrefix(made.object)),
+    new: await mountSourceCollections(init, reverse.collections.new, from, from.spaces.object)
+  }
+  const fits = init.refusesMisfits !== true && collections.old.length > 0
+  const { entries, initialize } = reverse
+  if (entries === undefined)
     return async ({ old, built, signal }) =>
       reverse.transform?.({
         newState: createKeySpaceView(old, from.spaces.object),
         pastState: createKeySpaceView(old, past),
         oldState: createKeySpaceView(built, made.object),
+        newCollections: createCollectionViews(old, collections.new),
+        // The whole new state is set aside after such a rollback, so an entry that does not fit needs no copy of its own.
+        oldCollections: createCollectionViews(built, collections.old, fits ? () => undefined : undefined),
         signal
       })
   const old = toKeySpacePrefix(made.object)
@@ -184,7 +207,9 @@ async function createReverseWork(
     aside: toKeySpacePrefix(toLossyEntriesKeySpace(made.object)),
     notes: toConversionRecordsPrefix(made.object)
   }
-  return createEntryByEntryTransform(
-    createRollbackStateMapping(reverse.entries, prefixes, await buildInitialState(db, reverse.initialize, old))
-  )
+  const initial = await buildInitialState(init.db, { initialize, collections: reverse.collections.old }, old)
+  return states =>
+    createEntryByEntryTransform(
+      createRollbackStateMapping(entries, prefixes, collections, { initial, reader: states.old, fits })
+    )(states)
 }

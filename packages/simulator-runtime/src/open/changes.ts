@@ -56,7 +56,7 @@ export interface StateVersionChange {
   /** The key spaces that the caller must fill. Absent if the state of the target version already exists. */
   readonly made?: NewKeySpaces | undefined
   /** Stores the new `meta` record, and returns it. Call this method before you take the next change from the generator. */
-  record(more?: Pick<StateMeta, 'traces'>): Promise<StoredMetaRecord>
+  record(more?: Pick<StateMeta, 'traces' | 'collections'>): Promise<StoredMetaRecord>
 }
 
 /**
@@ -92,8 +92,8 @@ function* planUpgrades(
   for (const step of steps) {
     const from = now
     const { to, made } = planUpgradeStep(init, step, from)
-    const record = async (): Promise<StoredMetaRecord> => {
-      now = await addRollbackCopy(init, from, to)
+    const record: StateVersionChange['record'] = async more => {
+      now = await addRollbackCopy(init, from, { ...to, ...more })
       if (step !== steps.at(-1))
         return writeMetaRecord(init, {
           className,
@@ -194,8 +194,8 @@ function* planReverseTransforms(
     const setsAside = code?.get(step.from)?.entries?.setsAside === true
     const lost = left.map(space => (setsAside && space === from.spaces.object ? toLossyEntriesKeySpace(object) : space))
     const to = markStatesWithUniqueWrites(back, lost, step.from)
-    const record = (): Promise<StoredMetaRecord> =>
-      writeMetaRecord(init, { className: plan.className, meta: to }, deleteSubscriptionHistoryIds())
+    const record: StateVersionChange['record'] = more =>
+      writeMetaRecord(init, { className: plan.className, meta: { ...to, ...more } }, deleteSubscriptionHistoryIds())
     yield { from, to, step, made: { object, past: `${object}.none` }, record }
     now = to
   }

@@ -6,10 +6,10 @@ import type { FacadeCode } from '../code/facade.js'
 import type { LoadedCode } from '../code/load-code.js'
 import type { HostRuntimeInit } from '../host-types.js'
 import type { DatabaseWithDirectory } from '../state/database.js'
-import { buildInitialState } from '../state/initial-state.js'
+import { buildInitialState } from '../build/initial-state.js'
 import { WriteLayer } from '../state/write-layer.js'
 import { putMetaRecord, readMetaRecord, type StoredMetaRecord, writeStateMarkerFile } from '../state/meta.js'
-import { createKeySpaceNameGenerator, toKeySpacePrefix } from '../state/key-spaces.js'
+import { createKeySpaceNameGenerator, listKeySpaces, toKeySpacePrefix } from '../state/key-spaces.js'
 import { writeBatchSynced } from '../state/store.js'
 import {
   dropStaleFutureSimulationStates,
@@ -80,9 +80,10 @@ export function createInitialMetaRecord(
 }
 
 /** Returns the `meta` record for a copy of the current state. It omits all other states, such as backups and partly built states. */
-export function pickMetaOfCurrentState(meta: StateMeta): StateMeta {
+export function pickMetaOfCurrentState({ collections = {}, ...meta }: StateMeta, withIndexes = false): StateMeta {
   const { before: _before, prepared: _prepared, kept: _kept, walked: _walked, unique: _unique, ...current } = meta
-  return current
+  const catalogs = Object.entries(collections).filter(([space]) => listKeySpaces(meta.spaces).includes(space))
+  return withIndexes && catalogs.length > 0 ? { ...current, collections: Object.fromEntries(catalogs) } : current
 }
 
 /**
@@ -184,8 +185,8 @@ export async function addInitialStatesToLayer(
   spaces: Readonly<Record<string, string>>,
   layer: WriteLayer
 ): Promise<void> {
-  for (const { initialize, revision } of codes)
-    layer.merge(await buildInitialState(init.db, initialize, toKeySpacePrefix(spaces[revision] ?? '')))
+  for (const code of codes)
+    layer.merge(await buildInitialState(init.db, code, toKeySpacePrefix(spaces[code.revision] ?? '')))
 }
 
 function assertRecordMatchesPlan(

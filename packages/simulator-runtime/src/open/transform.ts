@@ -2,7 +2,7 @@ import { formatHintToRaiseTimeout, InstarError, messageOf } from '@instar/core'
 import { NewStateAccessForTransform, OldStateAccessForTransform } from '../build/transform-access.js'
 import { ConversionCursor } from '../build/cursor.js'
 import type { StateMapping } from '../build/state-mapping.js'
-import { EntryConverter } from '../build/entry-converter.js'
+import { EntryConverter, MappingKeyConflictError } from '../build/entry-converter.js'
 import type { HostRuntimeInit } from '../host-types.js'
 import type { HostDatabaseContext } from './meta-record.js'
 import type { StateAccess } from '../state/access.js'
@@ -34,7 +34,13 @@ export function createEntryByEntryTransform(stateMapping: StateMapping): StateTr
     for (const prefix of stateMapping.sources) {
       for await (const part of iterateEntryChunks(old.all(toPrefixKeyRange(prefix)))) {
         for (const [key, value] of part) {
-          await run.map(key, value, cursor.hasPassed)
+          try {
+            await run.map(key, value, cursor.hasPassed)
+          } catch (error) {
+            if (!(error instanceof MappingKeyConflictError) || stateMapping.toAsideKey === undefined) throw error
+            run.retract(key)
+            built.bufferWrite(stateMapping.toAsideKey(key), value)
+          }
           cursor.advanceTo(key)
         }
         if (built.isFull) await built.flush()

@@ -5,7 +5,7 @@ import { BackgroundThrottle } from '../state/background-throttle.js'
 import { pickMetaOfCurrentState } from '../open/meta-record.js'
 import { openStateDatabase } from '../state/database.js'
 import { putMetaRecord, readMetaRecord, writeStateMarkerFile } from '../state/meta.js'
-import { listKeySpaces, toKeySpacePrefix } from '../state/key-spaces.js'
+import { collectReferencedKeySpaces, toKeySpacePrefix } from '../state/key-spaces.js'
 import { byteKeyToBuffer, WriteLayer } from '../state/write-layer.js'
 import { writeBatchSynced } from '../state/store.js'
 import { toPrefixUpperBound } from '../state/view.js'
@@ -52,8 +52,9 @@ export async function copyState(init: StateCopyInit): Promise<CopiedState> {
   try {
     const taken = await readMetaRecord(store.db, init.from, snapshot)
     invariant(taken !== undefined, 'an open state always has a record')
-    const progress = await copyEntries(init, snapshot, copy, taken.meta)
-    const meta = pickMetaOfCurrentState(taken.meta)
+    // A sample gets no indexes, because they would not match its entries. The next host builds them.
+    const meta = pickMetaOfCurrentState(taken.meta, init.sample === undefined)
+    const progress = await copyEntries(init, snapshot, copy, meta)
     const record = new WriteLayer()
     putMetaRecord(record, { className: taken.className, meta })
     await writeBatchSynced(copy, record)
@@ -65,15 +66,10 @@ export async function copyState(init: StateCopyInit): Promise<CopiedState> {
   }
 }
 
-async function copyEntries(
-  init: StateCopyInit,
-  snapshot: LevelSnapshot,
-  copy: BinaryLevelDatabase,
-  { spaces }: StateMeta
-) {
+async function copyEntries(init: StateCopyInit, snapshot: LevelSnapshot, copy: BinaryLevelDatabase, meta: StateMeta) {
   const progress = { entries: 0, bytes: 0 }
   const pace = new BackgroundThrottle(init)
-  const prefixes = [...new Set(listKeySpaces(spaces))].sort().map(toKeySpacePrefix)
+  const prefixes = [...collectReferencedKeySpaces(meta)].sort().map(toKeySpacePrefix)
   const ranges = prefixes.map(prefix => ({
     gte: byteKeyToBuffer(prefix),
     lt: byteKeyToBuffer(toPrefixUpperBound(prefix))

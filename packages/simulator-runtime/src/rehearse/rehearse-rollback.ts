@@ -33,7 +33,7 @@ export async function rehearseStateRollback(init: RollbackRehearsalInit): Promis
   const { db, plan, code, before, signal } = init
   const begun = performance.now()
   try {
-    const meta = await applyHostPlanToState({ ...init, nowMs: 0, onProgress: () => undefined })
+    const meta = await applyHostPlanToState({ ...init, nowMs: 0, refusesMisfits: true, onProgress: () => undefined })
     const pauseMs = performance.now() - begun
     const { entries } = await verifyEntriesAreReadable(init, meta.spaces.object, code.object, signal, 'The rollback')
     return {

@@ -3,7 +3,7 @@ import type { BinaryLevelDatabase } from '@instar/disk/level'
 import { formatStateKey } from '../build/entry-converter.js'
 import { LazyStateEntry } from '../build/state-mapping.js'
 import type { FacadeCode } from '../code/facade.js'
-import type { LoadedCode } from '../code/load-code.js'
+import { mapKeySpacesToCode, type LoadedCode } from '../code/load-code.js'
 import { iterateEntryChunks, iterateStoredEntries } from '../state/merged-entries.js'
 import { stripKeySpacePrefix, toKeySpacePrefix } from '../state/key-spaces.js'
 import { toPrefixKeyRange } from '../state/view.js'
@@ -11,9 +11,11 @@ import { toPrefixKeyRange } from '../state/view.js'
 /** The result of passing stored entries to the `readEntry` functions of new code. */
 export interface EntryReplayResult {
   readonly readCount: number
-  /** Describes the entries that the running code accepts but the new code rejects: how many there are, and the key and error of the first one. */
-  readonly refused?: { readonly count: number; readonly key: string; readonly error: string }
+  /** Describes the entries that the running code accepts but the new code rejects: how many there are, the keys of the first few, and the first error. */
+  readonly refused?: { readonly count: number; readonly keys: readonly string[]; readonly error: string }
 }
+
+const namedEntriesMax = 3
 
 interface EntryReplayInit {
   readonly db: BinaryLevelDatabase
@@ -48,24 +50,12 @@ export async function replayStoredEntries(init: EntryReplayInit): Promise<EntryR
         const error = await validateEntry(facade, entry)
         if (error === undefined) continue
         running ??= mapKeySpacesToCode(spaces, await loadRunning())
-        if ((await validateEntry(running.get(space), entry)) === undefined)
-          refused = { key: formatStateKey(key), error, ...refused, count: (refused?.count ?? 0) + 1 }
+        if ((await validateEntry(running.get(space), entry)) !== undefined) continue
+        const keys = [...(refused?.keys ?? []), formatStateKey(key)].slice(0, namedEntriesMax)
+        refused = { error, ...refused, keys, count: (refused?.count ?? 0) + 1 }
       }
   }
   return { readCount, ...omitUndefined({ refused }) }
-}
-
-/** Maps each key space to the code of the object or simulation object that uses it. */
-export function mapKeySpacesToCode(
-  spaces: StateKeyPrefixes,
-  { object, past, future }: LoadedCode
-): Map<string, FacadeCode> {
-  const owners = new Map<string, FacadeCode>()
-  for (const facade of [object, ...past, ...future]) {
-    const space = facade.role === 'object' ? spaces.object : spaces[facade.role][facade.revision]
-    if (space !== undefined) owners.set(space, facade)
-  }
-  return owners
 }
 
 /**

@@ -11,12 +11,12 @@ import { defaultHostLimits } from '../default-limits.js'
 import type { HostRuntimeInit } from '../host-types.js'
 import { applyHostPlanToState } from '../open/apply-plan.js'
 import { openStateDatabase, toStateDatabaseError, type DatabaseWithDirectory } from '../state/database.js'
-import { type LoadedCode, loadHostPlanCode } from '../code/load-code.js'
+import { type LoadedCode, loadHostPlanCode, mapKeySpacesToCode } from '../code/load-code.js'
 import { readMetaRecord } from '../state/meta.js'
 import { rehearseStateRollback, type RollbackRehearsalResult } from './rehearse-rollback.js'
 import { countEntriesDroppedByTransform } from './count-entries.js'
 import { runAuthorVerifyFunction, verifyEntriesAreReadable } from './verify-state.js'
-import { mapKeySpacesToCode, replayStoredEntries, type EntryReplayResult } from './replay-entries.js'
+import { replayStoredEntries, type EntryReplayResult } from './replay-entries.js'
 
 /** The input of a rehearsal (a dry run of an upgrade). `stateDirectory` must hold a copy of the state. */
 export interface TransformRehearsalInit extends Pick<
@@ -182,11 +182,11 @@ export class TransformRehearsal {
 
   /**
    * Estimates how many milliseconds of the transform would run in the background, before a real upgrade pauses calls (§8). An
-   * entry-by-entry transform does most of its work in the background.
+   * entry-by-entry transform does most of its work in the background, and so does the build of a new index.
    */
   #estimateWorkBeforePauseMs({ transformMs, read }: TransformStopwatch, { current }: StateMeta): number {
     const [step, next] = this.#init.plan.steps.filter(each => each.from >= current)
-    if (step?.transform !== 'entries' || next !== undefined) return 0
+    if (step === undefined || step.transform === 'whole' || step.transform === 'mapping' || next !== undefined) return 0
     const left = Math.min(1, defaultHostLimits.buildLastRoundMax / Math.max(1, read.get(step.to) ?? 0))
     return transformMs * (1 - left)
   }

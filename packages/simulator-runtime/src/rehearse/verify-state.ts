@@ -1,4 +1,4 @@
-import { InstarError, messageOf } from '@instar/core'
+import { InstarError, messageOf, type StateMeta } from '@instar/core'
 import { OldStateAccessForTransform } from '../build/transform-access.js'
 import { LazyStateEntry } from '../build/state-mapping.js'
 import { formatStateKey } from '../build/entry-converter.js'
@@ -10,6 +10,9 @@ import type { StateVersionChange } from '../open/changes.js'
 import { createKeySpaceView } from '../open/transform.js'
 import { iterateEntryChunks, iterateStoredEntries } from '../state/merged-entries.js'
 import { type PrefixedStateView, toPrefixKeyRange } from '../state/view.js'
+import { indexSpacesOf, mountCollections } from '../collections/catalog.js'
+import type { CollectionTypes } from '../collections/collection-type.js'
+import { createCollectionViews } from '../collections/collection-view.js'
 
 /**
  * Runs the author's `verify` function on the states before and after one upgrade step.
@@ -17,7 +20,7 @@ import { type PrefixedStateView, toPrefixKeyRange } from '../state/view.js'
  */
 export async function runAuthorVerifyFunction(
   { db, directory }: DatabaseWithDirectory,
-  { verify }: UpgradeStepCode,
+  { verify, collections }: UpgradeStepCode,
   { from, to }: StateVersionChange
 ): Promise<void> {
   if (verify === undefined) return
@@ -25,11 +28,18 @@ export async function runAuthorVerifyFunction(
   const access = new OldStateAccessForTransform(db, error => (readError ??= error))
   const view = (space: string | undefined): PrefixedStateView =>
     createKeySpaceView(access, space ?? `${to.spaces.object}.none`)
+  const viewCollections = (types: CollectionTypes, meta: StateMeta) =>
+    createCollectionViews(
+      access,
+      mountCollections(types, toKeySpacePrefix(meta.spaces.object), indexSpacesOf(meta, meta.spaces.object))
+    )
   const states = {
     oldState: view(from.spaces.object),
     newState: view(to.spaces.object),
     futureState: view(from.spaces.future[to.revision]),
-    pastState: view(to.spaces.past[from.revision])
+    pastState: view(to.spaces.past[from.revision]),
+    oldCollections: viewCollections(collections.old, from),
+    newCollections: viewCollections(collections.new, to)
   }
   try {
     await verify(states)
@@ -43,7 +53,7 @@ export async function runAuthorVerifyFunction(
 }
 
 /**
- * Checks that a class can read every entry of its state, with the author's function `readEntry`.
+ * Checks that a class can read every entry of its state, by its collections and the author's function `readEntry`.
  *
  * @param maker the code that built the state, for messages
  * @throws InstarError TransformFailed, which names the first entry that the class cannot read

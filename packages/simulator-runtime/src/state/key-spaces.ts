@@ -59,11 +59,14 @@ export function toUndoKeySpace({ spaces }: StateMeta): string {
 
 /** Returns all key spaces to which the `meta` record refers. Any other key space may be deleted. */
 export function collectReferencedKeySpaces(meta: StateMeta): ReadonlySet<string> {
-  const { before, prepared, walked, kept = [], unique = {} } = meta
+  const { before, prepared, walked, kept = [], unique = {}, collections = {} } = meta
   return new Set([
     ...listKeySpaces(meta.spaces),
     ...(before === undefined ? [] : [...listKeySpaces(before.spaces), toUndoKeySpace(meta)]),
     ...Object.keys(unique),
+    ...Object.values(collections).flatMap(({ indexes, former = {} }) =>
+      [indexes, former].flatMap(Object.values<string>)
+    ),
     ...kept.flatMap(each => listKeySpaces(each.spaces)),
     ...(prepared === undefined ? [] : [prepared.object, prepared.past]),
     ...(walked === undefined ? [] : collectReferencedKeySpaces(walked.meta))

@@ -217,7 +217,7 @@ function createLevelError(code: string, message: string): Error {
 const readAheadCount = 100
 
 /** Returns entries one by one or in groups, like the iterators of the package abstract-level. */
-class ViewIterator<T> implements StateIterator<T> {
+export class ViewIterator<T> implements StateIterator<T> {
   readonly #source: EntryChunkIterator
   readonly #convert: (key: ByteKey, value: Buffer) => T
   #left: number

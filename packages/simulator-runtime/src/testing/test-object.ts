@@ -9,6 +9,7 @@ import {
   isRevisionServedByTemporaryCode,
   omitUndefined,
   planLeavesStateUnchanged,
+  type HostPlan,
   type Rollback,
   type StateMeta,
   toCallError
@@ -45,6 +46,7 @@ import {
 } from './test-plans.js'
 import { createContractStub } from '../call/peer-calls.js'
 import { toTestSeed } from '../call/random-stream.js'
+import { compileCollections, listIndexDefinitions } from '../collections/collection-type.js'
 
 const testNetworkId = '0'.repeat(64)
 const defaultCaller = 'test'
@@ -307,7 +309,7 @@ export class TestObject {
    * the result.
    */
   prepare(version: number, signal: AbortSignal = new AbortController().signal): Promise<void> {
-    return this.#host.prepare(
+    return this.#prepareFor(
       this.#plans.buildPlan(computeServedVersionsAfterUpgrade(this.#servedVersions, version)),
       signal
     )
@@ -390,6 +392,12 @@ export class TestObject {
     for (const each of [this.#host, ...this.#crashedHosts]) await each.close()
   }
 
+  async #prepareFor(plan: HostPlan, signal: AbortSignal): Promise<void> {
+    const next = this.#init.versions[plan.object.version - 1]
+    const indexes = listIndexDefinitions(compileCollections((next?.instar === 'upgrade' ? next.to : next)?.collections))
+    return this.#host.prepare(plan, indexes, signal)
+  }
+
   async #callItself(call: OutgoingCall): Promise<Uint8Array> {
     if (call.peer !== this.id) throw new Error('there is no other peer in this test')
     return this.answer(call, this.id)
@@ -432,7 +440,7 @@ export class TestObject {
     const taken = (await this.#host.takeOver(plan))?.meta
     if (taken !== undefined) return (this.#meta = taken)
     try {
-      await this.#host.prepare(plan, new AbortController().signal)
+      await this.#prepareFor(plan, new AbortController().signal)
     } catch (error) {
       this.#servedVersions = last
       throw error

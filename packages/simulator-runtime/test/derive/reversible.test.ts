@@ -55,6 +55,7 @@ it('names the declared loss first, and says so if a long list of losses is cut',
   const Old = Flag.extend(Object.fromEntries(keys.map(key => [key, z.boolean()])))
   const removed = Object.fromEntries(keys.map(key => [key, false]))
   expect(
-    lossesOf({ from: Old, to: Flag, removed, up: () => ({}), down: () => ({}), loses: 'the history' }).inUpgrade
+    lossesOf({ from: Old, to: Flag, removed, up: () => ({}), down: () => ({}), loses: { flag0: 'the history' } })
+      .inUpgrade
   ).toMatch(/^the history, the fields flag0, flag1, .* and flag14 of the stored tasks, and more$/)
 })

@@ -221,7 +221,7 @@ describe('a derived transform', () => {
       ...Object.fromEntries(Object.entries(entries(value)).map(([key, each]) => [key, JSON.stringify(each)])),
       '\xff': '\xfe'
     })
-    const { object, v1 } = await start(defineUpgrade({ ...parts, stored }), async state => {
+    const { object, v1 } = await start(defineUpgrade({ ...parts, stored, unchanged: ['*'] }), async state => {
       await storing(entries(old))(state)
       await state.put('ff', 'fe', { keyEncoding: 'hex', valueEncoding: 'hex' })
     })
@@ -256,7 +256,7 @@ describe('a derived transform', () => {
       storing({ '!issues!1': old })
     )
     const { rehearsal } = await object.rehearse(2)
-    await expect(rehearsal.run()).rejects.toThrow('`stored.issue` matches no entry, but "issues/1" has its type')
+    await expect(rehearsal.run()).rejects.toThrow('does not know the type of the entry "issues/1"')
   })
 
   it('keeps a stored value that only the new type declares', async () => {
@@ -266,7 +266,7 @@ describe('a derived transform', () => {
   })
 
   it('may lose what its author declares', async () => {
-    const upgrade = defineUpgrade({ ...parts, changes: [{ ...forgetful, loses: 'the states' }] })
+    const upgrade = defineUpgrade({ ...parts, changes: [{ ...forgetful, loses: { state: 'the states' } }] })
     const { object, v1 } = await start(upgrade, storing({ '!issues!1': old }))
     await object.upgrade()
     expect(await v1.get('1')).toEqual({ ...old, state: 'closed' })
@@ -291,7 +291,7 @@ describe('a derived transform', () => {
   it.each([
     ['must say what is stored', { stored: undefined }],
     ['`stored` derives both transforms', { transform: () => undefined }],
-    ['work only beside `changes`', { changes: undefined }],
+    ['works only beside `changes`', { changes: undefined }],
     ['either `changes` or `twin`', { twin: {} }]
   ])('is refused: %s', (message, options) => {
     expect(() => defineUpgrade({ ...parts, ...options } as never)).toThrow(message)

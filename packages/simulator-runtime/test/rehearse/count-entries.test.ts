@@ -109,7 +109,13 @@ describe('the count of a transform by entries', () => {
   it('finds no loss in a derived transform', async () => {
     const [Old, New] = [z.object({ n: z.number() }), z.object({ id: z.number() })]
     const changes = [change(Old, New, { renamed: { n: 'id' } })]
-    const upgrade = defineUpgrade({ from, to: defineClass(to, Idle), changes, stored: { users: Old } })
+    const upgrade = defineUpgrade({
+      from,
+      to: defineClass(to, Idle),
+      changes,
+      stored: { users: Old },
+      unchanged: ['other']
+    })
     expect(await count({ ...users, other: 1 }, upgrade)).toEqual({ counted: { entries: 101 }, gaps: [], findings: [] })
   })
 })

@@ -61,7 +61,7 @@ describe('a replay of stored entries', () => {
   ])('counts the entries that only the new class refuses, for %s', async (_, define) => {
     const object = await start(['a', 'b', 'c', 'd'], define(refusing(/[abc]/)), refusing(/a/))
     const { rehearsal } = await object.rehearse(2)
-    const replayed = { readCount: 4, refused: { count: 2, key: '"b"', error: 'b is unreadable' } }
+    const replayed = { readCount: 4, refused: { count: 2, keys: ['"b"', '"c"'], error: 'b is unreadable' } }
     expect(await rehearsal.replay(Infinity)).toEqual(replayed)
     expect(await rehearsal.run()).toMatchObject({ replayed })
   })
@@ -96,7 +96,7 @@ describe('a sample of the state', () => {
     const keys = [...numbered('session:', 3000), 'settings', ...numbered('share:', 3000)]
     const object = await start(keys, patch(refusing(/settings/)))
     const { rehearsal } = await object.rehearse(2, { ...unlimited, entriesMax: 200 })
-    expect((await rehearsal.replay(Infinity)).refused?.key).toBe('"settings"')
+    expect((await rehearsal.replay(Infinity)).refused?.keys).toEqual(['"settings"'])
   })
 
   it.each([{ entriesMax: 20 }, { bytesMax: 100 }, { durationMsMax: 0 }])('ends at the limit %o', async limit => {

@@ -12,6 +12,7 @@ import {
   type ShapeLink,
   type ShapeLinker
 } from './link.js'
+import { createLookupStub, pendingLookup } from './lookups.js'
 import { inspectValidator } from './shapes/inspect.js'
 import { listUnionOptions, type ShapeOfKind } from './shapes/shape.js'
 import { createUnionOptionFinder, isObjectWithFields, type PlainObject } from './values.js'
@@ -46,7 +47,8 @@ export class ConverterCompiler {
   /** The `convert` helper that is passed to the author's `up` and `down` functions. */
   readonly convert: Convert = {
     up: (from, to, value) => this.#between(from, to, 'up')(value),
-    down: (from, to, value) => this.#between(to, from, 'down')(value)
+    down: (from, to, value) => this.#between(to, from, 'down')(value),
+    lookup: createLookupStub
   }
 
   compile(link: ShapeLink): ConverterPair {
@@ -81,8 +83,15 @@ export class ConverterCompiler {
     const convert = change?.[direction]
     if (convert === undefined) return undefined
     return value => {
-      // Pass a shallow copy, so that a converter that deletes or sets a field does not change the original.
-      const converted = convert(isObjectWithFields(value) ? { ...value } : value, this.convert)
+      let converted: unknown
+      try {
+        // Pass a shallow copy, so that a converter that deletes or sets a field does not change the original.
+        converted = convert(isObjectWithFields(value) ? { ...value } : value, this.convert)
+      } catch (error) {
+        // Continue with the other parts, so that one run finds the lookups of a whole list. The run's result is discarded.
+        if (error === pendingLookup) return value
+        throw error
+      }
       if (!(converted instanceof Promise)) return converted
       // Prevent an unhandled rejection. The error thrown below reports the mistake.
       converted.catch(() => undefined)

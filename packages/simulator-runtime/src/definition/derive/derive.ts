@@ -4,21 +4,30 @@
 // 2. `link.ts` pairs the old and new shapes into links, and finds where each change applies.
 // 3. `differences.ts` lists the differences that no change covers.
 // 4. `converters.ts` compiles the links into converter functions.
-// 5. `methods.ts` builds two direct simulation objects from the converters, and `stored.ts` builds an entry-by-entry transform and its
-//    reverse.
+// 5. `methods.ts` builds two direct simulation objects from the converters.
+// 6. `transform.ts` builds an entry-by-entry transform and its reverse, for the data in `collections.ts` and `stored.ts`.
 
 import type { Contract } from '../../contract/contract.js'
 import type { Change, StoredTypes } from '../change.js'
 import type { EntriesTransform } from '../entries.js'
 import type { ReverseDefinition } from '../reverse.js'
 import type { SimulationDefinition } from '../simulation.js'
+import {
+  CollectionConverter,
+  listCollectionTypes,
+  pairCollections,
+  toCollectionContract,
+  type CollectionPair,
+  type DerivedCollectionOptions
+} from './collections.js'
 import { ConverterCompiler } from './converters.js'
 import { diffContractShapes, type ContractDiffLine, type DeclaredChanges } from './diff.js'
 import { compareTopLevelTypes, UnexplainedDifferencesError, type ContractTypeComparison } from './differences.js'
 import { listLinksRecursively, ShapeLinker, type OldAndNew, type ShapeLink } from './link.js'
-import { createArgumentComparison } from './losses.js'
+import { createArgumentComparison, describeDeclaredLosses } from './losses.js'
 import {
   collectArgumentValidators,
+  createLookupGuard,
   createNewToOldCallConverter,
   deriveSimulationObject,
   pairContractMethods,
@@ -26,7 +35,7 @@ import {
   type MethodPair,
   type NewToOldCallConverter
 } from './methods.js'
-import { assertValidChanges, assertValidDeriveOptions } from './options.js'
+import { assertValidChanges, assertValidCollectionChanges, assertValidDeriveOptions } from './options.js'
 import { isProvablyReversible } from './reversible.js'
 import { inspectContract, type ContractShape } from './shapes/inspect.js'
 import {
@@ -38,14 +47,15 @@ import {
   type ValidatorShape
 } from './shapes/shape.js'
 import {
+  createNameMatcher,
   createStoredTypeLookup,
-  deriveEntriesTransform,
-  deriveReverseTransform,
   describeDataLostInRollback,
   linkStoredTypes,
   type StoredTypeLookup
 } from './stored.js'
+import { deriveEntriesTransform, deriveReverseTransform, type ConvertedClass } from './transform.js'
 
+export { pairCollections, toCollectionContract, type CollectionPair } from './collections.js'
 export {
   draftGapName,
   draftUpgradeOptions,
@@ -66,11 +76,13 @@ export interface DerivedUpgradeMetadata {
   /** The methods that both versions have. A method is left out if the author has written both its past and its future simulation by hand. */
   readonly methods: readonly MethodPair[]
   readonly toOldCall: NewToOldCallConverter
-  /** Set if the author converts the state with a hand-written transform, instead of the `stored` option. */
+  /** Set if the author converts the state with a hand-written transform, instead of a derived one. */
   readonly hasOwnTransform?: true
   /** The names listed in the upgrade's `stored` option. */
   readonly stored: readonly string[]
   readonly findStored: StoredTypeLookup
+  /** The collections whose conversion is derived. Absent if the bundle contains the authoring functions of Instar 0.5.0. */
+  readonly collections?: readonly CollectionPair[]
   /** The old fields that the author drops on purpose. */
   readonly removed: readonly string[]
   /** The author's descriptions of the data that `up` functions drop on purpose. They come from the `loses` option of each `change(…)`. */
@@ -90,38 +102,74 @@ export interface DerivedSimulations {
   readonly derivation: DerivedUpgradeMetadata
 }
 
-/** The options of `defineUpgrade` from which the upgrade's code is derived. An upgrade of a program has no `stored` option. */
-export interface DeriveOptions extends DerivedMethodOptions {
+/** The options of `defineUpgrade` from which the upgrade's code is derived. */
+export interface DeriveOptions extends DerivedMethodOptions, DerivedCollectionOptions {
   readonly changes: readonly Change[]
   readonly stored?: StoredTypes
+  readonly unchanged?: readonly string[]
+  readonly transform?: unknown
 }
 
 /**
- * Derives the simulation objects. If the option `stored` is given, also derives the transform and its reverse.
+ * Derives the simulation objects. Also derives the transform and its reverse, if the old class has collections or the options describe its
+ * data, and the author has written no transform.
  * @throws TypeError that lists each difference between the types that no `change(…)` covers
  */
 export function deriveUpgrade(
   contracts: OldAndNew<Contract>,
-  options: DeriveOptions
+  options: DeriveOptions,
+  classes: OldAndNew<ConvertedClass> = { old: {}, new: {} }
 ): DerivedSimulations & { readonly entries?: EntriesTransform; readonly reverse?: ReverseDefinition } {
   assertValidDeriveOptions(contracts, options)
+  const { stored = {}, unchanged = [], transform } = options
+  const derivesTransform =
+    transform === undefined && (options.stored ?? options.unchanged ?? classes.old.collections) !== undefined
   const linker = new ShapeLinker(options.changes)
   const shapes = { old: inspectContract(contracts.old), new: inspectContract(contracts.new) }
-  assertValidChanges(linker.changes, shapes.old, options.stored)
+  const inspectCollections = (side: keyof typeof classes) =>
+    inspectContract(toCollectionContract(classes[side].collections))
+  const known = { old: inspectCollections('old'), new: inspectCollections('new') }
+  assertValidCollectionChanges(known, options)
+  assertValidChanges(linker.changes, [shapes.old, known.old], stored)
   const linked = pairContractMethods(shapes, linker, options)
-  const known = listLinksRecursively(...linked.methods.flatMap(each => [each.args, each.result]))
-  const roots = linkStoredTypes(options.stored ?? {}, linker, known)
-  const differences = [...linked.differences, ...compareTopLevelTypes(roots, linker.changes).differences]
+  const { pairs, ...compared } = pairCollections(derivesTransform ? known : { old: {}, new: {} }, linker, options)
+  const links = listLinksRecursively(
+    ...linked.methods.flatMap(each => [each.args, each.result]),
+    ...pairs.map(each => each.value)
+  )
+  const roots = linkStoredTypes(stored, linker, links)
+  const differences = [linked, compared, compareTopLevelTypes(roots, linker.changes)].flatMap(each => each.differences)
   if (differences.length > 0) throw new UnexplainedDifferencesError(differences)
 
   const derived = deriveSimulations(contracts, linker, linked, options)
-  if (options.stored === undefined) return { ...derived, derivation: { ...derived.derivation, hasOwnTransform: true } }
-  const findStored = createStoredTypeLookup(roots, linker)
+  if (!derivesTransform) return { ...derived, derivation: { ...derived.derivation, hasOwnTransform: true } }
+  const init = {
+    classes,
+    collections: new CollectionConverter(pairs, linker, options),
+    findStored: createStoredTypeLookup(roots, linker),
+    // An empty `stored` says that no entry has a changed type.
+    isUnchanged: createNameMatcher(options.stored !== undefined && roots.length === 0 ? ['*'] : unchanged),
+    assertLookup: createLookupGuard(contracts.old, derived.derivation.methods)
+  }
+  const unpaired = (side: keyof typeof known) =>
+    Object.keys(known[side]).filter(name => !pairs.some(each => each[side] === name))
+  const isByHand = (name: string): boolean => Object.hasOwn(options.collections ?? {}, name)
+  const loses = describeDataLostInRollback([...listCollectionTypes(pairs), ...roots], {
+    added: unpaired('new').filter(name => !isByHand(name) && !(name in stored) && !unchanged.includes(name)),
+    byHand: unpaired('new').filter(isByHand),
+    dropped: unpaired('old').filter(name => !isByHand(name))
+  })
+  const derivation = {
+    ...derived.derivation,
+    stored: Object.keys(stored),
+    findStored: init.findStored,
+    collections: pairs
+  }
   return {
     ...derived,
-    derivation: { ...derived.derivation, stored: roots.map(each => each.name), findStored },
-    entries: deriveEntriesTransform(findStored),
-    reverse: { entries: deriveReverseTransform(findStored), loses: describeDataLostInRollback(roots) }
+    derivation,
+    entries: deriveEntriesTransform(init),
+    reverse: { entries: deriveReverseTransform(init), loses }
   }
 }
 
@@ -148,15 +196,16 @@ function deriveSimulations(
     result: converters.compile(each.result)
   }))
   const inputs = { old: collectArgumentValidators(contracts.old), new: collectArgumentValidators(contracts.new) }
+  const assertLookup = createLookupGuard(contracts.old, methods)
   const simulate = (role: 'past' | 'future') =>
-    deriveSimulationObject(role, methods, inputs, { ...options, convert: converters.convert })
+    deriveSimulationObject(role, methods, inputs, { ...options, convert: converters.convert, assertLookup })
   const derivation = {
     methods,
     toOldCall: createNewToOldCallConverter(methods, inputs),
     stored: [],
     findStored: () => undefined,
     removed: linker.changes.flatMap(each => Object.keys(each.removed ?? {})),
-    loses: linker.changes.flatMap(each => each.loses ?? []),
+    loses: linker.changes.flatMap(describeDeclaredLosses),
     additions: linked.additions,
     refusable: listRefusableCommands(contracts.new.methods, linked.methods, options),
     declared: options

@@ -2,6 +2,7 @@
 // differences that a `change(…)` covers, and says what that change does.
 
 import type { Change, StoredTypes } from '../change.js'
+import type { DerivedCollectionOptions } from './collections.js'
 import { listLinksRecursively, resolveNameInNewVersion, ShapeLinker, type OldAndNew, type ShapeLink } from './link.js'
 import type { ContractShape } from './shapes/inspect.js'
 import { formatLiteral, formatShape } from './shapes/shape.js'
@@ -18,10 +19,11 @@ export interface ContractDiffLine {
 }
 
 /** The options of a derived upgrade that explain how its contracts differ. */
-export interface DeclaredChanges {
+export interface DeclaredChanges extends DerivedCollectionOptions {
   readonly changes?: readonly Change[]
   readonly renamed?: Readonly<Record<string, string>>
   readonly stored?: StoredTypes
+  readonly unchanged?: readonly string[]
 }
 
 /** Returns the diff of two contracts: first the methods, and then their types. It leaves out validators that cannot be inspected. */

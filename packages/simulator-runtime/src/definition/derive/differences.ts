@@ -1,6 +1,7 @@
 // Finds the differences between two contracts that no `change(…)` covers, and writes a code stub of the missing change for each.
 
 import type { Convert } from '../change.js'
+import { createLookupStub } from './lookups.js'
 import { writeChangeOptions, type UnexplainedType } from './change-stub.js'
 import type { ConversionDirection } from './converters.js'
 import {
@@ -48,6 +49,8 @@ export interface TopLevelTypePair {
   readonly link: ShapeLink
   readonly name: string
   readonly role: 'arguments' | 'result' | 'stored'
+  /** The beginning of each path in a stored type. Default: `stored.<name>`. */
+  readonly path?: string
 }
 
 interface Finding {
@@ -135,9 +138,9 @@ export function formatContractDifferences(differences: readonly ContractDifferen
 }
 
 /** Returns the path of a part of a top-level type, such as `open(0).title`. @param steps the path within that type, such as `[0].title` */
-export function formatTypePath({ name, role }: TopLevelTypePair, steps: string): string {
+export function formatTypePath({ name, role, path = `stored.${name}` }: TopLevelTypePair, steps: string): string {
   if (role === 'arguments') return name + (steps.replace(/^\[(\d*)\]/, '($1)') || '(…)')
-  return role === 'result' ? `${name}()${steps}` : `stored.${name}${steps}`
+  return role === 'result' ? `${name}()${steps}` : path + steps
 }
 
 function hasSameShape({ notes }: ShapeLink): boolean {
@@ -210,7 +213,7 @@ function findPartlyAppliedChanges(link: ShapeLink, sameShapeChanges: readonly Ty
 export function probeConverters(link: ShapeLink): (field: Partial<OldAndNew<string>> | undefined) => boolean {
   const { change } = link
   if (change?.up === undefined || findObjectShapesConvertedByField(link) === undefined) return () => false
-  const convert: Convert = { up: (_from, to) => ({ to }), down: (_from, to) => ({ to }) }
+  const convert: Convert = { up: (_from, to) => ({ to }), down: (_from, to) => ({ to }), lookup: createLookupStub }
   const probe = (direction: ConversionDirection, side: 'old' | 'new'): ((key: string) => boolean) => {
     try {
       const sample = createSampleValue(link[side]) as PlainObject

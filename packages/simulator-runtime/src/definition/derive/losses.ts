@@ -1,8 +1,10 @@
 // Compares an old value with the result of `up` and then `down`. Peers and `instar upgrade check` share these rules:
 //
 // - Filling in an absent value is no loss. That includes `null`, if the new type no longer accepts it in that place.
-// - A `change(…)` can declare a loss with `loses` or `removed`. The declaration covers only values of its own type.
+// - A `change(…)` can declare a loss with `loses` or `removed`. The declaration covers only the fields that it names, or else the one value
+//   that the change converts.
 
+import type { Change } from '../change.js'
 import type { ShapeLink } from './link.js'
 import { listUnionOptions, type ValidatorShape } from './shapes/shape.js'
 import { findPathOfLostValue, isObjectWithFields, type PlainObject } from './values.js'
@@ -35,12 +37,17 @@ export function findUndeclaredLoss(link: ShapeLink, original: unknown, restored:
   return findLostPart([link], original, restored, listDeclaredLosses)
 }
 
+/** Returns the author's descriptions of the data that a `change(…)` drops on purpose. */
+export function describeDeclaredLosses({ loses = {} }: Change): string[] {
+  return typeof loses === 'string' ? [loses] : Object.values(loses)
+}
+
 function listDeclaredLosses(links: readonly ShapeLink[]): readonly string[] | 'all' {
-  if (links.some(each => each.change?.loses !== undefined)) return 'all'
+  if (links.some(each => typeof each.change?.loses === 'string')) return 'all'
   // An added field can already occur in an old entry, because the old class may have stored it without declaring it. `up` then keeps the
   // stored value.
   return links.flatMap(({ change, notes }) => [
-    ...Object.keys({ ...change?.removed, ...change?.added }),
+    ...Object.keys({ ...change?.removed, ...change?.added, ...(change?.loses as object | undefined) }),
     ...notes.flatMap(({ kind, field }) => (kind === 'added' ? (field?.new ?? []) : []))
   ])
 }

@@ -7,7 +7,8 @@ import { Disallowed } from '../call-refusal.js'
 import type { Convert, MethodsByHand } from '../change.js'
 import type { SimulationContext } from '../context.js'
 import type { SimulationDefinition } from '../simulation.js'
-import { identityConverter, type ConverterPair } from './converters.js'
+import { convertWithLookups, type QueryRunner } from './lookups.js'
+import { identityConverter, type ConversionDirection, type ConverterPair } from './converters.js'
 import {
   compareTopLevelTypes,
   type ContractDifference,
@@ -105,7 +106,11 @@ export function deriveSimulationObject(
   role: Role,
   methods: readonly MethodPair[],
   inputs: OldAndNew<Inputs>,
-  { convert, [role]: given = {} }: DerivedMethodOptions & { readonly convert: Convert }
+  {
+    convert,
+    assertLookup,
+    [role]: given = {}
+  }: DerivedMethodOptions & { readonly convert: Convert; readonly assertLookup: (method: string) => void }
 ): SimulationDefinition {
   class Derived {
     constructor(readonly ctx: SimulationContext<Contract>) {}
@@ -114,7 +119,7 @@ export function deriveSimulationObject(
   const disallow: Record<string, string> = {}
   for (const name of inputs[served].keys()) {
     const pair = methods.find(each => each[served] === name)
-    const method = Object.hasOwn(given, name) ? given[name] : pair && deriveMethod(role, pair, inputs)
+    const method = Object.hasOwn(given, name) ? given[name] : pair && deriveMethod(role, pair, inputs, assertLookup)
     if (typeof method !== 'function') disallow[name] = method ?? `${formatRejectionPrefix(role)} lacks this method`
     else
       Object.defineProperty(Derived.prototype, name, {
@@ -142,15 +147,39 @@ function formatRejectionPrefix(role: Role): string {
   return role === 'past' ? 'this peer has upgraded, and the new version' : 'this peer still runs the old version, which'
 }
 
-function deriveMethod(role: Role, pair: MethodPair, inputs: OldAndNew<Inputs>) {
+function deriveMethod(role: Role, pair: MethodPair, inputs: OldAndNew<Inputs>, assertLookup: (method: string) => void) {
   const { delegate, outward } = roles[role]
   const [name, convertResult] = [pair[delegate], pair.result[outward]]
   const convertArguments = createArgumentConverter(role, pair, inputs)
-  return (args: Arguments, ctx: SimulationContext<Contract>): unknown =>
-    andThen(convertArguments(args), converted => {
+  return (args: Arguments, ctx: SimulationContext<Contract>): unknown => {
+    const runQuery: QueryRunner = (method, given) => {
+      assertLookup(method)
+      return ctx.delegate[method]?.(...given)
+    }
+    return andThen(convertArguments(args, runQuery), converted => {
       const result = ctx.delegate[name]?.(...converted)
-      return convertResult === identityConverter ? result : result?.then(convertResult)
+      if (convertResult === identityConverter) return result
+      return result?.then(value => convertWithLookups(() => convertResult(value), runQuery))
     })
+  }
+}
+
+/**
+ * Returns a function that refuses a lookup, unless both versions have that query with the same name and types. A converter runs at peers of
+ * either version, and must get the same result at both.
+ */
+export function createLookupGuard(old: Contract, methods: readonly MethodPair[]): (method: string) => void {
+  const isUnchanged = ({ old: name, new: newName, args, result }: MethodPair): boolean =>
+    name === newName &&
+    old.methods[name]?.kind === 'query' &&
+    [args, result].every(each => each.up === identityConverter)
+  const allowed = new Set(methods.filter(isUnchanged).map(each => each.old))
+  return method => {
+    if (!allowed.has(method))
+      throw new TypeError(
+        `a converter looks up ${method}, which must be a query that both versions have with the same types`
+      )
+  }
 }
 
 /** Converts a call of the new contract to the old one. It returns `undefined` or throws if the old contract cannot express the call. */
@@ -168,7 +197,11 @@ export function createNewToOldCallConverter(
     const pair = methods.find(each => each.new === method && !each.byHand.future)
     const valid = await inputs.new.get(method)?.validate(args)
     if (pair === undefined || valid === undefined || valid.issues !== undefined) return undefined
-    return { method: pair.old, args: await createArgumentConverter('future', pair, inputs)(valid.value as Arguments) }
+    const refuseLookup = (query: string): never => {
+      throw new Disallowed(`a waiting call cannot look up ${query}`)
+    }
+    const convertArguments = createArgumentConverter('future', pair, inputs)
+    return { method: pair.old, args: await convertArguments(valid.value as Arguments, refuseLookup) }
   }
 }
 
@@ -188,8 +221,7 @@ function createArgumentConverter(role: Role, pair: MethodPair, inputs: OldAndNew
       ? pair.args.findLoss(args, returned)
       : (findPathOfLostArrayItem(args, returned) ?? findPathOfLostArrayItem(returned, args))
 
-  function assertRoundTrip(args: Arguments, converted: Arguments): MaybePromise<void> {
-    const returned = pair.args[outward](converted) as Arguments
+  function assertRoundTrip(args: Arguments, returned: Arguments): MaybePromise<void> {
     if (findDifference(args, returned) === undefined) return
     // The difference may be harmless: converting the arguments and back can drop a value that equals its default. So let the validator fill
     // in the defaults, and compare again.
@@ -200,11 +232,20 @@ function createArgumentConverter(role: Role, pair: MethodPair, inputs: OldAndNew
     })
   }
 
-  return (args: Arguments): MaybePromise<Arguments> =>
-    andThen(other.validate(pair.args[inward](args)), valid => {
-      if (valid.issues)
-        throw new Disallowed(`${formatRejectionPrefix(role)} refuses the arguments (${formatFirstIssue(valid.issues)})`)
-      const converted = valid.value as Arguments
-      return andThen(assertRoundTrip(args, converted), () => converted)
-    })
+  return (args: Arguments, runQuery: QueryRunner): MaybePromise<Arguments> => {
+    const convert = (direction: ConversionDirection, given: Arguments): MaybePromise<Arguments> =>
+      convertWithLookups(() => pair.args[direction](given) as Arguments, runQuery)
+    return andThen(
+      andThen(convert(inward, args), inner => other.validate(inner)),
+      valid => {
+        if (valid.issues)
+          throw new Disallowed(
+            `${formatRejectionPrefix(role)} refuses the arguments (${formatFirstIssue(valid.issues)})`
+          )
+        const converted = valid.value as Arguments
+        const checked = andThen(convert(outward, converted), returned => assertRoundTrip(args, returned))
+        return andThen(checked, () => converted)
+      }
+    )
+  }
 }

@@ -1,7 +1,8 @@
 // Validates the author's options for a derived upgrade. The TypeScript compiler finds most of these mistakes, but the build does not run it.
 
 import type { Contract } from '../../contract/contract.js'
-import type { Change, StoredTypes } from '../change.js'
+import type { Change, CollectionChange, StoredTypes } from '../change.js'
+import type { DerivedCollectionOptions } from './collections.js'
 import {
   findObjectShapesConvertedByField,
   findTypeInUnion,
@@ -12,14 +13,20 @@ import {
 import type { DerivedMethodOptions } from './methods.js'
 import { inspectValidator, type ContractShape } from './shapes/inspect.js'
 import { listShapesRecursively, type ValidatorShape } from './shapes/shape.js'
-import { validateAgainstShape } from './values.js'
+import { isObjectWithFields, validateAgainstShape } from './values.js'
 
 /** Validates the options of a derived upgrade. @throws TypeError if an option has the wrong form, or names an unknown method */
 export function assertValidDeriveOptions(
   contracts: OldAndNew<Contract>,
-  options: DerivedMethodOptions & { readonly changes: unknown; readonly stored?: StoredTypes }
+  options: DerivedMethodOptions & {
+    readonly changes: unknown
+    readonly stored?: StoredTypes
+    readonly unchanged?: unknown
+  }
 ): void {
-  const { changes, stored = {}, renamed = {}, past = {}, future = {} } = options
+  const { changes, stored = {}, unchanged = [], renamed = {}, past = {}, future = {} } = options
+  if (!Array.isArray(unchanged) || unchanged.some(each => typeof each !== 'string'))
+    throw new TypeError("`unchanged` must be a list of names, such as ['sessions', 'count']")
   if (!Array.isArray(changes) || !changes.every((each?: Partial<Change>) => [each?.from, each?.to].every(isValidator)))
     throw new TypeError('`changes` must be a list of change(Old, New, { … }), each with two validators')
   for (const [name, types] of Object.entries(stored))
@@ -42,10 +49,43 @@ export function assertValidDeriveOptions(
   assertKnownNames('`future`', Object.keys(future), next, 'method of the new contract')
 }
 
+/** Validates the option `collections` of a derived upgrade. @throws TypeError if it names an unknown collection, or lacks a direction */
+export function assertValidCollectionChanges(
+  known: OldAndNew<object>,
+  { collections = {}, stored = {} }: DerivedCollectionOptions & { readonly stored?: StoredTypes }
+): void {
+  const typed = Object.keys(stored).find(name => Object.hasOwn(known.old, name))
+  if (typed !== undefined)
+    throw new TypeError(`${typed} is a collection, whose type Instar knows: remove \`stored.${typed}\``)
+  const namesWith = (option: keyof CollectionChange): string[] =>
+    Object.keys(collections).filter(name => collections[name]?.[option] !== undefined)
+  const newNames = Object.values(collections).flatMap(each => each.renamed ?? [])
+  assertKnownNames(
+    '`collections`',
+    [...new Set([...namesWith('up'), ...namesWith('renamed')])],
+    known.old,
+    'collection of `from`'
+  )
+  assertKnownNames('`collections`', [...namesWith('down'), ...newNames], known.new, 'collection of `to`')
+  for (const [name, { renamed, up, down }] of Object.entries(collections)) {
+    const needs =
+      renamed === undefined ? { up: name in known.old, down: name in known.new } : { up: false, down: false }
+    const isComplete = (typeof up === 'function') === needs.up && (typeof down === 'function') === needs.down
+    if (!isComplete || (renamed ?? up ?? down) === undefined)
+      throw new TypeError(
+        `\`collections.${name}\` needs either \`renamed\`, or \`up\` for the old collection of that name and \`down\` for the new one`
+      )
+  }
+}
+
 /** Validates each `change(…)` of a derived upgrade. @throws TypeError if a change is incomplete, ambiguous or without effect */
-export function assertValidChanges(changes: readonly TypeChange[], old: ContractShape, stored: StoredTypes = {}): void {
+export function assertValidChanges(
+  changes: readonly TypeChange[],
+  old: readonly ContractShape[],
+  stored: StoredTypes = {}
+): void {
   const used = listShapesRecursively(
-    ...Object.values(old).flatMap(each => [each.input, each.output]),
+    ...old.flatMap(each => Object.values(each)).flatMap(each => [each.input, each.output]),
     ...Object.values(stored).flatMap(types => [types].flat().slice(0, 1).map(inspectValidator))
   )
   const separate = 'give each type its own validator, with arktype by .describe(…)'
@@ -58,7 +98,7 @@ export function assertValidChanges(changes: readonly TypeChange[], old: Contract
       throw new TypeError(`${first?.name} and ${name} have the same types: merge them, or ${separate}`)
     if (!used.some(each => findTypeInUnion(each, change.old)))
       throw new TypeError(
-        `the first type of ${name} occurs neither in the old contract nor in \`stored\`: pass the old validator first, and not a copy of it`
+        `the first type of ${name} occurs neither in the old contract nor in its stored types: pass the old validator first, and not a copy of it`
       )
     assertValidConverter(change)
   }
@@ -75,7 +115,14 @@ function assertValidConverter(change: TypeChange): void {
   const needsFunctions = objects === undefined || (up ?? down) !== undefined
   if (needsFunctions && (typeof up !== 'function' || typeof down !== 'function'))
     throw new TypeError(`${name} needs both functions, \`up\` and \`down\``)
-  if (objects === undefined) return
+  const { loses = objects === undefined ? '' : {} } = change
+  if (objects === undefined) {
+    if (typeof loses !== 'string') throw new TypeError(`${name} converts a whole value: write loses: 'what is lost'`)
+    return
+  }
+  if (!isObjectWithFields(loses) || Object.values(loses).some(each => typeof each !== 'string'))
+    throw new TypeError(`\`loses\` of ${name} must name its old fields: write loses: { <field>: 'what is lost' }`)
+  assertKnownNames(name, Object.keys(loses), objects.old.fields, 'field of its old type')
   assertKnownNames(
     name,
     [...Object.keys(renamed), ...Object.keys(removed)],

@@ -1,11 +1,8 @@
-// Derives the entry-by-entry transform and its reverse from the types in an upgrade's `stored` option.
+// Converts the untyped entries whose types an upgrade names in its `stored` option.
 
 import type { StandardSchemaV1 } from '@standard-schema/spec'
 import type { StoredTypes } from '../change.js'
-import type { EntriesTransform } from '../entries.js'
-import type { ReverseEntries } from '../reverse.js'
-import type { ReadOnlyStateView } from '../state-view.js'
-import type { MappedEntry, MappingWrites } from '../twin.js'
+import type { MappedEntry } from '../twin.js'
 import { ConverterCompiler, identityConverter, type ConverterPair } from './converters.js'
 import type { TopLevelTypePair } from './differences.js'
 import {
@@ -16,7 +13,9 @@ import {
   type ShapeLink,
   type ShapeLinker
 } from './link.js'
-import { findUndeclaredLoss } from './losses.js'
+import { fitValue } from './fit.js'
+import { convertWithLookups, type QueryRunner } from './lookups.js'
+import { describeDeclaredLosses, findUndeclaredLoss } from './losses.js'
 import { isProvablyReversible } from './reversible.js'
 import { inspectValidator } from './shapes/inspect.js'
 import { listShapesRecursively, mapNestedShapes, sharesFieldValidators, type ValidatorShape } from './shapes/shape.js'
@@ -30,6 +29,8 @@ interface StoredType extends ConverterPair {
    * that the author has declared are ignored.
    */
   findLoss(original: unknown, restored: unknown): string | undefined
+  /** Returns the largest part of a value that the old type accepts, or `undefined`. */
+  fitToOldType(value: unknown): unknown
   /** Validates a value with the old or the new type, and returns the first validation error. */
   validate(side: 'old' | 'new', value: unknown): Promise<string | undefined>
 }
@@ -127,108 +128,86 @@ export function createStoredTypeLookup(roots: readonly TopLevelTypePair[], linke
     .toSorted((a, b) => b.name.length - a.name.length)
     .map(({ name, link }) => ({
       name,
-      pattern: new RegExp(`^${name.replace(/\/$/, '').split('*').map(escapeRegExp).join('[^/]*')}(/|$)`),
+      pattern: toNamePattern(name),
       ...converters.compile(link),
+      fitToOldType: (value: unknown) => link.old.source && fitValue(link.old.source.validator, value),
       findLoss: (original: unknown, restored: unknown) => findUndeclaredLoss(link, original, restored),
       validate: async (side: 'old' | 'new', value: unknown) => validateAgainstShape(link[side], value)
     }))
   return entry => {
-    const path = entryPath(entry)
+    const path = toEntryPath(entry)
     return types.find(each => each.pattern.test(path))
   }
 }
 
-/**
- * Checks the names in the `stored` option for misspellings, using a peer's real state. A name is suspect if it matches no entry. It counts
- * as misspelt if an entry with a similar name has a value of the declared type.
- *
- * @throws TypeError if a name is misspelt, so that the upgrade fails in its dry run
- */
-export async function assertNoMisspeltStoredNames(
-  names: readonly string[],
-  findStored: StoredTypeLookup,
-  state: ReadOnlyStateView
-): Promise<void> {
-  const unmatched = new Set(names)
-  const suspects = new Map<string, string>()
-  for await (const [key, text] of state.iterator<string, string>({ valueEncoding: 'utf8' })) {
-    if (unmatched.size === 0) return
-    const path = key.replace(/!([^!]+)!/gy, '$1/')
-    const matched = findStored({ sublevel: [], key: path })
-    if (matched !== undefined) unmatched.delete(matched.name)
-    for (const name of matched === undefined ? unmatched : []) {
-      if (
-        suspects.has(name) ||
-        name.slice(0, 3).toLowerCase() !== path.slice(0, Math.min(3, name.length)).toLowerCase()
-      )
-        continue
-      const type = findStored({ sublevel: [], key: name }) as StoredType
-      const value = tryOrUndefined((): unknown => JSON.parse(text))
-      if (type.up !== identityConverter && (await type.validate('old', value)) === undefined) suspects.set(name, path)
-    }
-  }
-  for (const [name, path] of suspects)
-    if (unmatched.has(name))
-      throw new TypeError(
-        `\`stored.${name}\` matches no entry, but ${JSON.stringify(path)} has its type: correct the name, or name that entry too`
-      )
+/** Returns whether an entry has one of these names, which have the form of those in `stored`. */
+export function createNameMatcher(names: readonly string[]): (entry: MappedEntry) => boolean {
+  const patterns = names.map(toNamePattern)
+  return entry => patterns.some(pattern => pattern.test(toEntryPath(entry)))
+}
+
+function toNamePattern(name: string): RegExp {
+  return new RegExp(`^${name.replace(/\/$/, '').split('*').map(escapeRegExp).join('[^/]*')}(/|$)`)
 }
 
 /**
- * Returns the entry-by-entry transform for the stored types. The transform throws if `up` followed by `down` does not restore an entry. The
- * upgrade then fails in its dry run, before any data is lost.
+ * Returns the new value of an entry as JSON, or `undefined` if its bytes stay as they are.
+ * @throws TypeError if a result is invalid, or if `up` followed by `down` does not restore the entry
  */
-export function deriveEntriesTransform(findStored: StoredTypeLookup): EntriesTransform {
-  return {
-    startsEmpty: true,
-    async entries(entry, { newState }) {
-      const type = findStored(entry)
-      if (type === undefined || type.up === identityConverter) return putEntry(newState, entry)
-      try {
-        const converted = await convertAndValidate(type, 'up', entry.value)
-        const lost = type.findLoss(
-          entry.value,
-          JSON.parse(await convertAndValidate(type, 'down', JSON.parse(converted)))
-        )
-        if (lost !== undefined)
-          throw new TypeError(
-            `\`down\` does not restore value${lost} (correct the change, or declare this with \`loses\`)`
-          )
-        await putEntry(newState, entry, converted)
-      } catch (cause) {
-        const problem = await validateAgainstOldType(type, entry)
-        const why =
-          problem === undefined
-            ? formatError(cause)
-            : `it does not have the type of \`stored.${type.name}\` (${problem})`
-        throw new TypeError(`the entry ${JSON.stringify(entryPath(entry))} cannot be converted: ${why}`, { cause })
-      }
-    }
+export async function convertStoredEntry(
+  type: StoredType,
+  entry: MappedEntry,
+  runQuery: QueryRunner
+): Promise<string | undefined> {
+  if (type.up === identityConverter) return undefined
+  try {
+    const converted = await convertAndValidate(type, 'up', entry.value, runQuery)
+    const restored = await convertAndValidate(type, 'down', JSON.parse(converted), runQuery)
+    const lost = type.findLoss(entry.value, JSON.parse(restored))
+    if (lost === undefined) return converted
+    throw new TypeError(`\`down\` does not restore value${lost} (correct the change, or declare this with \`loses\`)`)
+  } catch (cause) {
+    const problem = await validateAgainstOldType(type, entry)
+    if (problem === undefined) throw cause
+    throw new TypeError(`it does not have the type of \`stored.${type.name}\` (${problem})`, { cause })
   }
 }
 
-/** Returns the reverse transform. It never throws, because one entry must not block a rollback (R22). */
-export function deriveReverseTransform(findStored: StoredTypeLookup): ReverseEntries {
-  return {
-    setsAside: true,
-    async entries(entry, { oldState, aside }) {
-      const type = findStored(entry)
-      if (type === undefined || type.down === identityConverter) return putEntry(oldState, entry)
-      const converted = tryOrUndefined(() => JSON.stringify(type.down(entry.value)))
-      if (converted !== undefined) await putEntry(oldState, entry, converted)
-      const isRecoverable = tryOrUndefined(() => {
-        const [original, restored] = [entry.value, type.up(JSON.parse(converted ?? ''))]
-        return (findPathOfLostValue(original, restored) ?? findPathOfLostValue(restored, original)) === undefined
-      })
-      if (isRecoverable !== true) await putEntry(aside, entry)
-    }
+/**
+ * Converts an entry back, as far as the old type accepts it. Never throws. Returns `undefined` if its bytes stay as they are. The result
+ * has no `json` if nothing fits.
+ */
+export async function revertStoredEntry(
+  type: StoredType,
+  entry: MappedEntry,
+  runQuery: QueryRunner
+): Promise<{ readonly json?: string; readonly isRecoverable: boolean } | undefined> {
+  if (type.down === identityConverter) return undefined
+  let json: string | undefined
+  try {
+    const converted: unknown = JSON.parse(
+      JSON.stringify(await convertWithLookups(() => type.down(entry.value), runQuery))
+    )
+    const fitted = (await type.validate('old', converted)) === undefined ? converted : type.fitToOldType(converted)
+    if (fitted === undefined) return { isRecoverable: false }
+    json = JSON.stringify(fitted)
+    const [original, restored] = [entry.value, await convertWithLookups(() => type.up(fitted), runQuery)]
+    const lost = findPathOfLostValue(original, restored) ?? findPathOfLostValue(restored, original)
+    return { json, isRecoverable: lost === undefined }
+  } catch {
+    // The caller sets the entry aside.
+    return { ...(json !== undefined && { json }), isRecoverable: false }
   }
 }
 
 /** Describes the data that the upgrade and its reverse transform lose. `splitDeclaredLosses` in `@instar/core` parses this text. */
-export function describeDataLostInRollback(roots: readonly TopLevelTypePair[]): string {
-  const [lost, unknown] = [new Set<string>(), new Set<string>()]
-  const [declared, dropped] = [new Set<string>(), new Set<string>()]
+export function describeDataLostInRollback(
+  roots: readonly TopLevelTypePair[],
+  collections: Readonly<Record<'added' | 'byHand' | 'dropped', readonly string[]>>
+): string {
+  const lost = new Set(collections.added.map(name => `the collection ${name}`))
+  const unknown = new Set(collections.byHand.map(name => `any detail of ${name} that \`down\` drops`))
+  const [declared, dropped] = [new Set<string>(), new Set(collections.dropped.map(name => `the collection ${name}`))]
   for (const { name, link: root } of roots)
     for (const link of listLinksRecursively(root)) {
       const { change, notes } = link
@@ -239,7 +218,7 @@ export function describeDataLostInRollback(roots: readonly TopLevelTypePair[]): 
       for (const field of [...Object.keys(change?.added ?? {}), ...optional]) lost.add(`${field} in ${name}`)
       if (change?.down !== undefined && !isReversible) unknown.add(`any detail of ${name} that \`down\` drops`)
       for (const field of Object.keys(change?.removed ?? {})) dropped.add(`${field} in ${name}`)
-      if (change?.loses !== undefined) declared.add(change.loses)
+      for (const loss of change ? describeDeclaredLosses(change) : []) declared.add(loss)
     }
   const lists = [
     { names: [...lost, ...unknown], remark: 'the original entries are set aside' },
@@ -256,8 +235,13 @@ export function describeDataLostInRollback(roots: readonly TopLevelTypePair[]): 
  * Converts a value, and returns the result as JSON. The result is validated after a round trip through JSON, because the class will read it
  * in that form.
  */
-async function convertAndValidate(type: StoredType, direction: 'up' | 'down', value: unknown): Promise<string> {
-  const json = JSON.stringify(type[direction](value) ?? null)
+async function convertAndValidate(
+  type: StoredType,
+  direction: 'up' | 'down',
+  value: unknown,
+  runQuery: QueryRunner
+): Promise<string> {
+  const json = JSON.stringify((await convertWithLookups(() => type[direction](value), runQuery)) ?? null)
   const problem = await type.validate(direction === 'up' ? 'new' : 'old', JSON.parse(json))
   if (problem !== undefined) throw new TypeError(`\`${direction}\` gives an invalid value (${problem})`)
   return json
@@ -268,26 +252,13 @@ async function validateAgainstOldType(type: StoredType, entry: MappedEntry): Pro
   return value === undefined ? 'it is not JSON' : type.validate('old', value)
 }
 
-/** Writes an entry under its original key bytes. The value is `json` if given, and otherwise the entry's original value. */
-function putEntry(state: MappingWrites, entry: MappedEntry, json?: string): Promise<void> {
-  const { key, value } = entry.decode<Uint8Array>({ keyEncoding: 'view', valueEncoding: 'view' })
-  // Build the sublevel prefix by hand, because `sublevel()` refuses some names that can occur here. For example, the plain key `!a b!c` is
-  // parsed as the key `c` in a sublevel with the invalid name `a b`.
-  const prefix = Array.from(entry.sublevel.map(name => `!${name}!`).join(''), each => each.charCodeAt(0))
-  const valueEncoding = json === undefined ? 'view' : 'utf8'
-  return state.put(Uint8Array.from([...prefix, ...key]), json ?? value, { keyEncoding: 'view', valueEncoding })
-}
-
-function entryPath({ sublevel, key }: Pick<MappedEntry, 'sublevel' | 'key'>): string {
+/** Returns the names of an entry's sublevels and its key, joined by `/`. */
+export function toEntryPath({ sublevel, key }: Pick<MappedEntry, 'sublevel' | 'key'>): string {
   return [...sublevel, key].join('/')
 }
 
 function escapeRegExp(text: string): string {
   return text.replace(/[\\^$.+?()[\]{}|]/g, '\\$&')
-}
-
-function formatError(error: unknown): string {
-  return error instanceof Error ? error.message : String(error)
 }
 
 function tryOrUndefined<T>(run: () => T): T | undefined {

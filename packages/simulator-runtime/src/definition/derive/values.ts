@@ -55,6 +55,32 @@ export function findPathOfLostArrayItem(given: readonly unknown[], other: readon
   return undefined
 }
 
+/** Runs a validator that must be synchronous, as those of a collection are. @throws TypeError if it returns a promise */
+export function validateNow(validator: StandardSchemaV1, value: unknown): StandardSchemaV1.Result<unknown> {
+  const result = validator['~standard'].validate(value)
+  if (!(result instanceof Promise)) return result
+  // Prevent an unhandled rejection. The error thrown below reports the problem.
+  result.catch(() => undefined)
+  throw new TypeError('its validator is asynchronous or has thrown, but a stored type must be validated synchronously')
+}
+
+/** Returns a validator's output, with the fields of its input that the validator has stripped. It copies only the parts that lack a field. */
+export function keepUndeclaredFields(output: unknown, input: unknown): unknown {
+  if (output === input || typeof output !== 'object' || output === null) return output
+  if (Array.isArray(output))
+    return Array.isArray(input) && input.some(item => typeof item === 'object')
+      ? output.map((item, i) => keepUndeclaredFields(item, input[i]))
+      : output
+  if (!isObjectWithFields(output) || !isObjectWithFields(input)) return output
+  let kept = output
+  for (const key of Object.keys(input)) {
+    const isDeclared = Object.hasOwn(output, key)
+    const field = isDeclared ? keepUndeclaredFields(output[key], input[key]) : input[key]
+    if (!isDeclared || field !== output[key]) kept = { ...kept, [key]: field }
+  }
+  return kept
+}
+
 /** Formats the first issue that a validator has reported, with its path. */
 export function formatFirstIssue([issue]: readonly StandardSchemaV1.Issue[]): string {
   const path = Array.from(issue?.path ?? [], part => String(typeof part === 'object' ? part.key : part)).join('.')

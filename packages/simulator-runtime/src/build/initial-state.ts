@@ -1,10 +1,12 @@
 import { errorCodeOf, InstarError, messageOf } from '@instar/core'
 import type { BinaryLevelDatabase } from '@instar/disk/level'
 import type { Initialize } from '../definition/define-class.js'
-import { WriteLayer, type ByteKey } from './write-layer.js'
-import { CommandStateAccess } from './request-access.js'
-import { StateStore } from './store.js'
-import { PrefixedStateView } from './view.js'
+import { WriteLayer, type ByteKey } from '../state/write-layer.js'
+import { CommandStateAccess } from '../state/request-access.js'
+import { StateStore } from '../state/store.js'
+import { mountCollections } from '../collections/catalog.js'
+import type { CollectionTypes } from '../collections/collection-type.js'
+import { createCollectionViews, createUntypedStateView } from '../collections/collection-view.js'
 
 /**
  * Runs the `initialize` function of a class, and returns its writes without storing them. The caller must store them. The returned keys
@@ -12,13 +14,14 @@ import { PrefixedStateView } from './view.js'
  */
 export async function buildInitialState(
   db: BinaryLevelDatabase,
-  initialize: Initialize | undefined,
+  { initialize, collections }: { readonly initialize?: Initialize | undefined; readonly collections: CollectionTypes },
   prefix: ByteKey
 ): Promise<WriteLayer> {
   if (initialize === undefined) return new WriteLayer()
   const access = new CommandStateAccess(new StateStore(db, { sync: true, onBroken: () => undefined }))
   try {
-    await initialize(new PrefixedStateView(access, prefix))
+    const mounted = mountCollections(collections, prefix)
+    await initialize(createUntypedStateView(access, prefix, mounted), createCollectionViews(access, mounted))
   } catch (error) {
     if (isDatabaseError(error)) throw error
     // Report this as a failure of the author's code, not as a damaged state, because restoring a backup would not help.

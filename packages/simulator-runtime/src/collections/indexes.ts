@@ -1,0 +1,106 @@
+// The rows of an index. Each index has a key space of its own, so no reader of the state sees its rows.
+//
+// - A row's key is the encoded fields, followed by the entry's key. Its value is the entry's key.
+// - In a unique index, a row's key is only the fields. So one read finds a duplicate, and no range is needed.
+//
+// An index is plain data. So the running host can build the indexes of the next version without loading that version's code.
+
+import { sha256Hex } from '@instar/core'
+import { isObjectWithFields } from '../definition/derive/values.js'
+import type { ByteKey } from '../state/write-layer.js'
+import { encodeParts, isSortable } from './ordered-key.js'
+import { decodeStoredValue } from './stored-value.js'
+
+/** One index of a collection. */
+export interface IndexDefinition {
+  readonly collection: string
+  readonly name: string
+  readonly isUnique: boolean
+  readonly fields: ReadonlyArray<readonly PathStep[]>
+}
+
+/** One field name in a path. */
+export interface PathStep {
+  readonly key: string
+  /** Set if the field is a list, and the path continues in each item. */
+  readonly isList?: true
+  /** The field's default as stored JSON. It applies to entries that were written before the field existed. */
+  readonly fallback?: string
+}
+
+/** An index, and the key prefix of its rows. */
+export interface MountedIndex extends IndexDefinition {
+  readonly prefix: ByteKey
+}
+
+const uniqueSuffix = '-unique'
+
+/** Returns the id of an index. Two indexes with the same id have the same rows, so an index can be renamed without a build. */
+export function computeIndexId({ collection, fields, isUnique }: IndexDefinition): string {
+  return sha256Hex(JSON.stringify([collection, fields])).slice(0, 16) + (isUnique ? uniqueSuffix : '')
+}
+
+export function isUniqueIndexId(id: string): boolean {
+  return id.endsWith(uniqueSuffix)
+}
+
+/** Returns the key prefix of a collection's entries, within the key prefix of their state. */
+export function toCollectionPrefix(statePrefix: ByteKey, name: string): ByteKey {
+  return `${statePrefix}!${name}!`
+}
+
+/** Whether an index allows only one entry with these fields. As in SQL, an absent or null field equals no other. */
+export function isExclusive({ isUnique }: IndexDefinition, fields: readonly unknown[]): boolean {
+  return isUnique && fields.every(field => field !== undefined && field !== null)
+}
+
+/** Returns the database key of the row that the entry `key` has for these fields. */
+export function toRowKey(index: MountedIndex, fields: readonly unknown[], key: ByteKey): ByteKey {
+  return index.prefix + encodeParts(fields) + (isExclusive(index, fields) ? '' : key)
+}
+
+/** Returns the database keys of an entry's rows. `value` is the stored value, without defaults. */
+export function listRowKeys(index: MountedIndex, key: ByteKey, value: unknown): ByteKey[] {
+  let rows: unknown[][] = [[]]
+  for (const path of index.fields) {
+    const fields = readPath(value, path)
+    rows = rows.flatMap(row => fields.map(field => [...row, field]))
+  }
+  return rows.map(fields => toRowKey(index, fields, key))
+}
+
+/** Lists an entry's rows in these indexes. An absent entry has none, and neither has an adopted entry that is not JSON. */
+export function listRows(
+  indexes: readonly MountedIndex[],
+  key: ByteKey,
+  bytes: Buffer | null | undefined
+): Array<{ readonly index: MountedIndex; readonly row: ByteKey }> {
+  if (indexes.length === 0 || bytes === undefined || bytes === null) return []
+  let value: unknown
+  try {
+    value = decodeStoredValue(bytes)
+  } catch {
+    // The rehearsal reports such an entry.
+    return []
+  }
+  return indexes.flatMap(index => listRowKeys(index, key, value).map(row => ({ index, row })))
+}
+
+/** Describes a unique index for messages, as in `email in the unique index byEmail`. */
+export function describeUniqueIndex({ name, fields }: IndexDefinition): string {
+  const paths = fields.map(path => path.map(({ key, isList }) => (isList ? `${key}[]` : key)).join('.'))
+  return `${paths.join(' and ')} in the unique index ${name}`
+}
+
+/** Returns the one value at a path, or one value for each item if the path passes through a list. */
+function readPath(value: unknown, path: readonly PathStep[]): unknown[] {
+  let values = [value]
+  for (const { key, isList, fallback } of path)
+    values = values.flatMap(parent => {
+      if (!isObjectWithFields(parent)) return isList ? [] : [undefined]
+      let field = Object.hasOwn(parent, key) ? parent[key] : undefined
+      if (field === undefined && fallback !== undefined) field = decodeStoredValue(Buffer.from(fallback))
+      return isList ? (Array.isArray(field) ? (field as unknown[]) : []) : [field]
+    })
+  return values.map(each => (isSortable(each) ? each : undefined))
+}

@@ -1,0 +1,43 @@
+import { Failed } from '../definition/call-refusal.js'
+import type { StateAccess } from '../state/access.js'
+import { byteKeyToBuffer, type ByteKey } from '../state/write-layer.js'
+import type { MountedCollection } from './catalog.js'
+import { describeUniqueIndex, listRows, type MountedIndex } from './indexes.js'
+
+/** Thrown if a write would give two entries the same fields in a unique index. The caller sees the message, so it names neither entry. */
+export class UniqueIndexError extends Failed {
+  /** @param owner the stored key of the entry that has the row */
+  constructor(
+    readonly index: MountedIndex,
+    readonly row: ByteKey,
+    readonly owner: ByteKey
+  ) {
+    super(`another entry of ${index.collection} has the same ${describeUniqueIndex(index)}`)
+  }
+}
+
+/**
+ * Returns the database writes that replace one entry and its rows. `null` deletes the entry.
+ * @throws UniqueIndexError
+ */
+export function planEntryWrites(
+  { read }: Pick<StateAccess, 'read'>,
+  { prefix, indexes }: Pick<MountedCollection, 'prefix' | 'indexes'>,
+  key: ByteKey,
+  bytes: Buffer | null
+): Array<[ByteKey, Buffer | null]> {
+  const writes: Array<[ByteKey, Buffer | null]> = [[prefix + key, bytes]]
+  const [before, after] = [listRows(indexes, key, read(prefix + key)), listRows(indexes, key, bytes)]
+  const ownerOf = (row: ByteKey): ByteKey | undefined => read(row)?.toString('latin1')
+  const [old, kept] = [new Set(before.map(each => each.row)), new Set(after.map(each => each.row))]
+  for (const { index, row } of before)
+    if (!kept.has(row) && (!index.isUnique || ownerOf(row) === key)) writes.push([row, null])
+  for (const { index, row } of after) {
+    const owner = index.isUnique ? ownerOf(row) : old.has(row) ? key : undefined
+    if (owner === key) continue
+    if (owner !== undefined && listRows([index], owner, read(prefix + owner)).some(each => each.row === row))
+      throw new UniqueIndexError(index, row, owner)
+    writes.push([row, byteKeyToBuffer(key)])
+  }
+  return writes
+}

@@ -1,0 +1,211 @@
+// Pairs the collections of two classes, and derives the conversion of their entries. Collections upgrade like methods: a key is compared
+// like a method's arguments, and a value like its result.
+
+import type { StandardSchemaV1 } from '@standard-schema/spec'
+import type { Contract } from '../../contract/contract.js'
+import type { CollectionChange, CollectionChangeStates } from '../change.js'
+import type { CollectionDefinitions } from '../collection.js'
+import type { MappedEntry } from '../twin.js'
+import { ConverterCompiler, identityConverter, type ConversionDirection } from './converters.js'
+import {
+  compareTopLevelTypes,
+  type ContractDifference,
+  type ContractTypeComparison,
+  type TopLevelTypePair
+} from './differences.js'
+import { resolveNameInNewVersion, type OldAndNew, type ShapeLink, type ShapeLinker } from './link.js'
+import { convertWithLookups, type QueryRunner } from './lookups.js'
+import { findUndeclaredLoss } from './losses.js'
+import type { ContractShape } from './shapes/inspect.js'
+import type { ValidatorShape } from './shapes/shape.js'
+import { findPathOfLostValue, formatFirstIssue, keepUndeclaredFields, validateNow } from './values.js'
+
+/** The author's options for the collections of a derived upgrade. */
+export interface DerivedCollectionOptions {
+  readonly collections?: Readonly<Record<string, CollectionChange>>
+  /** The data that the upgrade removes on purpose. An old collection that is named here needs no successor. */
+  readonly drops?: readonly string[]
+}
+
+/** A collection that both versions have, and that Instar converts by itself. */
+export interface CollectionPair extends OldAndNew<string> {
+  readonly key: ShapeLink
+  readonly value: ShapeLink
+}
+
+/** Views collections as a contract, with one query from key to value for each. The tools that compare contracts then apply to them. */
+export function toCollectionContract(definitions: CollectionDefinitions = {}): Contract {
+  const methods = Object.entries(definitions).map(([name, { key, value }]) => [
+    name,
+    { kind: 'query', input: key, output: value }
+  ])
+  return { name: 'collections', methods: Object.fromEntries(methods) as Contract['methods'] }
+}
+
+/**
+ * Pairs the collections of two versions, and compares their types. Skips a collection for which the author has written `up`.
+ * @param shapes the shapes of the results of {@link toCollectionContract}
+ */
+export function pairCollections(
+  shapes: OldAndNew<ContractShape>,
+  linker: ShapeLinker,
+  { collections = {}, drops = [] }: DerivedCollectionOptions = {}
+): ContractTypeComparison & { readonly pairs: CollectionPair[] } {
+  const renamed = Object.fromEntries(
+    Object.entries(collections).flatMap(([name, each]) => (each.renamed === undefined ? [] : [[name, each.renamed]]))
+  ) as Record<string, string>
+  const [pairs, differences] = [new Array<CollectionPair>(), new Array<ContractDifference>()]
+  const unpaired = new Map(Object.entries(shapes.new))
+  for (const [name, old] of Object.entries(shapes.old)) {
+    const newName = resolveNameInNewVersion(renamed, name) ?? ''
+    const next = unpaired.get(newName)
+    unpaired.delete(newName)
+    if (collections[name]?.up !== undefined) continue
+    if (next !== undefined)
+      pairs.push({
+        old: name,
+        new: newName,
+        key: linker.link(old.input, next.input),
+        value: linker.link(old.output, next.output)
+      })
+    else if (!drops.includes(name)) {
+      const stub = `collections: { ${name}: { renamed: '…' } }, or collections: { ${name}: { up: (key, value, states) => … } }, or drops: ['${name}']`
+      differences.push({ path: `collections.${name}`, what: 'is gone', stub, isUncertain: false })
+    }
+  }
+  const types = compareTopLevelTypes(listCollectionTypes(pairs), linker.changes)
+  return {
+    pairs,
+    additions: [...[...unpaired.keys()].map(name => `the collection ${name}`), ...types.additions],
+    differences: [...differences, ...types.differences]
+  }
+}
+
+/** Lists the key and the value of each collection. */
+export function listCollectionTypes(pairs: readonly CollectionPair[]): TopLevelTypePair[] {
+  return pairs.flatMap(({ old: name, key, value }): TopLevelTypePair[] => [
+    { name, link: key, role: 'stored', path: `collections.${name}(key)` },
+    { name, link: value, role: 'stored', path: `collections.${name}` }
+  ])
+}
+
+/** The views of a collection that the conversion uses. The host passes them in `oldCollections` and `newCollections`. */
+type Views = Readonly<
+  Record<string, { decode(entry: MappedEntry): [unknown, unknown]; put(key: unknown, value: unknown): Promise<void> }>
+>
+
+/** The collections of the two states between which an entry is converted. */
+export interface ConvertedCollections {
+  readonly oldCollections: object
+  readonly newCollections: object
+}
+
+/**
+ * What remains to be done with an entry after its conversion:
+ *
+ * - `copy`: its collection is unchanged, so its bytes stay as they are.
+ * - `setAside`: the old version cannot hold all of it.
+ */
+type Remainder = 'nothing' | 'copy' | 'setAside'
+
+/** Converts the entries of the collections that a derived upgrade knows. */
+export class CollectionConverter {
+  readonly #pairs: readonly CollectionPair[]
+  readonly #byHand: NonNullable<DerivedCollectionOptions['collections']>
+  readonly #converters: ConverterCompiler
+
+  constructor(pairs: readonly CollectionPair[], linker: ShapeLinker, { collections = {} }: DerivedCollectionOptions) {
+    this.#pairs = pairs
+    this.#byHand = collections
+    this.#converters = new ConverterCompiler(linker, 'stored')
+  }
+
+  /**
+   * Converts an entry of an old collection. An entry of a dropped collection is left out.
+   * @throws TypeError if a result is invalid, or if `down` does not restore the entry
+   */
+  async up(entry: MappedEntry, states: ConvertedCollections, runQuery: QueryRunner): Promise<Remainder> {
+    const [name = ''] = entry.sublevel
+    const pair = this.#pairs.find(each => each.old === name)
+    if (pair !== undefined && this.#isUnchanged(pair)) return 'copy'
+    const original = viewOf(states.oldCollections, name).decode(entry)
+    if (pair === undefined) await this.#byHand[name]?.up?.(...original, this.#toStates(states))
+    else {
+      const converted = await convertWithLookups(() => this.#upAndVerify(pair, original), runQuery)
+      await viewOf(states.newCollections, pair.new).put(...converted)
+    }
+    return 'nothing'
+  }
+
+  /** Converts an entry of a new collection back. The host fits an invalid result to the old type. Rethrows the errors of converters. */
+  async down(entry: MappedEntry, states: ConvertedCollections, runQuery: QueryRunner): Promise<Remainder> {
+    const [name = ''] = entry.sublevel
+    const pair = this.#pairs.find(each => each.new === name)
+    if (pair !== undefined && this.#isUnchanged(pair)) return 'copy'
+    const original = viewOf(states.newCollections, name).decode(entry)
+    if (pair === undefined) {
+      await this.#byHand[name]?.down?.(...original, this.#toStates(states))
+      // Instar cannot know what a hand-written function drops.
+      return 'setAside'
+    }
+    const converted = await convertWithLookups(() => this.#convert(pair, 'down', original), runQuery)
+    await viewOf(states.oldCollections, pair.old).put(...converted)
+    const restored = await convertWithLookups(() => this.#convertAndParse(pair, 'up', converted), runQuery)
+    const lost = findPathOfLostValue(original, restored) ?? findPathOfLostValue(restored, original)
+    return lost === undefined ? 'nothing' : 'setAside'
+  }
+
+  /** Whether a conversion leads to this collection of the new version, or from it. */
+  coversNewCollection(name: string): boolean {
+    return this.#pairs.some(each => each.new === name) || this.#byHand[name]?.down !== undefined
+  }
+
+  #isUnchanged(pair: CollectionPair): boolean {
+    const links = [pair.key, pair.value]
+    return pair.old === pair.new && links.every(link => this.#converters.compile(link).up === identityConverter)
+  }
+
+  #upAndVerify(pair: CollectionPair, original: Entry): Entry {
+    const converted = this.#convertAndParse(pair, 'up', original)
+    const restored = this.#convertAndParse(pair, 'down', converted)
+    for (const [i, part] of entryParts.entries()) {
+      const lost = findUndeclaredLoss(pair[part], original[i], restored[i])
+      if (lost !== undefined)
+        throw new TypeError(
+          `\`down\` does not restore ${part}${lost} (correct the change, or declare this with \`loses\`)`
+        )
+    }
+    return converted
+  }
+
+  #convert(pair: CollectionPair, direction: ConversionDirection, [key, value]: Entry): Entry {
+    const convert = (link: ShapeLink, part: unknown): unknown => this.#converters.compile(link)[direction](part)
+    return [convert(pair.key, key), convert(pair.value, value)]
+  }
+
+  /** Returns the converted entry as the other version would read it. */
+  #convertAndParse(pair: CollectionPair, direction: ConversionDirection, entry: Entry): Entry {
+    const side = direction === 'up' ? 'new' : 'old'
+    return this.#convert(pair, direction, entry).map((converted, i) => {
+      const part = entryParts[i] ?? 'value'
+      const result = validateNow(validatorOf(pair[part][side]), converted)
+      if (result.issues === undefined) return part === 'key' ? converted : keepUndeclaredFields(result.value, converted)
+      throw new TypeError(`\`${direction}\` gives an invalid ${part} (${formatFirstIssue(result.issues)})`)
+    }) as Entry
+  }
+
+  #toStates({ oldCollections, newCollections }: ConvertedCollections): CollectionChangeStates<never, never> {
+    return { oldCollections, newCollections, convert: this.#converters.convert } as CollectionChangeStates<never, never>
+  }
+}
+
+type Entry = [key: unknown, value: unknown]
+const entryParts = ['key', 'value'] as const
+
+function viewOf(collections: object, name: string): Views[string] {
+  return (collections as Views)[name] as Views[string]
+}
+
+function validatorOf(shape: ValidatorShape): StandardSchemaV1 {
+  return shape.source?.validator as StandardSchemaV1
+}

@@ -1,0 +1,45 @@
+// A rollback must end with a state that the old version can read (R22). So it keeps as much of an invalid value as the old type accepts.
+
+import type { StandardSchemaV1 } from '@standard-schema/spec'
+import { isObjectWithFields, validateNow, type PlainObject } from './values.js'
+
+type Path = readonly PropertyKey[]
+
+/** A value with more invalid parts than this is given up, so that one entry cannot delay a rollback for long. */
+const repairsMax = 200
+
+/**
+ * Removes the parts of a value that a validator refuses: unknown fields of a strict object, optional fields, and items of a list. A part that
+ * must be present becomes null if it may, and otherwise takes its parent with it. Returns `undefined` if nothing valid remains.
+ */
+export function fitValue(validator: StandardSchemaV1, value: unknown): unknown {
+  const listFaults = (candidate: unknown): Path[] => (validateNow(validator, candidate).issues ?? []).flatMap(toPaths)
+  let [fitted, faults] = [value, listFaults(value)]
+  for (let count = 0; faults[0] !== undefined; count++) {
+    if (count === repairsMax) return undefined
+    const before = faults.length
+    const repaired = listRepairs(fitted, faults[0]).find(each => listFaults(each).length < before)
+    if (repaired === undefined) return undefined
+    ;[fitted, faults] = [repaired, listFaults(repaired)]
+  }
+  return fitted
+}
+
+/** zod reports all unknown fields of an object in one issue, under `keys`. */
+function toPaths(issue: StandardSchemaV1.Issue & { readonly keys?: unknown }): Path[] {
+  const path = Array.from(issue.path ?? [], part => (typeof part === 'object' ? part.key : part))
+  return Array.isArray(issue.keys) ? issue.keys.map((key: string) => [...path, key]) : [path]
+}
+
+/** Lists copies of a value without the part at `path`, from the smallest loss to the largest. */
+function listRepairs(value: unknown, [key, ...below]: Path): unknown[] {
+  if (key === undefined || typeof key === 'symbol') return []
+  if (Array.isArray(value)) {
+    const at = Number(key)
+    return [...listRepairs(value[at], below).map(item => value.with(at, item)), value.toSpliced(at, 1)]
+  }
+  if (!isObjectWithFields(value)) return []
+  const { [key]: field, ...others } = value
+  const replace = (replacement: unknown): PlainObject => ({ ...value, [key]: replacement })
+  return [...listRepairs(field, below).map(replace), others, replace(null)]
+}
