@@ -1,5 +1,5 @@
 import { checkUpgrade, defineCalls, describeReport } from '@instar/check'
-import { change, defineUpgrade, type StoredTypes } from '@instar/simulator-runtime'
+import { change, defineUpgrade } from '@instar/simulator-runtime'
 import { describe, expect, it } from 'vitest'
 import type * as z from 'zod'
 import v3, * as V3 from '../src/tracker/v3.js'
@@ -14,8 +14,7 @@ const right = {
     const [given = '', ...others] = name.split(' ')
     return { given, family: others.join(' ') }
   },
-  down: ({ given, family }: NewPerson): OldPerson => ({ name: `${given} ${family}`.trim() }),
-  stored: { sessions: V3.Person, issues: V3.Issue, comments: V3.Comments } as StoredTypes
+  down: ({ given, family }: NewPerson): OldPerson => ({ name: `${given} ${family}`.trim() })
 }
 
 const mistakes: ReadonlyArray<[planted: string, wrong: Partial<typeof right>, message: RegExp]> = [
@@ -48,21 +47,6 @@ const mistakes: ReadonlyArray<[planted: string, wrong: Partial<typeof right>, me
     '`down` puts the family name first',
     { down: ({ given, family }) => ({ name: `${family} ${given}`.trim() }) },
     /^`up` and then `down` of version 2 change \S*name in the arguments of logIn/
-  ],
-  [
-    '`stored` forgets the comments',
-    { stored: { sessions: V3.Person, issues: V3.Issue } },
-    /`stored` of version 2 does not name "comments\/\w+"/
-  ],
-  [
-    '`stored` misspells the sessions',
-    { stored: { session: V3.Person, issues: V3.Issue, comments: V3.Comments } },
-    /does not name "sessions\/.*matches its "session"/
-  ],
-  [
-    '`stored` has the wrong type for the comments',
-    { stored: { ...right.stored, comments: V3.Person } },
-    /^the entry "comments\/\w+" does not have the \w+ type of `stored.comments`/
   ]
 ]
 
@@ -70,8 +54,8 @@ const calls = defineCalls(V3.contract, { opening: tracker => tracker.logIn({ nam
 
 describe('upgrade check finds in the split of a name that', { timeout: 120_000 }, () => {
   it.each(mistakes)('%s', async (_, wrong, message) => {
-    const { up, down, stored } = { ...right, ...wrong }
-    const upgrade = defineUpgrade({ from: v3, to: v4, changes: [change(V3.Person, V4.Person, { up, down })], stored })
+    const { up, down } = { ...right, ...wrong }
+    const upgrade = defineUpgrade({ from: v3, to: v4, changes: [change(V3.Person, V4.Person, { up, down })] })
     const report = await checkUpgrade({ versions: [v3, upgrade], specifications: [calls], seed: 1 })
     expect(report.failure?.text, describeReport(report)).toMatch(message)
   })

@@ -13,6 +13,5 @@ export default defineUpgrade({
       up: ({ active, done }) => ({ column: done ? 'done' : active ? 'doing' : 'todo' }),
       down: ({ column }) => ({ active: column === 'doing', done: column === 'done' })
     })
-  ],
-  stored: { edits: V1.Edit }
+  ]
 })

@@ -5,6 +5,5 @@ import v3, * as V3 from './v3.ts'
 export default defineUpgrade({
   from: v2,
   to: v3,
-  changes: [change(V2.Issue, V3.Issue, { renamed: { title: 'summary' } })],
-  stored: { issues: V2.Issue }
+  changes: [change(V2.Issue, V3.Issue, { renamed: { title: 'summary' } })]
 })

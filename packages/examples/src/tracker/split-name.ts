@@ -13,6 +13,5 @@ export default defineUpgrade({
       },
       down: ({ given, family }) => ({ name: `${given} ${family}`.trim() })
     })
-  ],
-  stored: { sessions: V3.Person, issues: V3.Issue, comments: V3.Comments }
+  ]
 })

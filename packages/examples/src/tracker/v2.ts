@@ -1,7 +1,7 @@
 // Version 2 adds the method `search`. It only extends the contract, so you can release this file as it is, without upgrade code.
 import { defineClass, defineContract, query } from '@instar/simulator-runtime'
 import * as z from 'zod'
-import { createMethods, text, Tracker } from './tracker.ts'
+import { createCollections, createMethods, text, Tracker } from './tracker.ts'
 
 export const Person = z.object({ name: z.string().regex(/^\S+( \S+)*$/) })
 export const Issue = z.object({ title: text, state: z.enum(['open', 'closed']), assignee: Person.nullable() })
@@ -19,4 +19,4 @@ class TrackerV2 extends Tracker<z.infer<typeof Person>, z.infer<typeof Issue>> {
   }
 }
 
-export default defineClass(contract, TrackerV2)
+export default defineClass(contract, TrackerV2, { collections: createCollections(Person, Issue) })

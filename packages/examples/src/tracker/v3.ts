@@ -1,7 +1,7 @@
 // Version 3 renames an issue's `title` to `summary`. The upgrade is rename-title.ts.
 import { defineClass, defineContract, query } from '@instar/simulator-runtime'
 import * as z from 'zod'
-import { createMethods, text, Tracker } from './tracker.ts'
+import { createCollections, createMethods, text, Tracker } from './tracker.ts'
 
 export const Person = z.object({ name: z.string().regex(/^\S+( \S+)*$/) })
 export const Issue = z.object({ summary: text, state: z.enum(['open', 'closed']), assignee: Person.nullable() })
@@ -10,7 +10,6 @@ export const contract = defineContract('Tracker', {
   ...createMethods(Person, Issue),
   search: query(z.tuple([text]), z.array(z.string()))
 })
-export const Comments = contract.methods.comments.output
 
 class TrackerV3 extends Tracker<z.infer<typeof Person>, z.infer<typeof Issue>> {
   protected readonly contract = contract
@@ -20,4 +19,4 @@ class TrackerV3 extends Tracker<z.infer<typeof Person>, z.infer<typeof Issue>> {
   }
 }
 
-export default defineClass(contract, TrackerV3)
+export default defineClass(contract, TrackerV3, { collections: createCollections(Person, Issue) })

@@ -1,7 +1,7 @@
 // Version 4 splits the `name` of a person into `given` and `family`. The upgrade is split-name.ts.
 import { defineClass, defineContract, query } from '@instar/simulator-runtime'
 import * as z from 'zod'
-import { createMethods, text, Tracker } from './tracker.ts'
+import { createCollections, createMethods, text, Tracker } from './tracker.ts'
 
 export const Person = z.object({
   given: z.string().regex(/^\S+$/),
@@ -22,4 +22,4 @@ class TrackerV4 extends Tracker<z.infer<typeof Person>, z.infer<typeof Issue>> {
   }
 }
 
-export default defineClass(contract, TrackerV4)
+export default defineClass(contract, TrackerV4, { collections: createCollections(Person, Issue) })

@@ -1,28 +1,37 @@
 import { hash, scrypt, timingSafeEqual } from 'node:crypto'
 import { promisify } from 'node:util'
-import { Failed, type ObjectContext } from '@instar/simulator-runtime'
+import { collection, Failed, type ObjectContext } from '@instar/simulator-runtime'
+import * as z from 'zod'
 
 const sessionMs = 7 * 24 * 3600 * 1000
 const deriveKey = promisify<string, string, number, Buffer>(scrypt)
 
-/** User accounts with password login and session cookies. Accounts and sessions are stored at one peer, and are not replicated. */
-export class Accounts {
-  protected readonly ctx: ObjectContext
+/** The key of an account is its name. The key of a session is the hash of its cookie. */
+export const accountCollections = {
+  accounts: collection(z.string(), z.object({ salt: z.string(), key: z.string() })),
+  sessions: collection(z.string(), z.object({ name: z.string(), endMs: z.number() }), { indexes: { byEnd: ['endMs'] } })
+}
 
-  constructor(ctx: ObjectContext) {
+export type AccountsContext = ObjectContext<unknown, typeof accountCollections>
+
+/** User accounts with password login and session cookies. Accounts and sessions are stored at one peer, and are not replicated. */
+export class Accounts<Context extends AccountsContext> {
+  protected readonly ctx: Context
+
+  constructor(ctx: Context) {
     this.ctx = ctx
   }
 
   async signUp(name: string, password: string): Promise<void> {
-    if (await this.#accounts().has(name)) throw new Failed('This name is taken.')
+    if (await this.ctx.collections.accounts.has(name)) throw new Failed('This name is taken.')
     const salt = this.ctx.randomUUID()
     const key = await deriveKey(password, salt, 32)
-    await this.#accounts().put(name, { salt, key: key.toString('hex') })
+    await this.ctx.collections.accounts.put(name, { salt, key: key.toString('hex') })
     await this.#startSession(name)
   }
 
   async logIn(name: string, password: string): Promise<void> {
-    const account = await this.#accounts().get(name)
+    const account = await this.ctx.collections.accounts.get(name)
     const key = await deriveKey(password, account?.salt ?? '', 32)
     if (account === undefined || !timingSafeEqual(key, Buffer.from(account.key, 'hex')))
       throw new Failed('The name or the password is wrong.')
@@ -30,7 +39,7 @@ export class Accounts {
   }
 
   async logOut(): Promise<void> {
-    await this.#sessions().del(hash('sha256', this.#getCookie()))
+    await this.ctx.collections.sessions.del(hash('sha256', this.#getCookie()))
     this.#setCookie('', 0)
   }
 
@@ -39,15 +48,15 @@ export class Accounts {
    * its session expires.
    */
   protected async findUser(): Promise<string | null> {
-    const session = await this.#sessions().get(hash('sha256', this.#getCookie()))
+    const session = await this.ctx.collections.sessions.get(hash('sha256', this.#getCookie()))
     return session !== undefined && this.ctx.now() < session.endMs ? session.name : null
   }
 
   async #startSession(name: string): Promise<void> {
-    for (const [key, { endMs }] of await this.#sessions().iterator().all())
-      if (endMs <= this.ctx.now()) await this.#sessions().del(key)
+    const { sessions } = this.ctx.collections
+    for await (const expired of sessions.index('byEnd').keys({ lte: [this.ctx.now()] })) await sessions.del(expired)
     const secret = this.ctx.randomUUID()
-    await this.#sessions().put(hash('sha256', secret), { name, endMs: this.ctx.now() + sessionMs })
+    await sessions.put(hash('sha256', secret), { name, endMs: this.ctx.now() + sessionMs })
     this.#setCookie(secret, sessionMs)
   }
 
@@ -65,13 +74,5 @@ export class Accounts {
   /** Returns a cookie name that is unique to this peer. Browsers ignore the port for cookies, so two peers on one host need different names. */
   #cookieName(): string {
     return `session-${this.ctx.id.slice(-8)}`
-  }
-
-  #accounts() {
-    return this.ctx.state.sublevel<string, { salt: string; key: string }>('accounts')
-  }
-
-  #sessions() {
-    return this.ctx.state.sublevel<string, { name: string; endMs: number }>('sessions')
   }
 }

@@ -1,20 +1,28 @@
-import { Failed, timerCaller } from '@instar/simulator-runtime'
-import { Accounts } from './accounts.ts'
+import { collection, Failed, timerCaller, type Collection } from '@instar/simulator-runtime'
+import * as z from 'zod'
+import { accountCollections, Accounts, type AccountsContext } from './accounts.ts'
 import type { BoardContract, Edit, TaskRow } from './contract.ts'
 
+/** Returns the collections of one version. `edits` has the latest edit of each task, by the task's id. */
+export function createCollections<Task>(edit: z.ZodType<Edit<Task>, Edit<Task>>) {
+  return { ...accountCollections, edits: collection(z.string(), edit) }
+}
+
+type BoardContext<Task> = AccountsContext & { readonly collections: { readonly edits: Collection<string, Edit<Task>> } }
+
 /** A list of tasks. Each peer has a complete copy, and sends its edits to the other peers. */
-export abstract class Board<Task> extends Accounts {
+export abstract class Board<Task> extends Accounts<BoardContext<Task>> {
   protected abstract readonly contract: BoardContract<Task>
 
   /** Returns all data of the page. A visitor without a login gets no tasks. */
   async view(): Promise<{ user: string | null; rows: Array<TaskRow<Task>> }> {
     const user = await this.findUser()
-    const edits = user === null ? [] : await this.#edits().values().all()
+    const edits = user === null ? [] : await this.ctx.collections.edits.values().all()
     return { user, rows: edits.flatMap(({ id, task, editor }) => (task === null ? [] : { id, task, editor })) }
   }
 
   async add(task: Task): Promise<string> {
-    // The id begins with the time. The state is sorted by key, so the oldest task comes first.
+    // The id begins with the time. A collection is sorted by key, so the oldest task comes first.
     const id = `${this.ctx.now()}-${this.ctx.randomUUID()}`
     await this.update(id, task)
     return id
@@ -24,10 +32,10 @@ export abstract class Board<Task> extends Accounts {
     const editor = await this.findUser()
     if (editor === null) throw new Failed('Log in first.')
     // An edit must be later than the edit that it replaces, even if this peer's clock is behind.
-    const previous = await this.#edits().get(id)
+    const previous = await this.ctx.collections.edits.get(id)
     const timeMs = Math.max(this.ctx.now(), (previous?.timeMs ?? 0) + 1)
     const edit = { id, task, editor, timeMs, peer: this.ctx.id }
-    await this.#edits().put(id, edit)
+    await this.ctx.collections.edits.put(id, edit)
     for (const peer of this.#otherPeers()) this.ctx.after(peer, this.contract).merge([edit])
   }
 
@@ -39,8 +47,8 @@ export abstract class Board<Task> extends Accounts {
   async merge(edits: Array<Edit<Task>>): Promise<void> {
     this.#assertPeer()
     for (const edit of edits) {
-      const stored = await this.#edits().get(edit.id)
-      if (stored === undefined || isLater(edit, stored)) await this.#edits().put(edit.id, edit)
+      const stored = await this.ctx.collections.edits.get(edit.id)
+      if (stored === undefined || isLater(edit, stored)) await this.ctx.collections.edits.put(edit.id, edit)
     }
   }
 
@@ -50,7 +58,7 @@ export abstract class Board<Task> extends Accounts {
    */
   dump(): Promise<Array<Edit<Task>>> {
     this.#assertPeer()
-    return this.#edits().values().all()
+    return this.ctx.collections.edits.values().all()
   }
 
   /** Fetches the edits of all other peers. Instar runs this flow when the members change, and retries it after an error. */
@@ -70,10 +78,6 @@ export abstract class Board<Task> extends Accounts {
 
   #otherPeers(): string[] {
     return this.ctx.members(this.contract).flatMap(({ id }) => (id === this.ctx.id ? [] : id))
-  }
-
-  #edits() {
-    return this.ctx.state.sublevel<string, Edit<Task>>('edits')
   }
 }
 
