@@ -6,6 +6,7 @@ import { describeMachine } from './output/machine.js'
 import { createBenchProgressLine } from './output/progress.js'
 import { formatTableByCase, formatTableByMetric } from './output/table.js'
 import { catchUpSuite } from './catch-up/suite.js'
+import { collectionsSuite } from './collections/suite.js'
 import { crowdSuite } from './crowd/suite.js'
 import { devSuite } from './dev/suite.js'
 import { fleetSuite } from './fleet/suite.js'
@@ -22,6 +23,7 @@ const suites: readonly BenchmarkSuite[] = [
   rpcSuite,
   httpSuite,
   watchSuite,
+  collectionsSuite,
   peerSuite,
   spreadSuite,
   fleetSuite,
