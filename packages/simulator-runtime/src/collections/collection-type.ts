@@ -16,7 +16,7 @@ import {
   listUnionOptions,
   type ValidatorShape
 } from '../definition/derive/shapes/shape.js'
-import { formatFirstIssue, keepUndeclaredFields, validateNow } from '../definition/derive/values.js'
+import { formatFirstIssue, isObjectWithFields, keepUndeclaredFields, validateNow } from '../definition/derive/values.js'
 import type { MappedEntry } from '../definition/twin.js'
 import type { ByteKey } from '../state/write-layer.js'
 import type { IndexDefinition, PathStep } from './indexes.js'
@@ -65,7 +65,7 @@ export class CollectionType {
   /** Whether the types have rules that the fingerprint does not cover, such as `refine`. */
   readonly hasHiddenRules: boolean
   /** Whether a stored value may lack a default. Only then does a read run the validator. */
-  readonly #fillsDefaults: boolean
+  readonly #lacksDefault: (stored: unknown) => boolean
 
   constructor(name: string, definition: CollectionDefinition) {
     assertValidDefinition(name, definition)
@@ -81,7 +81,7 @@ export class CollectionType {
     this.indexes = Object.entries(definition.indexes).map(([index, init]) => compileIndex(name, index, init, value))
     this.hasTextKeys = listUnionOptions(key).every(isText)
     this.hasHiddenRules = parts.some(each => isForeign(each) || each.rules?.includes(customConditionDescription))
-    this.#fillsDefaults = parts.some(each => isForeign(each) || hasDefaults(each))
+    this.#lacksDefault = createMissingDefaultCheck(value)
   }
 
   /** Returns a hash of the two types. It may also change with the release of Instar or of the validator's library. */
@@ -113,13 +113,10 @@ export class CollectionType {
     }
   }
 
+  /** Decodes a value, and fills in the defaults that it lacks. An invalid value stays as it is, because a read must not fail. */
   decodeValue(bytes: Buffer): unknown {
-    return this.withDefaults(decodeStoredValue(bytes))
-  }
-
-  /** Fills in the defaults that a stored value lacks. An invalid value stays as it is, because a read must not fail. */
-  withDefaults(stored: unknown): unknown {
-    if (!this.#fillsDefaults) return stored
+    const stored = decodeStoredValue(bytes)
+    if (!this.#lacksDefault(stored)) return stored
     const result = validateNow(this.definition.value, stored)
     return result.issues === undefined ? keepUndeclaredFields(result.value, stored) : stored
   }
@@ -256,6 +253,30 @@ function isForeign({ kind, source }: ValidatorShape): boolean {
   return kind === 'opaque' && source?.validator['~standard'].vendor !== 'instar'
 }
 
-function hasDefaults(shape: ValidatorShape): boolean {
-  return shape.kind === 'object' && Object.keys(shape.fields).some(key => findDefault(shape, key) !== undefined)
+/** Returns a function that finds out whether a value lacks a field with a default. It visits only the parts of the type that have defaults. */
+function createMissingDefaultCheck(root: ValidatorShape): (value: unknown) => boolean {
+  const listDefaults = (shape: ValidatorShape): string[] =>
+    shape.kind === 'object' ? Object.keys(shape.fields).filter(key => findDefault(shape, key) !== undefined) : []
+  const defaults = new Map(listShapesRecursively(root).map(shape => [shape, listDefaults(shape)]))
+  const isAffected = (shape: ValidatorShape): boolean =>
+    listShapesRecursively(shape).some(part => isForeign(part) || defaults.get(part)?.length)
+  const affected = new Set([...defaults.keys()].filter(isAffected))
+  return value => lacks(root, value)
+
+  function lacks(shape: ValidatorShape | undefined, value: unknown): boolean {
+    if (shape === undefined || !affected.has(shape)) return false
+    if (shape.kind === 'union') return shape.options.some(option => lacks(option, value))
+    if (shape.kind === 'list')
+      return Array.isArray(value) && value.some((item, i) => lacks(shape.items[i] ?? shape.rest, item))
+    if (shape.kind !== 'object') return true
+    if (!isObjectWithFields(value)) return false
+    if (defaults.get(shape)?.some(key => value[key] === undefined) === true) return true
+    for (const key in value)
+      if (
+        typeof value[key] === 'object' &&
+        lacks(Object.hasOwn(shape.fields, key) ? shape.fields[key] : shape.rest, value[key])
+      )
+        return true
+    return false
+  }
 }

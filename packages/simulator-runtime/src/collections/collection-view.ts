@@ -189,7 +189,11 @@ export class CollectionView extends RangeReader implements Collection<unknown, u
 
   #apply(writes: Iterable<[ByteKey, Buffer | null]>): void | Promise<void> {
     // Only the access of a transform returns a promise, whenever its buffer is full.
-    const flushes = Array.from(writes).flatMap(([key, bytes]) => this.access.write(key, bytes) ?? [])
+    const flushes: Array<Promise<void>> = []
+    for (const [key, bytes] of writes) {
+      const flush = this.access.write(key, bytes)
+      if (flush !== undefined) flushes.push(flush)
+    }
     return flushes.length === 0 ? undefined : Promise.all(flushes).then(() => undefined)
   }
 }

@@ -59,16 +59,6 @@ export function toRowKey(index: MountedIndex, fields: readonly unknown[], key: B
   return index.prefix + encodeParts(fields) + (isExclusive(index, fields) ? '' : key)
 }
 
-/** Returns the database keys of an entry's rows. `value` is the stored value, without defaults. */
-export function listRowKeys(index: MountedIndex, key: ByteKey, value: unknown): ByteKey[] {
-  let rows: unknown[][] = [[]]
-  for (const path of index.fields) {
-    const fields = readPath(value, path)
-    rows = rows.flatMap(row => fields.map(field => [...row, field]))
-  }
-  return rows.map(fields => toRowKey(index, fields, key))
-}
-
 /** Lists an entry's rows in these indexes. An absent entry has none, and neither has an adopted entry that is not JSON. */
 export function listRows(
   indexes: readonly MountedIndex[],
@@ -83,7 +73,22 @@ export function listRows(
     // The rehearsal reports such an entry.
     return []
   }
-  return indexes.flatMap(index => listRowKeys(index, key, value).map(row => ({ index, row })))
+  // This runs for each write, so it uses loops, which are several times as fast as `flatMap`.
+  const rows: Array<{ index: MountedIndex; row: ByteKey }> = []
+  for (const index of indexes) {
+    const columns = index.fields.map(path => readPath(value, path, 0, []))
+    const list = columns.find(each => each.length !== 1) ?? [undefined]
+    for (const item of list)
+      rows.push({
+        index,
+        row: toRowKey(
+          index,
+          columns.map(each => (each === list ? item : each[0])),
+          key
+        )
+      })
+  }
+  return rows
 }
 
 /** Describes a unique index for messages, as in `email in the unique index byEmail`. */
@@ -92,15 +97,18 @@ export function describeUniqueIndex({ name, fields }: IndexDefinition): string {
   return `${paths.join(' and ')} in the unique index ${name}`
 }
 
-/** Returns the one value at a path, or one value for each item if the path passes through a list. */
-function readPath(value: unknown, path: readonly PathStep[]): unknown[] {
-  let values = [value]
-  for (const { key, isList, fallback } of path)
-    values = values.flatMap(parent => {
-      if (!isObjectWithFields(parent)) return isList ? [] : [undefined]
-      let field = Object.hasOwn(parent, key) ? parent[key] : undefined
-      if (field === undefined && fallback !== undefined) field = decodeStoredValue(Buffer.from(fallback))
-      return isList ? (Array.isArray(field) ? (field as unknown[]) : []) : [field]
-    })
-  return values.map(each => (isSortable(each) ? each : undefined))
+/** Adds the one value at a path to `found`, or one value for each item if the path passes through a list. */
+function readPath(value: unknown, path: readonly PathStep[], depth: number, found: unknown[]): unknown[] {
+  const step = path[depth]
+  if (step === undefined) {
+    found.push(isSortable(value) ? value : undefined)
+    return found
+  }
+  const { key, isList, fallback } = step
+  let field: unknown
+  if (isObjectWithFields(value))
+    field = Object.hasOwn(value, key) ? value[key] : fallback && decodeStoredValue(Buffer.from(fallback))
+  if (isList === undefined) return readPath(field, path, depth + 1, found)
+  for (const item of Array.isArray(field) ? field : []) readPath(item, path, depth + 1, found)
+  return found
 }

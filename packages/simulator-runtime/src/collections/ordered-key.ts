@@ -11,6 +11,7 @@ export const highestByte: ByteKey = '\xff'
 const [scalarMark, tupleMark] = ['\x01', '\x02']
 
 const float = new DataView(new ArrayBuffer(8))
+const hexDigits = Array.from({ length: 256 }, (_, byte) => byte.toString(16).padStart(2, '0'))
 const ascii = /^[\x00-\x7f]*$/
 const constants = new Map<string, unknown>([
   ['a', undefined],
@@ -122,7 +123,11 @@ function decodeBigint(text: string): bigint {
 }
 
 function toHex(word: number): string {
-  return (word >>> 0).toString(16).padStart(8, '0')
+  return hexOfByte(word >>> 24) + hexOfByte(word >>> 16) + hexOfByte(word >>> 8) + hexOfByte(word)
+}
+
+function hexOfByte(word: number): string {
+  return hexDigits[word & 0xff] as string
 }
 
 function describeType(value: unknown): string {

@@ -190,6 +190,14 @@ describe('the declaration of a collection', () => {
     expect(notes?.indexes[0]?.fields).toEqual([[{ key: 'done', fallback: 'false' }]])
   })
 
+  it('fills in the defaults of nested parts', () => {
+    const value = z.object({ items: z.array(z.object({ count: z.int().default(1) }).nullable()) })
+    const notes = compile(collection(z.string(), value))().get('notes')
+    expect(notes?.decodeValue(Buffer.from('{"items":[null,{"count":2},{}]}'))).toEqual({
+      items: [null, { count: 2 }, { count: 1 }]
+    })
+  })
+
   it('gives an index no default that differs at each start', () => {
     const value = z.object({
       at: z.date().default(() => new Date()),
