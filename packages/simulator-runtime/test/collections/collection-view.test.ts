@@ -21,8 +21,8 @@ const store = defineStore({
 })
 const issue = (status: 'open' | 'closed', ms: number, more = {}) => ({ status, createdAt: new Date(ms), ...more })
 
-async function start() {
-  const started = await startStore([store])
+async function start(overrides = {}) {
+  const started = await startStore([store], overrides)
   await started.write(store, ({ issues }) =>
     issues.batch([
       { type: 'put', key: 'a', value: issue('open', 30, { tags: ['x', 'y', 'x'], slug: 'first' }) },
@@ -129,6 +129,23 @@ describe('an index', () => {
     await expect(failing).rejects.toThrow('no')
     const list = (name: 'byStatus' | 'byTag') => read(store, ({ issues }) => issues.index(name).keys().all())
     expect([await list('byStatus'), await list('byTag')]).toEqual([['a', 'c', 'ab'], ['a']])
+  })
+
+  it('makes a live query stale only if the range that it has read changes', async () => {
+    const stale: number[] = []
+    const { write, watch } = await start({ onStale: (ids: readonly number[]) => stale.push(...ids) })
+    for (const [id, status] of (['open', 'closed'] as const).entries())
+      await watch(id)(store, ({ issues }) =>
+        issues
+          .index('byStatus')
+          .values({ prefix: [status] })
+          .all()
+      )
+    await watch(2)(store, ({ issues }) => issues.index('bySlug').get('free'))
+    await write(store, ({ issues }) => issues.put('d', issue('closed', 1)))
+    await expect.poll(() => stale).toEqual([1])
+    await write(store, ({ issues }) => issues.put('ab', issue('open', 30, { slug: 'free' })))
+    await expect.poll(() => stale.toSorted()).toEqual([0, 1, 2])
   })
 
   it('refuses a duplicate if it is unique, also between concurrent writes, and in no part of a batch', async () => {

@@ -1,3 +1,4 @@
+import { cp } from 'node:fs/promises'
 import { describe, expect, it } from 'vitest'
 import * as z from 'zod'
 import {
@@ -12,6 +13,8 @@ import {
   query,
   type ObjectContext
 } from '../../src/index.js'
+import { openStateDatabase } from '../../src/state/database.js'
+import { readMetaRecord } from '../../src/state/meta.js'
 import { defineStore, startStore } from '../fixtures/collections.js'
 
 const text = z.string()
@@ -101,6 +104,49 @@ describe('the rollback of a patch', () => {
     expect(await read(old, ({ notes }) => notes.values().all())).toEqual([written.a, { title: 'b', tags: ['x'] }])
     expect(await read(old, ({ notes }) => notes.index('byTag').keys().all())).toEqual(['b'])
     expect(await readAside()).toEqual({ '!notes!b': written.b, '!notes!c': written.c })
+  })
+
+  it('loses nothing if the host is killed after any of its writes', async () => {
+    const indexes = { byEmail: { fields: ['email'], unique: true } } as const
+    const old = defineStore({ users: collection(text, z.strictObject({ email: text }), { indexes }) })
+    const next = defineStore({ users: collection(text, z.strictObject({ email: text, bio: text.optional() })) })
+    const copies: string[] = []
+    let isCopying = false
+    async function openState(path: string) {
+      const db = await openStateDatabase(path)
+      const batch = db.batch.bind(db)
+      return Object.assign(db, {
+        async batch(...args: Parameters<typeof batch>) {
+          await (batch as (...given: unknown[]) => Promise<void>)(...args)
+          if (!isCopying || (await readMetaRecord(db, path))?.meta.current !== 1) return
+          copies.push(`${path}-killed-${copies.length}`)
+          await cp(path, copies.at(-1)!, { recursive: true })
+        }
+      }) as typeof db
+    }
+    const { object, write } = await startStore([old, next], { openState })
+    await write(old, ({ users }) => users.put('m', { email: 'taken' }))
+    await object.upgrade()
+    await write(next, ({ users }) =>
+      Promise.all([users.put('a', { email: 'taken', bio: 'A' }), users.put('b', { email: 'b', bio: 'B' })])
+    )
+    isCopying = true
+    await object.rollBack(1)
+    isCopying = false
+    expect(copies.length).toBeGreaterThan(3)
+    for (const copy of copies.slice(0, 5)) {
+      const { read, listAside } = await startStore([old, next], {}, copy)
+      expect(await read(old, ({ users }) => users.index('byEmail').iterator().all())).toEqual([
+        ['b', { email: 'b' }],
+        ['m', { email: 'taken' }]
+      ])
+      expect(await listAside()).toEqual(
+        expect.arrayContaining([
+          ['!users!a', { email: 'taken', bio: 'A' }],
+          ['!users!b', { email: 'b', bio: 'B' }]
+        ])
+      )
+    }
   })
 
   it('builds a dropped unique index again, and sets the newer of two duplicates aside', async () => {
