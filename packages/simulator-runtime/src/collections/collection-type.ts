@@ -164,7 +164,10 @@ function assertValidKey(name: string, key: ValidatorShape): void {
   const isKey = (option: ValidatorShape): boolean =>
     option.kind === 'list'
       ? [...option.items, ...(option.rest ? [option.rest] : [])].every(isSortableShape)
-      : option.kind === 'opaque' || isText(option) || ('name' in option && /^(number|-?[\d.]+)$/.test(option.name))
+      : isText(option) || ('name' in option && /^(number|-?[\d.]+)$/.test(option.name))
+  // The type decides how a key is encoded, so it must be known.
+  if (key.kind === 'opaque')
+    throw new TypeError(`the key of the collection ${name} cannot be inspected, because ${key.reason}`)
   if (!listUnionOptions(key).every(isKey))
     throw new TypeError(
       `the key of the collection ${name} is ${formatShape(key)}: use a string, a number, or a tuple of simple values`

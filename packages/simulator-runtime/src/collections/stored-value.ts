@@ -10,6 +10,7 @@ const tagPrefix = '$instar.'
 const decoders: Readonly<Record<string, (content: never) => unknown>> = {
   [`${tagPrefix}date`]: (text: string) => new Date(text),
   [`${tagPrefix}bytes`]: (text: string) => Uint8Array.from(Buffer.from(text, 'base64')),
+  [`${tagPrefix}buffer`]: (text: string) => Buffer.from(text, 'base64'),
   [`${tagPrefix}bigint`]: BigInt,
   [`${tagPrefix}number`]: Number,
   [`${tagPrefix}undefined`]: () => undefined,
@@ -52,7 +53,8 @@ function tag(value: unknown, path: ReadonlyArray<string | number>): unknown {
   if (typeof value === 'bigint') return tagged('bigint', String(value))
   if (value === undefined) return tagged('undefined', null)
   if (value instanceof Date) return tagged('date', Number.isNaN(value.getTime()) ? '' : value.toISOString())
-  if (value instanceof Uint8Array) return tagged('bytes', Buffer.from(value).toString('base64'))
+  if (value instanceof Uint8Array)
+    return tagged(Buffer.isBuffer(value) ? 'buffer' : 'bytes', Buffer.from(value).toString('base64'))
   if (Array.isArray(value)) return Array.from(value, (item, i) => tag(item, [...path, i]))
   if (typeof value !== 'object' || ![Object.prototype, null].includes(Object.getPrototypeOf(value) as object)) {
     const where = path.length === 0 ? '' : `${path.join('.')}: `

@@ -190,6 +190,7 @@ describe('the declaration of a collection', () => {
     ['must be a list of field paths', indexed('status')],
     ['must be a list of field paths', indexed({ fields: ['slug'], uniq: true })],
     ['use a string, a number, or a tuple', collection(z.object({}) as never, Issue)],
+    ['the key of the collection notes cannot be inspected', collection(json<string>(), Issue)],
     ['transforms or coerces', collection(z.string(), z.object({ at: z.coerce.date() }))],
     ['transforms or coerces', collection(z.string(), z.string().transform(Number))],
     ['must be the result of collection(Key, Value)', Issue]

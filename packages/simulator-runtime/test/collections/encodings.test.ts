@@ -74,6 +74,11 @@ describe('stored values', () => {
     )
   })
 
+  it('keep a Buffer apart from other bytes', () => {
+    const value = [Buffer.of(1), Uint8Array.of(1)]
+    expect(decodeStoredValue(encodeStoredValue(value))).toStrictEqual(value)
+  })
+
   it('are the JSON of a sublevel, if JSON can hold them', () => {
     const value = { hash: '$2b$10$abc', list: [1, null], absent: undefined }
     expect(encodeStoredValue(value).toString()).toBe(JSON.stringify(value))

@@ -83,7 +83,8 @@ function createUncoveredDataError(entry: MappedEntry): TypeError {
   )
 }
 
-function formatEntry(entry: MappedEntry, collections: object): string {
+/** @param collections absent at a host of Instar 0.5.0 */
+function formatEntry(entry: MappedEntry, collections: object = {}): string {
   const [name = ''] = entry.sublevel
   const view = (collections as Record<string, { formatEntry?(entry: MappedEntry): string } | undefined>)[name]
   return view?.formatEntry?.(entry) ?? JSON.stringify(toEntryPath(entry))
