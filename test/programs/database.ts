@@ -21,8 +21,8 @@ const files = {
   // On its first run outside a rehearsal, this script hangs, so that the test can kill the peer.
   'one/restored.sh':
     'cd "$1"; [ -e begun ] || [ "$INSTAR_REHEARSAL" ] || { touch begun; exec sleep 600; }; echo >> finished',
-  'two/main.mjs':
-    programSource(`alter table notes drop old; create schema extra; create view extra.recent as table notes;
+  'two/main.mjs': programSource(`alter table notes drop if exists old; create schema if not exists extra;
+    create or replace view extra.recent as table notes;
     select lo_from_bytea(0, 'new'); insert into notes (text) values ('on trial')`),
   'two/restored.sh': '',
   'tools/kill': ''
