@@ -324,7 +324,7 @@ export {
   listInconclusivePeersCausingPause,
   listPeersWithAlarmingFailures
 } from './gates/health-gate.js'
-export { formatShortPeerIds, gateNames, type Wait } from './state/wait.js'
+export { describeWaitForVersion, formatShortPeerIds, gateNames, type Wait } from './state/wait.js'
 export {
   isInMaintenanceWindow,
   nextWindowOpeningMs,

@@ -127,7 +127,7 @@ it('accepts announcements from a peer that the operator has listed, even if unkn
 
 it('collects announcements in a large network for a quarter of a second, but reads a failure at once', () => {
   const { peer, announce, pass } = amongMany(1100)
-  const reason = () => peer.reasonOf(2)
+  const reason = () => peer.state.announced?.versions.find(each => each.version === 2)?.reason
   for (let i = 0; i < 5; i++) {
     expect(reason()).toContain('1100 peers do not serve')
     announce(i, 'waiting')

@@ -10,7 +10,7 @@ import { embedReasonInSentence, fullTextOf, type ReasonOrText } from '../reason.
 import { createSkipReason } from '../state/skips.js'
 import type { PeerState, VersionProgress } from '../state/state.js'
 import { describeDivergence, findReasonToStopVersion } from '../state/stop.js'
-import { createGateWait, type Wait } from '../state/wait.js'
+import { createGateWait, describeWaitForVersion, type Wait } from '../state/wait.js'
 import { findIntroductionWait, isIntroductionComplete } from './introduce/introduce.js'
 import { describeExpectedPause } from './introduce/rehearse-state.js'
 import { findLostCodeWait } from './lost-code.js'
@@ -91,7 +91,7 @@ function findEarlierVersionWait(state: PeerState, progress: VersionProgress): Wa
     if (other?.phase === 'superseded' || (!needsAll && other && isIntroductionComplete(other))) continue
     return {
       code: 'earlier',
-      reason: explainBlockByEarlierVersion(state, version) ?? `it waits for version ${earlier}`
+      reason: explainBlockByEarlierVersion(state, version) ?? describeWaitForVersion(earlier)
     }
   }
   return undefined

@@ -67,6 +67,11 @@ export function toWaitOfOtherStep(wait: Wait | undefined, prefix = ''): Wait | u
   return wait && { ...wait, kind: undefined, reason: embedReasonInSentence(wait.reason, clause => prefix + clause) }
 }
 
+/** Returns the reason of a version that only waits for its turn after another one. A report can replace it with the state of that version. */
+export function describeWaitForVersion(version: number): string {
+  return `it waits for version ${version}`
+}
+
 /** Formats a list of peer ids for display: the last eight characters of the first three ids, then the number of remaining peers. */
 export function formatShortPeerIds(peers: Sequence<string>): string {
   const shown = takeFirst(peers, 3).map(peer => shortenPeerId(peer))

@@ -4,6 +4,7 @@ import {
   splitReleaseNotes,
   describeInstarUpdate,
   describePhase,
+  describeWaitForVersion,
   type Descriptor,
   effectiveRunningVersion,
   findHaltOrFork,
@@ -242,10 +243,14 @@ function describeMember(
 /** Returns the earlier version that a peer must finish upgrading to before it can continue with `version`, if there is one (R4). */
 function findBlockingVersion({ versions, running }: ParticipantCohort['announced'], version: number) {
   const { phase, reason } = versions.find(each => each.version === version) ?? {}
-  if (phase === undefined || (phase !== 'known' && reason !== undefined)) return undefined
-  return versions.find(
+  if (phase === undefined) return undefined
+  const first = versions.find(
     each => each.version > running.version && each.version < version && toDisplayPhase(each) !== 'superseded'
   )
+  // Instar 0.5.0 announces no reason for such a wait.
+  const isBehind =
+    first && (phase === 'known' || reason === undefined || reason === describeWaitForVersion(first.version))
+  return isBehind ? first : undefined
 }
 
 function describeCommitCaveat(
