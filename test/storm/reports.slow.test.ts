@@ -132,6 +132,26 @@ describe('damaged code that no other peer has', () => {
 })
 
 describe('damaged code that another peer has', () => {
+  const offline: StormStep[] = [
+    { does: 'trouble', trouble: 'damagedCode', at: 1 },
+    release({ migrates: true }),
+    { does: 'cut off', at: 1 },
+    { does: 'crash', at: 1, thenMs }
+  ]
+
+  it('is not given up while the peer is offline, so the release is still rehearsed', async () => {
+    const { world, take, running } = await runStormSteps(3, offline)
+    await take({ does: 'trouble', trouble: undefined, at: 1, thenMs: 0 }, { does: 'return', at: 1, thenMs })
+    expect(running()).toEqual([2, 2, 2])
+    expect(world.peers[1]!.state.versions.get(2)?.rehearsal.passed).toBeDefined()
+  })
+
+  it('is given up at an offline peer after an approval', async () => {
+    const { take, running } = await runStormSteps(3, [...offline, { does: 'peer approve', at: 1, thenMs: 0 }])
+    await take({ does: 'idle', thenMs: minuteMs })
+    expect(running()).toEqual([2, 2, 2])
+  })
+
   it('is fetched again while the release still runs', async () => {
     const { world, first, take } = await runStormSteps(2, [])
     const { bundle } = first.state.host.plan!.object.program!

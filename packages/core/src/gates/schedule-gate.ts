@@ -218,23 +218,24 @@ export function repairsInstalledOrFailedVersion(state: Readonly<PeerState>, { ve
  */
 export function findConnectivityWait(state: PeerState, progress: VersionProgress, now: Now): Wait | undefined {
   const { version } = progress
-  const { neighbours, roster, lapsesAtMs = Infinity } = state
+  const { roster, lapsesAtMs = Infinity } = state
   const policy = effectivePolicy(state)
   if (now.wallMs >= lapsesAtMs && roster.size > 0 && !isCheckWaivedByOperator(progress, 'wait') && !policy.goNow) {
     const reason = `its membership has lapsed, so it has no turn in the schedule; it waits for a new certificate, or for \`instar peer approve ${version} --now\``
     return createGateWait('schedule', { code: 'lapsed', reason, kind: 'approval' })
   }
-  const isMember = (entry: RosterEntry | undefined) => entry !== undefined && isAdmitted(state, entry, now)
-  if (neighbours === undefined || neighbours.some(peer => isMember(roster.get(peer)))) return undefined
-  if (
-    isCheckWaivedByOperator(progress, 'risk') ||
-    policy.approve ||
-    policy.goNow ||
-    ![...roster.values()].some(isMember)
-  )
+  if (isCheckWaivedByOperator(progress, 'risk') || policy.approve || policy.goNow || !isOffline(state, now))
     return undefined
   const reason = `this peer reaches no other member, so it could miss a halt; it waits for a connection, or for \`instar peer approve ${version}\``
   return createGateWait('schedule', { code: 'contact', reason, kind: 'approval' })
+}
+
+/** Whether the network has other members, and this peer is connected to none of them. */
+export function isOffline(state: PeerState, now: Now): boolean {
+  const { neighbours, roster } = state
+  const isMember = (entry: RosterEntry | undefined) => entry !== undefined && isAdmitted(state, entry, now)
+  if (neighbours === undefined || neighbours.some(peer => isMember(roster.get(peer)))) return false
+  return [...roster.values()].some(isMember)
 }
 
 /** Returns the wall clock time at which the next maintenance window opens. The peer must evaluate the schedule gate again at that time. */

@@ -162,7 +162,7 @@ const downloadsBeforeGone = 3
 
 /** Whether a bundle is missing here, and no other peer seems to have it. The peer still keeps trying to fetch it. */
 export function isBundleGone({ bundles }: Readonly<PeerState>, bundle: string): boolean {
-  return (bundles.get(bundle)?.attempt ?? 0) >= downloadsBeforeGone
+  return (bundles.get(bundle)?.misses ?? 0) >= downloadsBeforeGone
 }
 
 /** Returns a bundle that a class upgrade needs, and that this peer has tried and failed to fetch. Returns undefined if there is none. */

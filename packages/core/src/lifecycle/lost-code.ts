@@ -39,6 +39,9 @@ export function recoverLostCode(context: StepContext): void {
   const served = listServedBundles(state)
   const needed = [...served, ...upgrades.flatMap(each => listRequiredBundles(state, each.upgrade))]
   for (const bundle of missing) if (needed.includes(bundle)) ensureBundle(context, bundle)
+  // After an approval, the failed downloads of an offline peer count too, because its operator has decided not to wait for a connection.
+  if (upgrades.some(each => isApprovedWithoutCode(state, each.version)))
+    for (const [id, download] of state.bundles) if (served.includes(id)) download.misses = download.attempt
   const bundle = missing.find(each => served.includes(each))
   // Do not make later versions wait after a crash loop or a failed rollback. Only an upgrade can help then, and the upgrade may not need
   // the lost code.
@@ -85,8 +88,12 @@ function mayUpgradeWithoutCode(state: PeerState, version: number): boolean {
   return (
     state.host.status === 'down' ||
     listVersionsSupersededBy(state, version).includes(state.running) ||
-    isCheckWaivedByOperator(state.versions.get(version), 'rehearsal')
+    isApprovedWithoutCode(state, version)
   )
+}
+
+function isApprovedWithoutCode(state: PeerState, version: number): boolean {
+  return isCheckWaivedByOperator(state.versions.get(version), 'rehearsal')
 }
 
 /** Retires the old versions whose simulation objects were in the lost code, because the host of the next version could not load them. */

@@ -431,6 +431,8 @@ export interface BundleDownloadState {
   cause: Reason | undefined
   /** Set if the peer had stored the bundle, and has then found it damaged or missing. */
   readonly wasLost?: true
+  /** The number of failed attempts that suggest that no other peer has the bundle. An attempt of an offline peer suggests nothing. */
+  misses?: number
 }
 
 /** Returns the state that a peer has before its first input. */

@@ -1,6 +1,7 @@
 import { type ClassUpgrade, listUpgradeBundles } from '../../descriptor/descriptor.js'
 import { listSchedulingFunctions, type Schedule } from '../../descriptor/schedule.js'
 import { computeBackoffMs } from '../../config.js'
+import { isOffline } from '../../gates/schedule-gate.js'
 import { currentAndPendingUpgrades, listRequiredBundles } from '../../hosting/programs.js'
 import { listNeededInstarBundles } from '../../hosting/instar-releases.js'
 import type { LoadOutcome } from '../../state/input.js'
@@ -115,12 +116,13 @@ export function recordFetchOutcome(context: StepContext, bundle: BundleDownloadS
   if (outcome.ok) {
     bundle.status = 'ready'
     bundle.cause = undefined
-    bundle.attempt = 0
+    bundle.attempt = bundle.misses = 0
     return
   }
   bundle.status = 'wanted'
   bundle.cause = outcome.cause
   bundle.attempt++
+  if (!isOffline(context.state, context.now)) bundle.misses = (bundle.misses ?? 0) + 1
   // Retry a stalled fetch without a delay. The stall itself has already taken time, and the peer should get the bundle soon after it
   // becomes available.
   const delayMs = outcome.isStalled === true ? 0 : computeBackoffMs(context.state.config.timing, bundle.attempt)
