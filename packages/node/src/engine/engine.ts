@@ -217,10 +217,14 @@ function createNotStoredError(thrown: unknown): InstarError {
   )
 }
 
-function logEntry(log: Logger, entry: JournalEntry): void {
+/** Writes a journal entry to the log. Logs often go to other machines, so the hints of findings are left out (R23). */
+export function logEntry(log: Logger, entry: JournalEntry): void {
   if ((entry.type === 'phase' || entry.type === 'update') && entry.cause !== undefined)
     log.warn({ entry }, `version ${entry.version} is ${describePhase(entry.phase)}: ${entry.cause}`)
-  else log.info({ entry }, 'journal')
+  else if (entry.type === 'rehearsed' && entry.count?.findings !== undefined) {
+    const findings = entry.count.findings.map(({ hint: _, ...rest }) => rest)
+    log.info({ entry: { ...entry, count: { ...entry.count, findings } } }, 'journal')
+  } else log.info({ entry }, 'journal')
 }
 
 /** Converts an entry to the format of the journal file. */

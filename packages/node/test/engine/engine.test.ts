@@ -1,7 +1,14 @@
-import { defaultPolicy, defaultTiming, InstarError, type PeerConfig } from '@instar/core'
+import {
+  defaultPolicy,
+  defaultTiming,
+  InstarError,
+  toStoredTestResults,
+  type JournalEntry,
+  type PeerConfig
+} from '@instar/core'
 import { pino } from 'pino'
 import { expect, test } from 'vitest'
-import { Engine } from '../../src/engine/engine.js'
+import { Engine, logEntry } from '../../src/engine/engine.js'
 
 const config: PeerConfig = {
   peer: 'one',
@@ -51,4 +58,14 @@ test('a caller gets an error while the journal cannot be written, and the entry 
   expect(engine.problem()).toBeUndefined()
   await expect(engine.waitUntilPersisted()).resolves.toBeUndefined()
   await engine.stop()
+})
+
+test('the log omits the hint of a finding, because a hint quotes stored values', () => {
+  const lines: string[] = []
+  const findings = [{ check: 'rows', subject: 'options', result: 'lost rows', hint: 'name begins with alice' }] as const
+  const results = toStoredTestResults({ count: { counted: {}, gaps: [], findings } })
+  const entry = { type: 'rehearsed', version: 2, chainId: '', stateVersion: 1, ...results } as JournalEntry
+  logEntry(pino({}, { write: line => lines.push(line) }), entry)
+  expect(lines.join()).toContain('lost rows')
+  expect(lines.join()).not.toContain('alice')
 })
