@@ -97,6 +97,16 @@ describe('damaged code that no other peer has', () => {
     await new Storm({ seed: 3, peersCount: 3, isProgram, steps: [...steps, release({})] }).run()
   })
 
+  it('retires no version while the next release needs an approval, and names the risk of that approval', async () => {
+    const releases = [release({ migrates: true }), release({ migrates: true, schedule: 'manual' })]
+    const { world, take, running } = await runStormSteps(2, [...releases, damage, { ...restart, thenMs }], false)
+    const peer = world.peers[1]!
+    expect(peer.state.versions.get(1)?.phase).toBe('committed')
+    expect(world.status(peer).problems.join()).toContain('without a rehearsal')
+    await take({ does: 'peer approve', at: 1, thenMs })
+    expect(running()[1]).toBe(3)
+  })
+
   it('does not keep a late peer from catching up on several versions', async () => {
     const away: StormStep[] = [damage, { does: 'leave', at: 1 }, release({}), release({}), release({})]
     const { running } = await runStormSteps(3, [...away, { does: 'return', at: 1, thenMs }], false)

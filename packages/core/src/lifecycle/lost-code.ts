@@ -5,6 +5,7 @@
 // runs, because the old version cannot start again. So a serving peer does it only for a repair, or after its operator's approval.
 
 import { listVersionBundles } from '../descriptor/descriptor.js'
+import { lacksScheduleApproval, scheduleOf } from '../gates/schedule-gate.js'
 import { buildHostPlan, buildUpgradePlan, computeHostGoal, listPlanBundles } from '../hosting/goal.js'
 import {
   currentAndPendingUpgrades,
@@ -66,10 +67,10 @@ export function findLostCodeWait(state: PeerState, now: Now): Wait | undefined {
     next === undefined
       ? 'the peer tries to fetch it'
       : `version ${next} uses it; if it exists nowhere, supersede version ${next} with a release that does not`
-  return {
-    code: isDownloadStalled(state, bundle, now) ? 'lostCode' : 'fetching',
-    reason: `${describeLostCode(state, bundle)}, and ${outlook}`
-  }
+  const reason = `${describeLostCode(state, bundle)}, and ${outlook}`
+  return isDownloadStalled(state, bundle, now)
+    ? { code: 'lostCode', reason, cause: reason }
+    : { code: 'fetching', reason }
 }
 
 function describeLostCode({ log, running }: PeerState, bundle: string): string {
@@ -85,11 +86,11 @@ function findUpgradeWithoutCode(state: PeerState, bundle: string): number | unde
 }
 
 function mayUpgradeWithoutCode(state: PeerState, version: number): boolean {
-  return (
-    state.host.status === 'down' ||
-    listVersionsSupersededBy(state, version).includes(state.running) ||
-    isApprovedWithoutCode(state, version)
-  )
+  if (isApprovedWithoutCode(state, version)) return true
+  const [progress, schedule] = [state.versions.get(version), scheduleOf(state, version)]
+  // Giving up the code can retire old versions for good. If the version needs an approval anyway, its operator decides that too.
+  if (progress && schedule && lacksScheduleApproval(state, progress, schedule)) return false
+  return state.host.status === 'down' || listVersionsSupersededBy(state, version).includes(state.running)
 }
 
 function isApprovedWithoutCode(state: PeerState, version: number): boolean {
