@@ -20,6 +20,14 @@ test('a release stops if its second start loses data or fails', options, async (
   expect(await fetchJson(peer, '/comments')).toBe(1204)
 })
 
+test('the second start finds the files that the first one has written to its home folder', options, async () => {
+  const { author, toRelease } = await startForum()
+  const key = `const key = process.env.HOME + '/key'
+    if (!fs.existsSync('encrypted')) for (const each of [key, 'encrypted']) fs.writeFileSync(each, '', { flag: 'wx' })
+    fs.readFileSync(key)`
+  await author.succeed(toRelease(key))
+})
+
 test('a slow second start is no part of the predicted pause', options, async () => {
   const { author, peer, toRelease } = await startForum()
   const slow = atRestart('Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 15_000)')

@@ -203,7 +203,7 @@ export function buildSandboxFileSystemView(
   reach: SandboxAccess,
   machine: MachineInfo
 ): SandboxFileSystemView {
-  const { write = [], temporary = [], hide = [], isRehearsal } = reach
+  const { write = [], temporary = [], hide = [], isRehearsal, rehearsalHome } = reach
   const read = [
     ...(reach.read ?? []),
     ...(reach.image === undefined
@@ -234,7 +234,9 @@ export function buildSandboxFileSystemView(
     return {
       ...view,
       read: [...present(sandbox.system), ...grants, ...read],
-      temporary: [...view.temporary, home],
+      ...(rehearsalHome === undefined
+        ? { temporary: [...view.temporary, home] }
+        : { write: [{ from: rehearsalHome, to: home }, ...view.write] }),
       live: [...(reach.live ?? []), ...(reach.namespaces === undefined ? [] : grants)],
       sockets
     }

@@ -11,10 +11,12 @@ import type { TerminalSize } from './terminal.js'
  */
 export interface SandboxAccess extends Partial<Pick<SandboxFileSystemView, 'read' | 'write' | 'temporary' | 'hide'>> {
   /**
-   * Whether the command is a rehearsal (an isolated test run). A rehearsal has an empty home folder. It can see the paths that the operator
+   * Whether the command is a rehearsal (an isolated test run). A rehearsal has its own home folder. It can see the paths that the operator
    * has granted only if `namespaces` is set, and it can never write to them.
    */
   readonly isRehearsal?: boolean
+  /** The folder that a rehearsal sees as its home folder. Without it, the files in the home folder end with the command. */
+  readonly rehearsalHome?: string
   /**
    * The source paths of the `read` mounts that running processes also use. A rehearsal (an isolated test run) cannot use a socket or named
    * pipe in these paths, or in a path that the operator has granted (R23).

@@ -5,6 +5,7 @@ import { existsSync } from 'node:fs'
 import { mkdir, rename, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { invariant, mainEndpointName, rehearsalCommandOf, type ProgramPlan } from '@instar/core'
+import { translateDiskErrors } from '@instar/disk'
 import type { LaunchCommand } from '@instar/sandbox'
 import { runAfterRestoreCommand } from '../databases/databases.js'
 import { dataFolderOf } from '../files/binding.js'
@@ -32,7 +33,7 @@ export function createRehearsalEnvironment(live: ProgramEnvironment, copy: CopyF
     stateDirectory,
     overlays,
     databaseCopies,
-    launcher: isolateLauncher(live.launcher),
+    launcher: isolateLauncher(live.launcher, rehearsalHomeOf(stateDirectory)),
     volumes: live.volumes && new VolumeCopies(live.volumes.paths, live.volumes.config),
     shownDirectory: live.stateDirectory,
     outsideAccess: 'read',
@@ -82,11 +83,19 @@ class VolumeCopies extends FolderVolumes {
   }
 }
 
-function isolateLauncher(launcher: ProgramEnvironment['launcher']): ProgramEnvironment['launcher'] {
+/** Returns the home folder of all commands on a copy. It outlives each command, because a release may need its files at the next start. */
+export function rehearsalHomeOf(stateDirectory: string): string {
+  return join(dirname(stateDirectory), 'rehearsal-home')
+}
+
+function isolateLauncher(launcher: ProgramEnvironment['launcher'], home: string): ProgramEnvironment['launcher'] {
   invariant(launcher.sandbox !== undefined, 'a program is rehearsed only in a sandbox')
   return {
     sandbox: launcher.sandbox,
-    start: command => launcher.start(isolateCommand(command)),
+    start: async command => {
+      await translateDiskErrors(home, () => mkdir(home, { recursive: true, mode: 0o700 }))
+      return launcher.start(isolateCommand(command, home))
+    },
     openNamespaces: init => launcher.openNamespaces({ ...init, ports: undefined, isVolatile: true }),
     whyUnenforced: controller => launcher.whyUnenforced(controller),
     openFiles: () => launcher.openFiles(),
@@ -96,11 +105,11 @@ function isolateLauncher(launcher: ProgramEnvironment['launcher']): ProgramEnvir
   }
 }
 
-function isolateCommand({ reach, env, source, ...command }: LaunchCommand): LaunchCommand {
+function isolateCommand({ reach, env, source, ...command }: LaunchCommand, home: string): LaunchCommand {
   const container = reach?.container && { ...reach.container, devices: undefined }
   return {
     ...command,
-    reach: { ...reach, container, isRehearsal: true },
+    reach: { ...reach, container, isRehearsal: true, ...(reach?.image === undefined && { rehearsalHome: home }) },
     env: { ...env, INSTAR_REHEARSAL: '1' },
     source: source === 'check' || source === 'exec' ? source : 'rehearsal',
     // Set no grace period for stopping. If the peer crashes, a leftover rehearsal command needs no clean shutdown, because its data is only a copy.
