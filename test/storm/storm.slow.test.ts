@@ -430,14 +430,9 @@ describe('a planted mistake', () => {
     ],
     [
       'G',
-      'a peer waits for its operator after a restart',
+      'the status asks for a person after good releases',
       'good releases meet a crash',
-      {
-        fact: fact =>
-          fact.fact === 'start' && fact.epoch > 1
-            ? { ...fact, entries: [...fact.entries, { type: 'policy', set: { hold: true } }] }
-            : fact
-      }
+      { status: status => ({ ...status, problemRecords: [{ code: 'damage', text: 'planted' }] }) }
     ]
   ])('breaks promise %s: %s', async ([promise, , story, mistake]) => {
     await expect(new Storm(stories[story], mistake).run()).rejects.toThrow(`Promise ${promise} is broken`)
