@@ -180,6 +180,14 @@ describe('damaged code that another peer has', () => {
   })
 })
 
+it('does not claim that the schedule of a failed version is being evaluated', async () => {
+  const { first, take } = await runStormSteps(1, [release({ flaw: 'start' })])
+  await take({ does: 'crash', thenMs })
+  const { versions } = buildWhyReport(stateOf(first), first.now, [], certifiedAdmission, { peer: undefined, limit: 1 })
+  expect(versions.at(-1)).toMatchObject({ version: 2, phase: 'failed' })
+  expect(JSON.stringify(versions)).not.toContain('being evaluated')
+})
+
 describe('a group with a limit of 1, and a member in each of two channels', () => {
   async function planAndRelease(channel: string, steps: readonly StormStep[] = [], beforeLast?: 'approval') {
     const { world, first, author, take, running } = await runStormSteps(['stable', 'beta'], [])

@@ -44,6 +44,8 @@ export function listApplicableGates(
   if (!isGated) return wave === undefined ? gates : [...gates, { name: 'schedule', wait: wave }]
   const limit = isUpdate ? findGroupLimitWaitForInstarUpdate(state, now) : findGroupLimitWait(state, version, now)
   const wait = step === undefined ? findScheduleWait(state, progress, now) : findCatchUpWait(state, progress, step, now)
+  // The peer evaluates no schedule for a version that has failed here.
+  if (wait?.code === 'evaluating' && isFailurePhase(phase)) return [...gates, { name: 'limit', wait: limit }]
   // A schedule's decision lists only a sample of the peers that it waits for. List all of them, so that one command can revoke them.
   const isDecided = wait?.code === 'strategy' || wait?.code === 'failures'
   // The peer polls a busy program more often than it evaluates the schedule.
