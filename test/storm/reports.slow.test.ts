@@ -97,6 +97,16 @@ describe('damaged code that no other peer has', () => {
     await new Storm({ seed: 3, peersCount: 3, isProgram, steps: [...steps, release({})] }).run()
   })
 
+  it('retires no version while the next release needs an approval, and names the risk of that approval', async () => {
+    const releases = [release({ migrates: true }), release({ migrates: true, schedule: 'manual' })]
+    const { world, take, running } = await runStormSteps(2, [...releases, damage, { ...restart, thenMs }], false)
+    const peer = world.peers[1]!
+    expect(peer.state.versions.get(1)?.phase).toBe('committed')
+    expect(world.status(peer).problems.join()).toContain('without a rehearsal')
+    await take({ does: 'peer approve', at: 1, thenMs })
+    expect(running()[1]).toBe(3)
+  })
+
   it('does not keep a late peer from catching up on several versions', async () => {
     const away: StormStep[] = [damage, { does: 'leave', at: 1 }, release({}), release({}), release({})]
     const { running } = await runStormSteps(3, [...away, { does: 'return', at: 1, thenMs }], false)
@@ -132,6 +142,26 @@ describe('damaged code that no other peer has', () => {
 })
 
 describe('damaged code that another peer has', () => {
+  const offline: StormStep[] = [
+    { does: 'trouble', trouble: 'damagedCode', at: 1 },
+    release({ migrates: true }),
+    { does: 'cut off', at: 1 },
+    { does: 'crash', at: 1, thenMs }
+  ]
+
+  it('is not given up while the peer is offline, so the release is still rehearsed', async () => {
+    const { world, take, running } = await runStormSteps(3, offline)
+    await take({ does: 'trouble', trouble: undefined, at: 1, thenMs: 0 }, { does: 'return', at: 1, thenMs })
+    expect(running()).toEqual([2, 2, 2])
+    expect(world.peers[1]!.state.versions.get(2)?.rehearsal.passed).toBeDefined()
+  })
+
+  it('is given up at an offline peer after an approval', async () => {
+    const { take, running } = await runStormSteps(3, [...offline, { does: 'peer approve', at: 1, thenMs: 0 }])
+    await take({ does: 'idle', thenMs: minuteMs })
+    expect(running()).toEqual([2, 2, 2])
+  })
+
   it('is fetched again while the release still runs', async () => {
     const { world, first, take } = await runStormSteps(2, [])
     const { bundle } = first.state.host.plan!.object.program!
@@ -148,6 +178,14 @@ describe('damaged code that another peer has', () => {
     await take({ does: 'trouble', trouble: undefined, thenMs })
     expect(running()).toEqual([2])
   })
+})
+
+it('does not claim that the schedule of a failed version is being evaluated', async () => {
+  const { first, take } = await runStormSteps(1, [release({ flaw: 'start' })])
+  await take({ does: 'crash', thenMs })
+  const { versions } = buildWhyReport(stateOf(first), first.now, [], certifiedAdmission, { peer: undefined, limit: 1 })
+  expect(versions.at(-1)).toMatchObject({ version: 2, phase: 'failed' })
+  expect(JSON.stringify(versions)).not.toContain('being evaluated')
 })
 
 describe('a group with a limit of 1, and a member in each of two channels', () => {
