@@ -1,9 +1,9 @@
 // Lets a synchronous converter read a value through a query. The converter runs, and each lookup whose result is unknown is noted. The
 // queries then run, and the conversion starts again with their results. Converters are pure, so a second run has no effect.
 
+import { toTaggedJson } from '../../codec/tagged-json.js'
 import type { Contract } from '../../contract/contract.js'
 import type { LookupsOf } from '../change.js'
-import { toTaggedJson } from '../../web/tagged-json.js'
 import type { MaybePromise } from './values.js'
 
 /** Runs a query of the version whose data is converted. */
