@@ -423,6 +423,22 @@ export {
   type DataCountRequest,
   type DataLoss
 } from './health/data-count.js'
+export {
+  isPrefix,
+  prefixPattern,
+  profileLimits,
+  selectTablesToProfile,
+  type ColumnProfile
+} from './health/column-profile.js'
+export { backupPath, compareInventories, isInGap } from './health/find-losses.js'
+export type {
+  ColumnInventory,
+  DataInventory,
+  DatabaseInventory,
+  FileFingerprint,
+  InventoryGap,
+  TableInventory
+} from './health/inventory.js'
 export { formatDeclaredRows, listDeclaredRows, type DeclaredRows } from './health/declared-rows.js'
 export {
   acceptances,

@@ -6,10 +6,8 @@
 
 import { createHash } from 'node:crypto'
 import { closeSync, constants, fstatSync, openSync, readSync } from 'node:fs'
-import { toOneLine, type Finding } from '@instar/core'
+import { backupPath, isInGap, toOneLine, type DataInventory, type FileFingerprint, type Finding } from '@instar/core'
 import { countNonDatabaseFiles } from './database-files.js'
-import { backupPath, isInGap } from './find-losses.js'
-import type { DataInventory, FileFingerprint } from './inventory.js'
 
 /** The limits that keep the fingerprints cheap. A tiny file, such as a version number, proves neither a copy nor a loss. */
 export const fingerprintLimits = { files: 2000, filesPerFolder: 40, bytesMin: 16, bytesMax: 64 * 1024 }

@@ -4,12 +4,16 @@
 
 import { lstatSync, readdirSync } from 'node:fs'
 import type { DatabaseSync } from 'node:sqlite'
-import { nameSuggestsTemporaryData, type DeclaredRows } from '@instar/core'
+import {
+  nameSuggestsTemporaryData,
+  profileLimits,
+  selectTablesToProfile,
+  type ColumnInventory,
+  type DeclaredRows
+} from '@instar/core'
 import { fingerprintLimits, takeFingerprints } from './abandoned-files.js'
-import { profileLimits, selectTablesToProfile } from './column-profile.js'
 import type { CounterOutputLine } from './counter-output.js'
 import { classifyDatabaseFolder, countNonDatabaseFiles, isGitRepository, isSqliteFile } from './database-files.js'
-import type { ColumnInventory } from './inventory.js'
 import { countSqliteCells, countSqliteRows, profileSqliteColumn, withSqliteDatabase } from './sqlite-tables.js'
 
 /** The input of the counter process. Each entry has a name for the inventory, and a path in the sandbox. */

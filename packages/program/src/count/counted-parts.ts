@@ -9,6 +9,7 @@ import {
   nameSuggestsTemporaryData,
   type DataCount,
   type DataLoss,
+  type InventoryGap,
   type ProgramPlan
 } from '@instar/core'
 import { isInsideFolder, measureFolderBytesWithinBudget } from '@instar/disk'
@@ -17,7 +18,6 @@ import { computeRootVolumeName } from '../files/roots.js'
 import type { ProgramEnvironment } from '../launch/environment.js'
 import { toPrintableName } from './counter-output.js'
 import type { CountedFolder } from './file-inventory.js'
-import type { InventoryGap } from './inventory.js'
 import { findRootDatabases } from './root-databases.js'
 
 /**

@@ -1,10 +1,17 @@
 // The counter process opens files that the service has written, so the peer does not trust its output. All messages for the user are
 // defined in this file, and never taken from that output (R23).
 
-import { nameSuggestsTemporaryData } from '@instar/core'
+import {
+  isPrefix,
+  nameSuggestsTemporaryData,
+  profileLimits,
+  type ColumnInventory,
+  type DataInventory,
+  type FileFingerprint,
+  type InventoryGap,
+  type TableInventory
+} from '@instar/core'
 import * as z from 'zod'
-import { isPrefix, profileLimits } from './column-profile.js'
-import type { ColumnInventory, DataInventory, FileFingerprint, InventoryGap, TableInventory } from './inventory.js'
 
 const name = z.string().transform(toPrintableName)
 const amount = z.int().min(0).max(1e12)

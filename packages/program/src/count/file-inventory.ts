@@ -3,7 +3,14 @@
 import { realpathSync } from 'node:fs'
 import { createInterface } from 'node:readline'
 import { fileURLToPath } from 'node:url'
-import { formatDuration, invariant, messageOf, stripFullStop, type DeclaredRows } from '@instar/core'
+import {
+  formatDuration,
+  invariant,
+  messageOf,
+  stripFullStop,
+  type DataInventory,
+  type DeclaredRows
+} from '@instar/core'
 import { fileHelper } from '@instar/disk'
 import {
   describeProcessExit,
@@ -17,7 +24,6 @@ import type { ProgramJob } from '../launch/environment.js'
 import { awaitCommandExit } from '../launch/job.js'
 import type { CounterRequest } from './count-files.js'
 import { parseCounterOutputLine, toDataInventory, type CounterOutputLine } from './counter-output.js'
-import type { DataInventory } from './inventory.js'
 
 /** One copied folder whose files a rehearsal counts: the data folder, a volume, or an image's root. */
 export interface CountedFolder {

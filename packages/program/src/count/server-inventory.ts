@@ -7,15 +7,23 @@
 
 import { addAbortSignal } from 'node:stream'
 import { setTimeout as delay } from 'node:timers/promises'
-import { hasContainers, nameSuggestsTemporaryData, type DeclaredRows } from '@instar/core'
+import {
+  hasContainers,
+  nameSuggestsTemporaryData,
+  profileLimits,
+  selectTablesToProfile,
+  type DatabaseInventory,
+  type DataInventory,
+  type DeclaredRows,
+  type InventoryGap,
+  type TableInventory
+} from '@instar/core'
 import { computeDiskReserveBytes, measureFreeDiskBytes } from '@instar/disk'
 import { isServerListening, type RunningCommand, type ServerProcess } from '@instar/sandbox'
 import type { ProgramEnvironment } from '../launch/environment.js'
 import { awaitCommandExit } from '../launch/job.js'
 import type { ProgramProcesses, ReadyProcess } from '../processes/program-processes.js'
 import type { ProgramRunner } from '../processes/program-runner.js'
-import { profileLimits, selectTablesToProfile } from './column-profile.js'
-import type { DatabaseInventory, DataInventory, InventoryGap, TableInventory } from './inventory.js'
 import {
   buildMariadbClientCommand,
   buildPostgresqlClientCommand,

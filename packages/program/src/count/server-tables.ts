@@ -1,9 +1,16 @@
 // Builds the statements that count the tables of a server, and parses their output. The release controls that server, so the output is
 // untrusted. No statement selects a stored value, except for the prefixes of a profile.
 
-import { formatDeclaredRows, type DeclaredRows } from '@instar/core'
-import { isPrefix, prefixPattern, profileLimits, type ColumnProfile } from './column-profile.js'
-import type { ColumnInventory, TableInventory } from './inventory.js'
+import {
+  formatDeclaredRows,
+  isPrefix,
+  prefixPattern,
+  profileLimits,
+  type ColumnInventory,
+  type ColumnProfile,
+  type DeclaredRows,
+  type TableInventory
+} from '@instar/core'
 import { columnKinds, type SqlDialect } from './sql-dialects.js'
 
 /** A table as the catalog of its database describes it. */

@@ -5,11 +5,17 @@ import { copyFileSync, lstatSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
 import { crc32 } from 'node:zlib'
-import { formatDeclaredRows, type DeclaredRows } from '@instar/core'
+import {
+  formatDeclaredRows,
+  prefixPattern,
+  profileLimits,
+  type ColumnInventory,
+  type ColumnProfile,
+  type DeclaredRows,
+  type TableInventory
+} from '@instar/core'
 import { createTemporaryFolder } from '@instar/disk'
-import { prefixPattern, profileLimits, type ColumnProfile } from './column-profile.js'
 import { loadFileHeader } from './database-files.js'
-import type { ColumnInventory, TableInventory } from './inventory.js'
 
 /**
  * The size limit for a database with an interrupted transaction. Rolling that transaction back needs a copy of the file, which is stored in

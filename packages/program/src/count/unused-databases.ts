@@ -3,14 +3,19 @@
 // a database if it holds the file open, or has changed it.
 
 import { posix } from 'node:path'
-import { nameSuggestsTemporaryData, toOneLine, type Finding } from '@instar/core'
+import {
+  backupPath,
+  nameSuggestsTemporaryData,
+  toOneLine,
+  type DatabaseInventory,
+  type DataInventory,
+  type Finding
+} from '@instar/core'
 import { isInsideFolder } from '@instar/disk'
 import { dataFolderOf } from '../files/binding.js'
 import type { ProgramJob } from '../launch/environment.js'
 import type { ProgramRunner } from '../processes/program-runner.js'
 import { toPrintableName } from './counter-output.js'
-import { backupPath } from './find-losses.js'
-import type { DatabaseInventory, DataInventory } from './inventory.js'
 
 const findingsMax = 20
 

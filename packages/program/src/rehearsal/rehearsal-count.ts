@@ -8,6 +8,7 @@
 
 import { setTimeout as delay } from 'node:timers/promises'
 import {
+  compareInventories,
   formatDuration,
   InstarError,
   isDeclaredLoss,
@@ -15,7 +16,8 @@ import {
   listProgramProcesses,
   listUndeclaredLosses,
   type DataCount,
-  type DataCountRequest
+  type DataCountRequest,
+  type DataInventory
 } from '@instar/core'
 import { isUpgradeAtFault } from '@instar/driver'
 import { findAbandonedFiles } from '../count/abandoned-files.js'
@@ -27,8 +29,6 @@ import {
   type UpgradeCountContext
 } from '../count/counted-parts.js'
 import { takeFileInventory } from '../count/file-inventory.js'
-import { compareInventories } from '../count/find-losses.js'
-import type { DataInventory } from '../count/inventory.js'
 import { listGapsForCrashedServers, takeServerInventory, type ServerInventory } from '../count/server-inventory.js'
 import { describeUnusedDatabases, findUnusedDatabases, listOpenFiles } from '../count/unused-databases.js'
 import type { ProgramRunner } from '../processes/program-runner.js'

@@ -1,7 +1,6 @@
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { listDeclaredRows } from '@instar/core'
-import type { DataInventory } from '../../src/count/inventory.js'
+import { listDeclaredRows, type DataInventory } from '@instar/core'
 import { countDatabase } from '../../src/count/server-inventory.js'
 import type { SqlDialect } from '../../src/count/sql-dialects.js'
 

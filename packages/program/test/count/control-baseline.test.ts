@@ -1,7 +1,6 @@
+import { compareInventories, type DataInventory } from '@instar/core'
 import { expect, it } from 'vitest'
 import { lowerToControl } from '../../src/count/control-baseline.js'
-import { compareInventories } from '../../src/count/find-losses.js'
-import type { DataInventory } from '../../src/count/inventory.js'
 
 const nothing: DataInventory = { databases: [], folders: new Map(), gaps: [] }
 

@@ -1,9 +1,14 @@
 // Migrations that the count must judge alike in SQLite, PostgreSQL and MariaDB. Each runs on a fresh copy of the same tables.
 
-import { describeFinding, isBlockingFinding, isDeclaredLoss, type Finding } from '@instar/core'
+import {
+  compareInventories,
+  describeFinding,
+  isBlockingFinding,
+  isDeclaredLoss,
+  type DataInventory,
+  type Finding
+} from '@instar/core'
 import { expect } from 'vitest'
-import { compareInventories } from '../../src/count/find-losses.js'
-import type { DataInventory } from '../../src/count/inventory.js'
 
 const values = (length: number, toRow: (i: number) => string): string =>
   Array.from({ length }, (_, i) => `(${toRow(i + 1)})`).join()

@@ -1,6 +1,5 @@
-import { describeFinding } from '@instar/core'
+import { describeFinding, type DataInventory } from '@instar/core'
 import { expect, it } from 'vitest'
-import type { DataInventory } from '../../src/count/inventory.js'
 import { describeUnusedDatabases, findUnusedDatabases } from '../../src/count/unused-databases.js'
 
 /** Returns an inventory of databases with this many users. A database counts as changed if its number changes. */

@@ -1,5 +1,5 @@
 // An inventory records the numbers of rows, cells and files in a copy of a program's data at one moment. Its only stored values
-// are the prefixes in the profiles of columns.
+// are the prefixes in the profiles of columns. The collections and sublevels of a class take the place of tables.
 
 import type { ColumnProfile } from './column-profile.js'
 

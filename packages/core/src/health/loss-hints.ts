@@ -1,7 +1,7 @@
 // Tells the local operator how the authors could declare lost rows. A hint quotes stored values, so it must not leave the peer (R23).
 
-import { formatDeclaredRows, listDeclaredRows } from '@instar/core'
 import { profileLimits } from './column-profile.js'
+import { formatDeclaredRows, listDeclaredRows } from './declared-rows.js'
 import type { ColumnInventory, TableInventory } from './inventory.js'
 
 /** Fewer rows with one prefix are no pattern, and their prefix could be a private value. */

@@ -1,7 +1,7 @@
-import { describeFinding, nameSuggestsTemporaryData } from '@instar/core'
+import { describeFinding, nameSuggestsTemporaryData } from '../src/index.js'
 import { describe, expect, it } from 'vitest'
-import { compareInventories } from '../../src/count/find-losses.js'
-import type { DataInventory, TableInventory } from '../../src/count/inventory.js'
+import { compareInventories } from '../src/health/find-losses.js'
+import type { DataInventory, TableInventory } from '../src/health/inventory.js'
 
 type Tables = Record<string, number | Partial<TableInventory>>
 

@@ -8,18 +8,17 @@
 // 4. A folder of three or more files loses a tenth of them, and they appear in no other folder.
 // 5. All tables together lose half their rows.
 
-import { posix } from 'node:path'
+import { toOneLine } from '../codec/printable.js'
+import { profileLimits } from './column-profile.js'
 import {
-  checkNames,
   createLossFinding,
   isDeclaredLoss,
   nameSuggestsTemporaryData,
-  toOneLine,
   type DataCount,
   type DataCountRequest,
   type DataLoss
-} from '@instar/core'
-import { profileLimits } from './column-profile.js'
+} from './data-count.js'
+import { checkNames } from './findings.js'
 import type { ColumnInventory, DataInventory, InventoryGap, TableInventory } from './inventory.js'
 import { describeLostRows, describeUnmatchedDeclarations } from './loss-hints.js'
 
@@ -285,7 +284,7 @@ function findLostFiles(oldFolders: Folders, nextFolders: Folders): DataLoss[] {
   if (missing <= 0) return []
   const isLost = (before: number, after: number) =>
     before >= 3 && hasLostTenth(before, Math.max(after, before - missing))
-  const children = Map.groupBy(old.keys(), path => (path === '.' ? '' : posix.dirname(path)))
+  const children = Map.groupBy(old.keys(), path => (path === '.' ? '' : toParentPath(path)))
   const searchBelow = (parent: string): DataLoss[] =>
     (children.get(parent) ?? []).flatMap((name): DataLoss[] => {
       const [before = 0, after = 0] = [old.get(name), next.get(name)]
@@ -304,9 +303,13 @@ function findLostFiles(oldFolders: Folders, nextFolders: Folders): DataLoss[] {
 function sumSubfolders(folders: Folders): Map<string, number> {
   const totals = new Map<string, number>()
   for (const [folder, files] of folders)
-    for (let [path, child] = [folder, '']; path !== child; [path, child] = [posix.dirname(path), path])
+    for (let [path, child] = [folder, '']; path !== child; [path, child] = [toParentPath(path), path])
       totals.set(path, (totals.get(path) ?? 0) + files)
   return totals
+}
+
+function toParentPath(path: string): string {
+  return path.slice(0, Math.max(0, path.lastIndexOf('/'))) || '.'
 }
 
 /** Merges the losses of tables that have the same name in several databases. */
