@@ -8,10 +8,11 @@ import {
   type UpgradeStep
 } from '@instar/core'
 import type { Initialize, ReadEntry } from '../definition/define-class.js'
-import type { Transform, Verify } from '../definition/define-upgrade.js'
+import type { Transform, UpgradeDefinition, Verify } from '../definition/define-upgrade.js'
 import type { EntriesTransform } from '../definition/entries.js'
 import type { ReverseDefinition } from '../definition/reverse.js'
 import type { Mapping } from '../definition/twin.js'
+import type { DerivedUpgradeMetadata } from '../definition/derive/derive.js'
 import type { NewToOldCallConverter } from '../definition/derive/methods.js'
 import type { FacadeCode } from './facade.js'
 import {
@@ -57,6 +58,9 @@ type ReverseCode = Omit<ReverseDefinition, 'loses'> & {
   readonly collections: OldAndNew<CollectionTypes>
 }
 
+/** An upgrade whose transform Instar has derived. */
+export type DerivedConversion = UpgradeDefinition & { readonly derivation: DerivedUpgradeMetadata }
+
 export interface UpgradeStepCode {
   /** At most one of `transform`, `entries` and `map` is defined. If none is, the new class uses the old state unchanged. */
   readonly transform?: Transform | undefined
@@ -69,6 +73,8 @@ export interface UpgradeStepCode {
   readonly verify?: Verify | undefined
   /** The collections that the transform reads and writes. */
   readonly collections: OldAndNew<CollectionTypes>
+  /** Present if `entries` is derived. */
+  readonly derived?: DerivedConversion | undefined
   /** The transforms that run before this step's own transform, in order. Each reads the result of the previous transform. */
   readonly earlier?: readonly UpgradeStepCode[]
 }
@@ -242,7 +248,8 @@ function buildStepCode(definition: BundleDefinition, step: UpgradeStep): Upgrade
   const collections = compileBothCollections(definition)
   // The upgrade only replaces the class, and the new class uses the old state unchanged. So there is no transform to run.
   if (definition.instar === 'class' && step.transform === 'none') return { collections }
-  const { transform, entries, map, to, past, verify } = requireUpgradeDefinition(definition)
+  const upgrade = requireUpgradeDefinition(definition)
+  const { transform, entries, map, to, past, verify, derivation } = upgrade
   const code: UpgradeStepCode = {
     initialize: to.initialize,
     initializePast: past?.initialize,
@@ -264,7 +271,11 @@ function buildStepCode(definition: BundleDefinition, step: UpgradeStep): Upgrade
     case 'entries':
       if (typeof entries?.entries !== 'function')
         throw new TypeError('the descriptor names a transform by entries, but the upgrade has none')
-      return { ...code, entries }
+      return {
+        ...code,
+        entries,
+        derived: derivation && !derivation.hasOwnTransform ? { ...upgrade, derivation } : undefined
+      }
   }
 }
 

@@ -51,6 +51,7 @@ export interface CompletedTransform {
   readonly made: NewKeySpaces
   /** The collections of the two states, as the transform's code declares them. */
   readonly collections: UpgradeStepCode['collections']
+  readonly derived: UpgradeStepCode['derived']
   /** The converter of an entry-by-entry transform. Undefined if the transform is a single function over the whole state. */
   readonly run: EntryConverter | undefined
 }
@@ -132,7 +133,7 @@ async function runUpgradeTransforms(
       await createUpgradeWork(init, step, code, { ...from, spaces: { ...from.spaces, object } }, next)
     )
     if (code.map === undefined)
-      await init.onTransformed?.({ old: object, made: next, collections: code.collections, run })
+      await init.onTransformed?.({ old: object, made: next, collections: code.collections, derived: code.derived, run })
     object = next.object
   }
 }

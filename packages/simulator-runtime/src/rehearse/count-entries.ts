@@ -1,139 +1,234 @@
-// Counts the entries that a transform drops (docs/authoring/migration.md#dropped-entries). The count is a separate pass after the
-// transform, so it does not slow down a real upgrade. It reads the old and new states and the transform's bookkeeping records from the
-// database, so its memory use does not grow with the state.
+// Counts a class's data before and after a transform (docs/authoring/migration.md#dropped-entries). The count is a separate pass, so it
+// does not slow down a real upgrade, and its memory use does not grow with the state.
 //
-// The name of a sublevel can be private data, such as a user's name. So the report names a collection only if the authors have declared
-// that it may lose entries. All other losses are reported together, under the name `entries`.
+// 1. `state-tables.ts` views both states as tables. A table that is gone counts as emptied, because a sublevel cannot be dropped.
+// 2. The rules for a program's tables compare them.
+// 3. If a table has lost entries, `missing-entries.ts` checks whether their content still exists.
+//
+// The name of a sublevel can be private data, such as a user's name. So a finding names only a collection, or data that the authors have
+// declared in `drops`. All other losses have the subject `entries`, and only the hint names their sublevels (R23).
 
 import {
+  compareInventories,
   createLossFinding,
   isDeclaredLoss,
-  nameSuggestsTemporaryData,
-  useAndClose,
   type DataCount,
   type DataCountRequest,
-  type DataLoss
+  type DataLoss,
+  type Finding,
+  type TableInventory
 } from '@instar/core'
 import type { BinaryLevelDatabase } from '@instar/disk/level'
-import { splitSublevelKey } from '../build/state-mapping.js'
+import type { OldAndNew } from '../definition/derive/link.js'
+import { listFieldsWithDeclaredLoss } from '../definition/derive/losses.js'
 import type { CompletedTransform } from '../open/apply-plan.js'
-import { byteKeyToBuffer, type ByteKey } from '../state/write-layer.js'
-import { iterateEntryChunks, iterateStoredEntries } from '../state/merged-entries.js'
-import { stripKeySpacePrefix, toKeySpacePrefix } from '../state/key-spaces.js'
-import { toPrefixKeyRange } from '../state/view.js'
+import { toKeySpacePrefix } from '../state/key-spaces.js'
+import { estimateLostEntries, MissingEntries, readSameKey } from './missing-entries.js'
+import {
+  countTables,
+  createTableNamer,
+  listColumns,
+  scanState,
+  sharedTable,
+  type CountedState,
+  type StateTables,
+  type StoredEntry
+} from './state-tables.js'
 
-const allEntriesName = 'entries'
-const blankValues = ['0', '[]', '{}'].map(text => Buffer.from(text))
+interface EntryCountInit extends DataCountRequest {
+  readonly db: BinaryLevelDatabase
+  /** Ends the count, which then reports a gap. */
+  readonly signal: AbortSignal
+}
+
+/** The collection that has the entries of an old collection, and the fields to compare. */
+interface Successor {
+  readonly name: string
+  readonly fields: ReadonlyArray<OldAndNew<string>>
+  readonly isDerived: boolean
+}
+
+/** The subject of all losses outside collections. */
+const untypedSubject = 'entries'
+
+const limits = {
+  /** A state with more sublevels and prefixes names them after its data, such as its users. The small ones are then counted together. */
+  tables: 50,
+  /** The most tables to keep in memory while the count looks for the large ones. */
+  candidates: 10_000,
+  /** Beside more other data, fewer keys without a prefix are not counted. They are mostly counters and markers, which good transforms drop. */
+  plainKeys: 10,
+  hintedTables: 5
+}
 
 /**
- * Counts the entries that one transform has dropped, and adds the result to `earlier`, the count for the upgrade's previous transforms. The
+ * Counts the data that one transform has lost, and adds the result to `earlier`, the count for the upgrade's previous transforms. The
  * promise never rejects.
  */
-export async function countEntriesDroppedByTransform(
-  db: BinaryLevelDatabase,
+export async function countDataLostByTransform(
+  init: EntryCountInit,
   transformed: CompletedTransform,
-  order: DataCountRequest,
   earlier: DataCount = { counted: {}, gaps: [], findings: [] }
 ): Promise<DataCount> {
   try {
-    const { entries, losses } = await findLosses(db, transformed, order)
-    const isPartial = transformed.run === undefined && entries > 0
-    const gaps = isPartial ? ['a transform in one piece was only checked for an emptied state'] : earlier.gaps
-    return {
-      gaps,
-      counted: { entries, ...earlier.counted },
-      findings: [...earlier.findings, ...losses.map(createLossFinding)]
-    }
+    const { entries, findings } = await findLosses(init, transformed)
+    return { ...earlier, counted: { entries, ...earlier.counted }, findings: [...earlier.findings, ...findings] }
   } catch {
     // A failed count does not block the upgrade. It is only reported as a gap in the rehearsal's coverage.
-    return { ...earlier, gaps: ['the entries were not counted, because the copy could not be read'] }
+    const cause = init.signal.aborted ? 'the time was too short' : 'the copy could not be read'
+    return { ...earlier, gaps: [`the entries were not counted, because ${cause}`] }
   }
 }
 
-async function findLosses(
-  db: BinaryLevelDatabase,
-  { old, made, run }: CompletedTransform,
-  { declared }: DataCountRequest
-) {
-  const { entries, guarded, sizes } = await countKeySpaceEntries(db, old, declared)
-  // A whole-state transform may merge many entries into one, so a lower count does not prove a loss. Compare sizes instead. Report a loss
-  // only if the number of bytes in the new state is lower than the number of old entries that had to be preserved.
-  const bytesMin = Math.max(1, guarded)
-  if (run === undefined && (await hasAtLeastBytes(db, made.object, bytesMin))) return { entries, losses: [] }
-  const left = new Map(sizes)
-  let lost = 0
-  for await (const key of run?.listDropped(db, toKeySpacePrefix(old)) ?? listKeysWithData(db, old)) {
-    const collection = toCollectionName(key)
-    const name = findDeclaredName(declared, collection)
-    if (name !== undefined) left.set(name, (left.get(name) ?? 0) - 1)
-    else if (!nameSuggestsTemporaryData(collection)) lost++
-  }
-  if (run === undefined) lost -= (await countKeySpaceEntries(db, made.past, [])).entries
-  const losses = [...sizes].map(([name, size]) => toLoss(name, size, left.get(name) ?? size))
-  if (10 * lost >= guarded) losses.unshift(toLoss(allEntriesName, guarded, guarded - lost))
-  return { entries, losses: losses.filter(each => each.after < each.before) }
-}
+async function findLosses(init: EntryCountInit, transformed: CompletedTransform) {
+  const { collections, run } = transformed
+  // This name accepts every loss outside collections, so it needs no table.
+  const declared = init.declared.filter(each => each !== untypedSubject)
+  const old = { ...init, declared, space: transformed.old, collections: collections.old }
+  const next = { ...old, space: transformed.made.object, collections: collections.new }
+  const past = { ...old, space: transformed.made.past, collections: new Map() }
+  const successors = findSuccessors(transformed)
+  const before = await countOldState(old, successors)
+  const after = await countNewState(next, before, successors)
+  const dropped = run && (await groupByTable(old, before, listDroppedEntries(old, run)))
+  const losses = compareTables(before, after, { successors, dropped, declared })
 
-function toLoss(name: string, before: number, after: number): DataLoss {
-  return { kind: 'entries', name, before, after }
+  const suspects = losses.filter(({ kind, name }) => kind === 'entries' && !isDeclaredLoss(declared, name))
+  const missing = suspects.length === 0 ? [] : (dropped ?? (await groupByTable(old, before, listGoneKeys(old, next))))
+  const lost = await estimateLostEntries(
+    { old, next, past, isInOnePiece: run === undefined },
+    new Map([...missing].filter(([name]) => suspects.some(each => each.name === name)))
+  )
+  const confirmed = losses.filter(each => !suspects.includes(each) || 10 * (lost.get(each.name) ?? 0) >= each.before)
+  const isPublic = ({ kind, name }: DataLoss): boolean =>
+    kind !== 'entries' || collections.old.has(name) || collections.new.has(name) || declared.includes(name)
+  const untyped = describeUntypedLosses(confirmed.filter(each => !isPublic(each)))
+  return { entries: before.entries, findings: [...untyped, ...confirmed.filter(isPublic).map(createLossFinding)] }
 }
 
 /**
- * Counts the entries of a key space. The result has the total, and a count for each collection in `declared`, which the authors allow to
- * lose entries. Its field `guarded` counts the entries that must not be lost: all except those of declared collections and transient data.
+ * Finds the successor of each old collection. A derived conversion has already proved that `down` restores each field, unless its change
+ * declares a loss. So only those fields need a count. After other transforms, the count compares the fields that both types have.
  */
-async function countKeySpaceEntries(db: BinaryLevelDatabase, space: string, declared: readonly string[]) {
-  const sizes = new Map<string, number>()
-  let [entries, guarded] = [0, 0]
-  const { lower, upper } = toPrefixKeyRange(toKeySpacePrefix(space))
-  // Read the keys as strings, because the database returns strings much faster than buffers.
-  const keys = db.keys<string>({ gte: lower, lt: upper, keyEncoding: 'utf8' })
-  await useAndClose(keys, async () => {
-    for (let part; (part = await keys.nextv(1000)).length > 0;) {
-      entries += part.length
-      const collections = Map.groupBy(part, key => toCollectionName(Buffer.from(key).toString('latin1')))
-      for (const [collection, { length }] of collections) {
-        const name = findDeclaredName(declared, collection)
-        if (name !== undefined) sizes.set(name, (sizes.get(name) ?? 0) + length)
-        else if (!nameSuggestsTemporaryData(collection)) guarded += length
-      }
-    }
+function findSuccessors({ collections, derived }: CompletedTransform): Map<string, Successor> {
+  return new Map(
+    [...collections.old].map(([oldName, type]) => {
+      const pair = derived?.derivation.collections?.find(each => each.old === oldName)
+      const name = pair?.new ?? oldName
+      const nextType = collections.new.get(name)
+      const shared = listColumns(type).filter(each => nextType !== undefined && listColumns(nextType).includes(each))
+      const lossy = pair === undefined ? 'all' : listFieldsWithDeclaredLoss(pair.value)
+      const fields = lossy === 'all' ? shared.map(each => ({ old: each, new: each })) : lossy
+      return [oldName, { name, fields, isDerived: pair !== undefined }]
+    })
+  )
+}
+
+/** The counts of the old state. `isPooled` is true if its small tables have joined the shared table. */
+interface OldTables extends StateTables {
+  readonly isPooled: boolean
+}
+
+async function countOldState(old: CountedState, successors: ReadonlyMap<string, Successor>): Promise<OldTables> {
+  const known = new Map(old.declared.map((name): [string, string[]] => [name, []]))
+  for (const [name, { fields }] of successors) known.set(name, [...new Set(fields.map(each => each.old))])
+  const counted = await countTables(old, { known, othersMax: limits.candidates })
+  const untyped = [...counted.tables.values()].filter(each => !known.has(each.name))
+  if (untyped.length <= limits.tables) return { ...counted, isPooled: false }
+  const rows = sumOf(untyped.map(each => each.rows))
+  for (const each of untyped) if (10 * each.rows >= rows) known.set(each.name, [])
+  return { ...(await countTables(old, { known, othersMax: 0 })), isPooled: true }
+}
+
+function countNewState(next: CountedState, before: OldTables, successors: ReadonlyMap<string, Successor>) {
+  const known = new Map([...before.tables.keys()].map((name): [string, string[]] => [name, []]))
+  for (const [name, type] of next.collections) known.set(name, listColumns(type))
+  for (const { name, fields } of successors.values()) known.set(name, [...new Set(fields.map(each => each.new))])
+  return countTables(next, { known, othersMax: before.isPooled ? 0 : limits.tables })
+}
+
+interface ComparisonInit extends DataCountRequest {
+  readonly successors: ReadonlyMap<string, Successor>
+  /** The entries that an entry-by-entry transform has dropped. Undefined for a transform in one piece. */
+  readonly dropped: ReadonlyMap<string, MissingEntries> | undefined
+}
+
+function compareTables(before: OldTables, after: StateTables, init: ComparisonInit): DataLoss[] {
+  const { successors, dropped, declared } = init
+  const filled = [...before.tables.values()].filter(each => each.rows > 0)
+  const guardedRows = sumOf(filled.filter(each => !isDeclaredLoss(declared, each.name)).map(each => each.rows))
+  const old = filled.filter(
+    ({ name, rows }) => name !== sharedTable || rows >= limits.plainKeys || 2 * rows > guardedRows
+  )
+  const kept = old.map(table => {
+    const successor = successors.get(table.name)
+    const next = after.tables.get(successor?.name ?? table.name)
+    const rows = next?.rows ?? 0
+    // An entry that is neither dropped nor in its table has moved, and may have taken any value with it.
+    const moved = dropped === undefined ? 0 : Math.max(0, table.rows - (dropped.get(table.name)?.count ?? 0) - rows)
+    const columns = (successor?.fields ?? []).flatMap(field => {
+      const column = next?.columns.find(each => each.name === field.new)
+      // A declared loss of precision can make all values equal. So `loses` excuses that, but it does not excuse emptied cells.
+      const varies = column?.varies === true || moved > 0 || successor?.isDerived === true
+      return column === undefined ? [] : [{ name: field.old, filled: column.filled + moved, varies }]
+    })
+    return { ...table, rows: rows + moved, columns }
   })
-  return { entries, guarded, sizes }
+  const taken = new Set(filled.flatMap(({ name }) => [name, successors.get(name)?.name ?? name]))
+  // The rows of a new table must not explain a loss if the dropped entries are known.
+  const added = [...after.tables.values()]
+    .filter(each => each.rows > 0 && !taken.has(each.name))
+    .map(each => (dropped === undefined ? each : { ...each, rows: 0 }))
+  const toInventory = (tables: readonly TableInventory[]) => ({
+    databases: [{ name: 'state', tables }],
+    folders: new Map(),
+    gaps: []
+  })
+  return compareInventories(toInventory(old), toInventory([...kept, ...added]), { declared }).findings.map(toLoss)
 }
 
-/**
- * Whether the keys and values in a key space add up to at least `bytesMin`. Entries with an empty or zero value, such as a counter `size:
- * 0`, are ignored.
- */
-async function hasAtLeastBytes(db: BinaryLevelDatabase, space: string, bytesMin: number): Promise<boolean> {
-  let bytes = 0
-  for await (const part of iterateEntryChunks(iterateStoredEntries(db, toPrefixKeyRange(toKeySpacePrefix(space))))) {
-    for (const [key, value] of part) if (holdsData(key, value)) bytes += stripKeySpacePrefix(key).length + value.length
-    if (bytes >= bytesMin) return true
+function toLoss({ check, subject: name, amounts = { before: 0, after: 0 } }: Finding): DataLoss {
+  return { kind: check === 'rows' ? 'entries' : (check as DataLoss['kind']), name, ...amounts }
+}
+
+async function* listDroppedEntries(old: CountedState, run: NonNullable<CompletedTransform['run']>) {
+  for await (const key of run.listDropped(old.db, toKeySpacePrefix(old.space)))
+    yield [key, readSameKey(old, key) ?? Buffer.alloc(0)] as const
+}
+
+async function* listGoneKeys(old: CountedState, next: CountedState): AsyncGenerator<StoredEntry> {
+  for await (const part of scanState(old)) yield* part.filter(([key]) => readSameKey(next, key) === undefined)
+}
+
+async function groupByTable(old: CountedState, { tables }: StateTables, entries: AsyncIterable<StoredEntry>) {
+  const findName = createTableNamer(old)
+  const groups = new Map<string, MissingEntries>()
+  for await (const entry of entries) {
+    const name = findName(entry)
+    if (name === undefined) continue
+    const table = tables.has(name) ? name : sharedTable
+    const group = groups.get(table) ?? new MissingEntries()
+    group.add(entry[0])
+    groups.set(table, group)
   }
-  return false
+  return groups
 }
 
-async function* listKeysWithData(db: BinaryLevelDatabase, space: string): AsyncGenerator<ByteKey> {
-  for await (const part of iterateEntryChunks(iterateStoredEntries(db, toPrefixKeyRange(toKeySpacePrefix(space)))))
-    for (const [key, value] of part) if (holdsData(key, value)) yield key
+/** Joins the losses outside collections into one finding. */
+function describeUntypedLosses(losses: readonly DataLoss[]): Finding[] {
+  if (losses.length === 0) return []
+  const sum = (field: 'before' | 'after'): number => sumOf(losses.map(each => each[field]))
+  const named = losses.filter(each => each.name !== sharedTable).slice(0, limits.hintedTables)
+  const list = named.map(({ name, before, after }) => `${JSON.stringify(name)} (${before} before, ${after} after)`)
+  const hint =
+    named.length === 0
+      ? undefined
+      : `Entries are missing in ${list.join(', ')}. If they may go, name them in \`drops\`.`
+  return [
+    createLossFinding({ kind: 'entries', name: untypedSubject, before: sum('before'), after: sum('after'), hint })
+  ]
 }
 
-/**
- * Whether an entry holds real data. Returns false for a top-level entry with the value `0`, `[]` or `{}`, such as `size: 0`, because even
- * an object that was never used can have such an entry.
- */
-function holdsData(key: ByteKey, value: Buffer): boolean {
-  return /[!:/]/.test(stripKeySpacePrefix(key)) || !blankValues.some(blank => blank.equals(value))
-}
-
-function findDeclaredName(declared: readonly string[], collection: string): string | undefined {
-  return declared.find(name => name !== allEntriesName && isDeclaredLoss([name], collection))
-}
-
-/** Returns the outermost sublevel of an entry, or else its key up to the first colon or slash. */
-function toCollectionName(key: ByteKey): string {
-  const { names, rest } = splitSublevelKey(stripKeySpacePrefix(key))
-  return names[0] ?? byteKeyToBuffer(rest.replace(/[:/].*/s, '')).toString()
+function sumOf(numbers: readonly number[]): number {
+  return numbers.reduce((total, each) => total + each, 0)
 }

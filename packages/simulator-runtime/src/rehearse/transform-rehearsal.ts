@@ -14,7 +14,7 @@ import { openStateDatabase, toStateDatabaseError, type DatabaseWithDirectory } f
 import { type LoadedCode, loadHostPlanCode, mapKeySpacesToCode } from '../code/load-code.js'
 import { readMetaRecord } from '../state/meta.js'
 import { rehearseStateRollback, type RollbackRehearsalResult } from './rehearse-rollback.js'
-import { countEntriesDroppedByTransform } from './count-entries.js'
+import { countDataLostByTransform } from './count-entries.js'
 import { runAuthorVerifyFunction, verifyEntriesAreReadable } from './verify-state.js'
 import { replayStoredEntries, type EntryReplayResult } from './replay-entries.js'
 
@@ -136,8 +136,10 @@ export class TransformRehearsal {
         this.#init.onProgress(progress)
       },
       onTransformed: async transformed => {
-        if (counts !== undefined)
-          count = await watch.runUntimed(() => countEntriesDroppedByTransform(db, transformed, counts, count))
+        if (counts === undefined) return
+        // Limit the count's time, because a rehearsal that times out would fail the version.
+        const init = { ...counts, db, signal: AbortSignal.timeout(this.#init.plan.limits.transformMs) }
+        count = await watch.runUntimed(() => countDataLostByTransform(init, transformed, count))
       },
       onChanged: async change => {
         const stepCode = steps.get(change.to.current)

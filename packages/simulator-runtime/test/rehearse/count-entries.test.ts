@@ -1,14 +1,17 @@
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { describeFinding, type DataCount } from '@instar/core'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { z } from 'zod'
 import {
   change,
+  collection,
   defineClass,
   defineContract,
   defineUpgrade,
   query,
+  type CollectionDefinitions,
   type EntriesTransform,
   type Transform
 } from '../../src/index.js'
@@ -20,16 +23,26 @@ class Idle {
   ping(): void {}
 }
 
+type Writers = Record<string, { put(key: unknown, value: unknown): Promise<void> } | undefined>
 type Stored = Record<string, unknown>
 const numbered = (prefix: string, length: number): Stored =>
   Object.fromEntries(Array.from({ length }, (_, n) => [`${prefix}${n}`, { n }]))
 const users = numbered('!users!', 100)
 
-async function count(stored: Stored, upgrade: TestObjectInit['versions'][1], declared: string[] = []) {
+async function count(
+  stored: Stored,
+  upgrade: TestObjectInit['versions'][1],
+  declared: string[] = [],
+  collections: CollectionDefinitions = {}
+) {
   const directory = await mkdtemp(join(tmpdir(), 'instar-count-'))
   const first = defineClass(from, Idle, {
-    initialize: async state => {
-      for (const [key, value] of Object.entries(stored)) await state.put(key, value)
+    collections,
+    initialize: async (state, typed) => {
+      for (const [key, value] of Object.entries(stored)) {
+        const [, name = '', id] = key.split('!')
+        await ((typed as Writers)[name]?.put(id, value) ?? state.put(key, value))
+      }
     }
   })
   const object = await createTestObject({ versions: [first, upgrade], directory })
@@ -47,9 +60,12 @@ async function losses(stored: Stored, transform: Transform | EntriesTransform, d
     transform,
     future: { implementation: Idle, initialize: state => state.put('edited', 2) }
   })
-  return (await count(stored, upgrade, declared))?.findings.map(
-    ({ subject, amounts }) => `${subject} ${amounts?.before} → ${amounts?.after}`
-  )
+  return summarise(await count(stored, upgrade, declared))
+}
+
+function summarise(result: DataCount | undefined) {
+  expect(result?.gaps).toEqual([])
+  return result?.findings.map(({ subject, amounts }) => `${subject} ${amounts?.before} → ${amounts?.after}`)
 }
 
 /** Drops this many users, and all other entries. */
@@ -134,10 +150,220 @@ describe('the count of a transform in one piece', () => {
     ],
     ['catches a state with only a marker', users, ({ newState }) => newState.put('schema', 2), ['entries 100 → 0']],
     ['accepts merged entries', users, ({ newState }) => newState.put('all', users), []],
+    [
+      'accepts entries that are merged into lists',
+      numbered('!users!', 20),
+      async ({ oldState, newState }) => {
+        const values = await oldState.sublevel('users').values().all()
+        await newState.sublevel('users').put('0', values.slice(0, 10))
+        await newState.sublevel('users').put('1', values.slice(10))
+      },
+      []
+    ],
     ['accepts a move to the past simulation object', { value: 7 }, ({ pastState }) => pastState.put('value', 7), []],
     ['accepts an unused object', { size: 0 }, forget, []],
     ['accepts a state that was empty', {}, forget, []]
   ])('%s', async (_, stored, transform, expected) => {
     expect(await losses(stored, transform)).toEqual(expected)
+  })
+})
+
+type Entry = [key: string, value: unknown]
+const generate = (length: number, toEntry: (n: number) => Entry): Stored =>
+  Object.fromEntries(Array.from({ length }, (_, n) => toEntry(n)))
+const statusOf = (n: number): string => (n % 2 === 0 ? 'open' : 'closed')
+const issues = generate(200, n => [`!issues!${n}`, { title: `Issue ${n}`, status: statusOf(n), author: n % 7 }])
+const accounts = generate(15, n => [`!accounts!u${n}`, `hash${n}`])
+const notesOfUsers = generate(6000, n => [`!user${n % 2000}!${n}`, `note ${n}`])
+const toIndex = (name: string) => generate(200, n => [`!${name}!${statusOf(n)}/${String(n).padStart(6, '0')}`, ''])
+
+type Conversion = (key: string, value: unknown) => Entry[]
+const omitting =
+  (pattern: RegExp): Conversion =>
+  (key, value) =>
+    pattern.test(key) ? [] : [[key, value]]
+const renaming =
+  (pattern: RegExp, replacement: string): Conversion =>
+  (key, value) => [[key.replace(pattern, replacement), value]]
+
+const byEntries = (convert: Conversion): EntriesTransform => ({
+  entries: async ({ sublevel, key, value }, { newState }) => {
+    for (const entry of convert(sublevel.map(each => `!${each}!`).join('') + key, value)) await newState.put(...entry)
+  }
+})
+const inOnePiece =
+  (convert: Conversion): Transform =>
+  async ({ oldState, newState }) => {
+    for (const old of await oldState.iterator().all()) for (const entry of convert(...old)) await newState.put(...entry)
+  }
+
+describe.each([
+  ['by entries', byEntries],
+  ['in one piece', inOnePiece]
+])('the count of each sublevel, for a transform %s', (_, toTransform) => {
+  it.each<[string, Stored, Conversion, string]>([
+    ['a small sublevel', { ...issues, ...accounts }, omitting(/^!accounts/), '15 → 0'],
+    ['a small prefix', { ...issues, ...numbered('account:', 2) }, omitting(/^account/), '2 → 0'],
+    [
+      'a sublevel beside a renamed one',
+      { ...issues, ...accounts },
+      (key, value) => (key.startsWith('!issues') ? [[key.replace('issues', 'tasks'), value]] : []),
+      '15 → 0'
+    ],
+    [
+      'a part of the entries whose keys change',
+      issues,
+      (key, value) => (/[0-2]$/.test(key) ? [] : [[key.replace(/\d+/, 'i_$&'), value]]),
+      '200 → 140'
+    ],
+    [
+      'pairs of keys that no entry contains',
+      { ...issues, ...generate(40, n => [`!likes!${8 + (n % 5)}/${20 + n}`, true]) },
+      omitting(/^!likes/),
+      '40 → 0'
+    ],
+    ['most of a few plain keys', { ...numbered('key', 9), 'a:1': 'kept' }, omitting(/^key/), '9 → 0'],
+    ['a set of keys', { ...issues, ...generate(5, n => [`!pinned!${n}`, true]) }, omitting(/^!pinned/), '5 → 0'],
+    ['a tenth of many small sublevels', notesOfUsers, omitting(/^!user\d*7!/), '6000 → 5400'],
+    [
+      'a large sublevel beside many small ones',
+      { ...notesOfUsers, ...numbered('!posts!', 700) },
+      omitting(/^!posts!\d*[12]$/),
+      '700 → 560'
+    ]
+  ])('catches the loss of %s', async (_, stored, convert, expected) => {
+    expect(await losses(stored, toTransform(convert))).toEqual([`entries ${expected}`])
+  })
+
+  it.each<[string, Stored, Conversion]>([
+    [
+      'a renamed sublevel with converted values',
+      accounts,
+      (key, value) => [[`!logins${key.slice(9)}`, btoa(String(value))]]
+    ],
+    [
+      'a split sublevel',
+      issues,
+      (key, value) => [[key.replace('issues', (value as { status: string }).status), value]]
+    ],
+    ['merged sublevels', { ...issues, ...accounts }, renaming(/^!(\w+)!/, '!all!$1-')],
+    ['changed keys', issues, renaming(/\d+/, 'i_$&')],
+    ['an index that is dropped', { ...issues, ...toIndex('byStatus') }, omitting(/^!byStatus/)],
+    [
+      'an index of lists that is dropped',
+      { ...issues, '!byStatus!open': [0, 2], '!byStatus!closed': [1, 3] },
+      omitting(/^!byStatus/)
+    ],
+    [
+      'an index that is rebuilt in another form',
+      { ...issues, ...toIndex('byStatus') },
+      (key, value) =>
+        key.startsWith('!issues')
+          ? [
+              [key, value],
+              [key.replace('issues', 'byStatus'), 1]
+            ]
+          : []
+    ],
+    ['a dropped counter', { ...accounts, size: 15 }, omitting(/^size/)],
+    ['sublevels of users that become one', notesOfUsers, renaming(/^!(\w+)!/, '!notes!$1/')],
+    ['a few of many small sublevels that are emptied', notesOfUsers, omitting(/^!user\d!/)]
+  ])('accepts %s', async (_, stored, convert) => {
+    expect(await losses(stored, toTransform(convert))).toEqual([])
+  })
+})
+
+it('names a sublevel only in the hint, because its name may be private', async () => {
+  const upgrade = defineUpgrade({
+    from,
+    to: defineClass(to, Idle),
+    changes: [],
+    transform: byEntries(omitting(/^!ada/))
+  })
+  const [finding] = (await count({ ...issues, ...numbered('!ada!', 3) }, upgrade))?.findings ?? []
+  expect(describeFinding(finding!)).toBe('entries: 3 entries before, 0 after')
+  expect(finding?.hint).toContain('"ada" (3 before, 0 after)')
+})
+
+describe('the count of collections', () => {
+  const text = z.string()
+  const Issue = z.object({ title: text, status: text, author: z.number().optional() })
+  const old = { issues: collection(text, Issue), accounts: collection(text, text) }
+  const stored = { ...issues, ...accounts }
+  type Options = Pick<Parameters<typeof defineUpgrade>[0], 'changes' | 'transform'> & { collections?: object }
+
+  async function convert(collections: CollectionDefinitions, options: Options) {
+    const classes = { from: defineClass(from, Idle, { collections: old }), to: defineClass(to, Idle, { collections }) }
+    return summarise(await count(stored, defineUpgrade({ ...classes, changes: [], ...options }), [], old))
+  }
+  const editing =
+    (fields: object): Conversion =>
+    (key, value) => [[key, key.startsWith('!issues') ? { ...(value as object), ...fields } : value]]
+
+  it.each<[string, Conversion, string[]]>([
+    ['catches a forgotten collection', omitting(/^!accounts/), ['accounts 15 → 0']],
+    ['catches an emptied field', editing({ title: '' }), ['issues.title 200 → 0']],
+    ['catches an absent field', editing({ author: undefined }), ['issues.author 200 → 0']],
+    ['catches a field that is reset', editing({ status: 'open' }), ['issues.status 200 → 200']],
+    [
+      'catches emptied values',
+      (key, value) => [[key, typeof value === 'string' ? '' : value]],
+      ['accounts.value 15 → 0']
+    ]
+  ])('%s', async (_, conversion, expected) => {
+    for (const transform of [byEntries(conversion), inOnePiece(conversion)])
+      expect(await convert(old, { transform })).toEqual(expected)
+  })
+
+  it('accepts a field that the new type lacks', async () => {
+    const next = { ...old, issues: collection(text, Issue.omit({ author: true })) }
+    expect(await convert(next, { transform: inOnePiece(editing({ author: undefined })) })).toEqual([])
+  })
+
+  it('accepts a function that moves some entries to another collection, but not one that drops them', async () => {
+    const next = { ...old, archive: collection(text, Issue) }
+    const movingTo = (name: string) => ({
+      changes: [],
+      collections: {
+        issues: {
+          up: (key: string, issue: z.infer<typeof Issue>, { newCollections }: { newCollections: Writers }) =>
+            newCollections[issue.status === 'open' ? 'issues' : name]?.put(key, issue),
+          down: () => undefined
+        }
+      }
+    })
+    expect(await convert(next, movingTo('archive'))).toEqual([])
+    expect(await convert(next, movingTo('nowhere'))).toEqual(['issues 200 → 100'])
+  })
+
+  it('lets `loses` excuse an inexact value, but not an emptied field', async () => {
+    const Task = z.object({ name: text, status: text })
+    const next = { accounts: old.accounts, tasks: collection(text, Task) }
+    const shortening = (length: number) => ({
+      collections: { issues: { renamed: 'tasks' } },
+      changes: [
+        change(Issue, Task, {
+          renamed: { title: 'name' },
+          removed: { author: 0 },
+          up: ({ title }) => ({ name: title.slice(0, length) }),
+          down: ({ name }) => ({ title: name }),
+          loses: { title: 'the end' }
+        })
+      ]
+    })
+    expect(await convert(next, shortening(5))).toEqual([])
+    expect(await convert(next, shortening(0))).toEqual(['issues.title 200 → 0'])
+  })
+
+  it('skips a collection with the name of temporary data', async () => {
+    const collections = { jobs: collection(text, z.object({ n: z.number() })) }
+    const first = defineClass(from, Idle, { collections })
+    const upgrade = defineUpgrade({
+      from: first,
+      to: defineClass(to, Idle, { collections }),
+      changes: [],
+      transform: () => undefined
+    })
+    expect(summarise(await count(numbered('!jobs!', 20), upgrade, [], collections))).toEqual([])
   })
 })

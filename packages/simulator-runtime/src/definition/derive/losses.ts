@@ -5,7 +5,7 @@
 //   that the change converts.
 
 import type { Change } from '../change.js'
-import type { ShapeLink } from './link.js'
+import { listLinksRecursively, type OldAndNew, type ShapeLink } from './link.js'
 import { listUnionOptions, type ValidatorShape } from './shapes/shape.js'
 import { findPathOfLostValue, isObjectWithFields, type PlainObject } from './values.js'
 
@@ -42,6 +42,28 @@ export function describeDeclaredLosses({ loses = {} }: Change): string[] {
   return typeof loses === 'string' ? [loses] : Object.values(loses)
 }
 
+/** Lists the top-level fields in which `loses` excuses a difference, at any depth. Returns `all` if it covers the whole value. */
+export function listFieldsWithDeclaredLoss(link: ShapeLink): Array<OldAndNew<string>> | 'all' {
+  const links = withUnionOptions([link])
+  if (links.some(each => typeof each.change?.loses === 'string')) return 'all'
+  const declaresLoss = ({ change }: ShapeLink): boolean => change?.loses !== undefined
+  return links.flatMap(({ change, parts }) =>
+    parts.flatMap(({ field, link: inner }) =>
+      field &&
+      (Object.hasOwn(Object(change?.loses) as object, field.old) || listLinksRecursively(inner).some(declaresLoss))
+        ? field
+        : []
+    )
+  )
+}
+
+function withUnionOptions(outer: readonly ShapeLink[]): ShapeLink[] {
+  const links = [...outer]
+  for (const { parts } of links)
+    links.push(...parts.flatMap(({ role, link }) => (role === 'option' && !links.includes(link) ? link : [])))
+  return links
+}
+
 function listDeclaredLosses(links: readonly ShapeLink[]): readonly string[] | 'all' {
   if (links.some(each => typeof each.change?.loses === 'string')) return 'all'
   // An added field can already occur in an old entry, because the old class may have stored it without declaring it. `up` then keeps the
@@ -61,9 +83,7 @@ function findLostPart(
 ): string | undefined {
   const lost = findPathOfLostValue(original, restored)
   if (lost === undefined || (original === null && outer.some(noLongerAcceptsNull))) return undefined
-  const links = [...outer]
-  for (const { parts } of links)
-    links.push(...parts.flatMap(({ role, link }) => (role === 'option' && !links.includes(link) ? link : [])))
+  const links = withUnionOptions(outer)
   const ignored = listIgnored(links)
   if (ignored === 'all') return undefined
   if (lost === '') return lost
