@@ -72,7 +72,7 @@ it(
     expect(await author.fail(1, `release throws.ts ${quickReleaseOptions}`)).toContain('count answers with status 500')
     expect(JSON.stringify(await peer.status())).not.toContain('hunter2')
     expect(await author.fail(1, `release forgets.ts --back copy ${quickReleaseOptions}`)).toContain(
-      '10 entries before, 7 after'
+      'entries: 3 entries before, 0 after'
     )
     expect(await fetchJson(peer, '/count', ['hunter2'], 1)).toBe(10)
 
@@ -80,5 +80,47 @@ it(
     expect((await peer.status()).replay).toMatchObject({ version: 4, differences: [] })
     expect(await fetchJson(peer, '/count', ['hunter2'], 1)).toBe(7)
     expect(await listScratchFolder(peer)).toEqual([])
+  }
+)
+
+const tags = `
+import { change, collection, command, defineClass, defineContract, defineUpgrade, query } from '@instar/simulator-runtime'
+import * as z from 'zod'
+const define = Id => {
+  const contract = defineContract('Tags', { put: command(z.tuple([Id, z.string()]), z.void()), get: query(z.tuple([Id]), z.string().nullable()) })
+  return defineClass(contract, class {
+    constructor(ctx) { this.tags = ctx.collections.tags }
+    put(id, tag) { return this.tags.put(String(id), tag) }
+    async get(id) { return (await this.tags.get(String(id))) ?? null }
+  }, { collections: { tags: collection(z.string(), z.string()) } })
+}
+const [Old, New] = [z.int(), z.string().regex(/^n_-?\\d{1,15}$/)]
+export const first = define(Old)
+const changes = [change(Old, New, { up: n => 'n_' + n, down: id => Number(id.slice(2)) })]
+export const upgrade = more => defineUpgrade({ from: first, to: define(New), changes, ...more })`
+
+it(
+  'stops a conversion that hides records from a recent query, unless it declares that',
+  { timeout: 180_000 },
+  async () => {
+    const module = (code: string): string => `import { first, upgrade } from './tags.ts'\nexport default ${code}`
+    const author = await AuthorWorkspace.with({
+      'tags.ts': tags,
+      'first.ts': module('first'),
+      'hides.ts': module('upgrade()'),
+      'declares.ts': module(`upgrade({ loses: { get: 'the old tags' } })`)
+    })
+    const [peer] = await author.start('--class first.ts', 1)
+    await peer.until('serves', ({ served }) => served !== undefined)
+    await peer.control.call({ method: 'put', args: [1, 'hunter2'], version: 1, timeoutMs: 20_000 })
+    expect(await fetchJson(peer, '/get', [1])).toBe('hunter2')
+
+    expect(await author.fail(1, `release hides.ts --no-check ${quickReleaseOptions}`)).toContain(
+      'get has another result after the conversion'
+    )
+    expect(JSON.stringify(await peer.status())).not.toContain('hunter2')
+    expect(await fetchJson(peer, '/get', [1], 1)).toBe('hunter2')
+
+    await author.succeed(`release declares.ts --no-check ${quickReleaseOptions}`)
   }
 )

@@ -8,12 +8,13 @@ import {
   type DataLoss,
   type Descriptor,
   findLastDataCount,
+  type HostPlan,
   isDeclaredLoss,
   listDeclaredDataLosses,
   type StateRehearsalSummary,
   validateDeclaredLosses
 } from '../src/index.js'
-import { asPatch, classUpgrade, createVersionLog } from './descriptors.js'
+import { asPatch, classUpgrade, createVersionLog, repairDescriptor } from './descriptors.js'
 import { Simulation, type SimulatedPeer } from './simulation.js'
 
 const comments: DataLoss = { kind: 'rows', name: 'comments', before: 1204, after: 600, hint: 'a stored value' }
@@ -179,4 +180,25 @@ describe('a declaration (R28)', () => {
   it.each([[['*']], [['']], [['a*b']], [['a\nb']], ['comments']])('cannot be %j', drops => {
     expect(validateDeclaredLosses(drops)).toContain('such as comments')
   })
+})
+
+it('lets a repair change the results of queries only if it replaces the running code', () => {
+  function isRehearsedAsRepair(failsFirst: boolean): boolean | undefined {
+    const repairs = new Map<number, boolean>()
+    const rehearseState = ({ object }: HostPlan, _?: HostPlan, isRepair = false) => {
+      repairs.set(object.version, isRepair)
+      return failsFirst && object.version === 2 ? { cause: 'it throws', transient: false } : undefined
+    }
+    const simulation = new Simulation({ peers: 1, seed: 1, faults: { rehearseState } })
+    const [peer, log] = [simulation.peers[0]!, createVersionLog(2)]
+    peer.boot()
+    simulation.publish(log[0]!.descriptor)
+    simulation.run(() => peer.isSettledAt(1))
+    simulation.publish(log[1]!.descriptor)
+    simulation.run(() => peer.isSettledAt(2) || peer.state.versions.get(2)?.phase === 'failed')
+    simulation.publish(repairDescriptor(log, 1))
+    simulation.run(() => repairs.has(3))
+    return repairs.get(3)
+  }
+  expect([false, true].map(isRehearsedAsRepair)).toEqual([true, false])
 })

@@ -127,7 +127,11 @@ export interface SimulationOptions {
     readonly rehearse?: (version: number, peer: SimulatedPeer) => string | undefined
     /** Makes the rehearsal of a multi-version upgrade fail. `step` is the version that caused the failure, if the peer can know it. */
     readonly walk?: (plan: HostPlan) => { readonly cause: string; readonly step: number | undefined } | undefined
-    readonly rehearseState?: (plan: HostPlan, back?: HostPlan) => { cause: string; transient: boolean } | undefined
+    readonly rehearseState?: (
+      plan: HostPlan,
+      back?: HostPlan,
+      isRepair?: true
+    ) => { cause: string; transient: boolean } | undefined
     /** Makes a rehearsal end without a failure, but also without a successful test of the program. Returns the fields that explain why. */
     readonly untested?: (
       peer: SimulatedPeer
@@ -508,7 +512,7 @@ export class SimulatedPeer {
       }
       case 'rehearseState': {
         const stateVersion = this.disk.meta?.current ?? 0
-        const fault = simulation.options.faults?.rehearseState?.(effect.plan, effect.back)
+        const fault = simulation.options.faults?.rehearseState?.(effect.plan, effect.back, effect.isRepair)
         const failures = simulation.options.faults?.roundTrip?.() ?? []
         const findings = failures.map(result => ({ check: 'roundTrip', subject: '', result }) as const)
         const { count, ...untested } = simulation.options.faults?.untested?.(this) ?? {}

@@ -46,6 +46,7 @@ import { estimateStateSizeBytes, listOldStatesWithSizes } from './state/state-si
 import { planIndexPreparation, planStatePreparation, UpgradeStatePreparation } from './build/state-preparation.js'
 import { ProgramClient } from './call/program-client.js'
 import { copyState, type CopiedState, type StateCopyProgress, type StateSampleLimits } from './rehearse/copy-state.js'
+import { listPreservedResults, type PreservedResult } from './rehearse/preserved-results.js'
 import { WriteLayer } from './state/write-layer.js'
 import type { DeadLetterControl } from './outbox/dead-letter-queue.js'
 import type { OutboxControl } from './outbox/queued-call.js'
@@ -425,6 +426,12 @@ export class HostRuntime {
   describe(): readonly FacadeDescription[] {
     const code = this.#code
     return code === undefined ? [] : [code.object, ...code.past, ...code.future].map(describeFacade)
+  }
+
+  /** Lists the methods whose results the step to `version` must preserve. The list is empty unless that step is one pure conversion. */
+  listPreservedResults(version: number): readonly PreservedResult[] {
+    const { derived, earlier } = this.#code?.steps.get(version) ?? {}
+    return derived === undefined || earlier !== undefined ? [] : listPreservedResults(derived)
   }
 
   /** Returns the host's counters since its start, and its current load. */

@@ -61,6 +61,7 @@ const checks = {
   slow: { test: 'replay', rule: regression, text: 'a route takes ten times as long' },
   mostRoutesGone: { test: 'replay', rule: regression, text: 'most routes are gone' },
   translatedField: { test: 'replay', rule: regression, text: 'a translator drops a field or changes its type' },
+  changedResult: { test: 'replay', rule: regression, text: 'a query has another result after a conversion' },
   logout: { test: 'replay', rule: warning, text: 'callers are logged out' },
   field: { test: 'replay', rule: warning, text: 'a field is gone or has another type' },
   routeGone: { test: 'replay', rule: warning, text: 'a route is gone' },

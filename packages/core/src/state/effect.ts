@@ -45,6 +45,8 @@ export type Effect =
       readonly roundTrip?: RollbackTestPlans
       /** Set if the rehearsal also replays recent reads or stored entries. */
       readonly replays?: true
+      /** Set if the version supersedes the running code, whose results may therefore be wrong. */
+      readonly isRepair?: true
       /** Set if the rehearsal also counts the rows, files or entries before and after the migration. */
       readonly counts?: DataCountRequest
       /** Set if the rehearsal only replays samples of stored entries and of recent queries. */

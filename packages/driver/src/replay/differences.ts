@@ -1,8 +1,9 @@
 // The rules of a replay (docs/concepts/health.md#the-replay). Good releases often drop a route or a field, or end all sessions. So those
 // differences are only reported. A release fails the replay (is caught) only for differences that no author intends, such as server errors.
 
-import { formatDuration, isServerErrorStatus, sortFindings, type Check, type Finding } from '@instar/core'
+import { formatDuration, isServerErrorStatus, ruleOf, sortFindings, type Check, type Finding } from '@instar/core'
 import { hasSuccessStatus, type ResponseSummary, type SampledRead } from './response-summary.js'
+import { findChangedPath } from './result-digest.js'
 
 /** A sampled request to which the running release has responded successfully twice, with those responses. */
 export interface ReadRequestBaseline {
@@ -17,6 +18,8 @@ export interface ReadRequestBaseline {
   readonly hasKey?: boolean
   /** Whether the new release has locked this request's caller out. `replayReads` sets it, so that the running release can try the key again. */
   isLockedOut?: boolean
+  /** Set if the new release must return the same result, apart from these fields. */
+  readonly preserves?: { readonly lossyFields: readonly string[] } | undefined
 }
 
 /** The running release's responses to a sampled request, together with the new release's response. */
@@ -26,7 +29,7 @@ export interface ComparedReadRequest extends ReadRequestBaseline {
   readonly isExposed?: boolean
 }
 
-type Difference = readonly [check: Check, result: string]
+type Difference = readonly [check: Check, result: string, hint?: string]
 
 const slowMsMin = 250
 const differencesMax = 50
@@ -39,9 +42,9 @@ const differencesMax = 50
 export function listReplayDifferences(all: readonly ComparedReadRequest[], hasNewContract: boolean): Finding[] {
   const loggedOut = all.filter(each => isLoggedOut(each, all))
   const found = new Map<string, Finding>()
-  const add = ({ read: { route }, next }: ComparedReadRequest, [kind, result]: Difference): void => {
+  const add = ({ read: { route }, next }: ComparedReadRequest, [kind, result, hint]: Difference): void => {
     const check = kind === 'field' && hasNewContract && next.isTranslated === true ? 'translatedField' : kind
-    found.set(`${check} ${route}`, { check, subject: route, result })
+    found.set(`${check} ${route}`, { check, subject: route, result, ...(hint !== undefined && { hint }) })
   }
   for (const each of all) if (each.isExposed === true) add(each, ['exposed', 'shows private content without a login'])
   const lockedOut = findLockedOut(all)
@@ -57,10 +60,33 @@ export function listReplayDifferences(all: readonly ComparedReadRequest[], hasNe
   if (gone[0]?.[0] !== undefined && 2 * gone.length > routes.length)
     add(gone[0][0], ['mostRoutesGone', `is not found (routes gone: ${gone.length} of ${routes.length})`])
   for (const each of others) {
-    const difference = findWorstDifference(each.old, each.next)
+    const difference = findDifference(each)
     if (difference !== undefined) add(each, difference)
   }
   return sortFindings([...found.values()]).slice(0, differencesMax)
+}
+
+/** Returns the difference to report for one request. A changed result outranks a warning. */
+export function findDifference(compared: ComparedReadRequest): Difference | undefined {
+  const worst = findWorstDifference(compared.old, compared.next)
+  return worst !== undefined && ruleOf({ check: worst[0] }).stops ? worst : (findChangedResult(compared) ?? worst)
+}
+
+/** Compares the results of a query that the new release must preserve. A result that varies at the running release proves nothing. */
+function findChangedResult({ read, old, next, preserves }: ComparedReadRequest): Difference | undefined {
+  const [first, second] = old.map(each => each.result)
+  if (preserves === undefined || first === undefined || second === undefined || next.result === undefined)
+    return undefined
+  const { lossyFields } = preserves
+  if ((findChangedPath(first, second, lossyFields) ?? findChangedPath(second, first, lossyFields)) !== undefined)
+    return undefined
+  const path = findChangedPath(first, next.result, lossyFields)
+  if (path === undefined) return undefined
+  const remedy = `if you intend that, add loses: { ${read.route}: '…' } to the upgrade`
+  const result = `has another result after the conversion (${remedy})`
+  return path === ''
+    ? ['changedResult', result]
+    : ['changedResult', result, `The results differ in ${path.slice(0, 200)}.`]
 }
 
 /**

@@ -21,6 +21,7 @@ import {
 } from './response-summary.js'
 import {
   areCredentialsStillAccepted,
+  findDifference,
   findLockedOut,
   findWorstDifference,
   isAuthErrorOrRedirect,
@@ -172,12 +173,15 @@ export async function replayReads(
     }
   }
   const first = [...(await runReplayPass(baselines, pace, ask)).values()]
-  const differing = first.filter(each => findWorstDifference(each.old, each.next) !== undefined)
+  const differing = first.filter(each => findDifference(each) !== undefined)
   if (differing.length > 0) await delay(pace.settleMs, undefined, { signal: pace.signal })
   // Retry the differing requests strictly sequentially, so that they do not delay each other.
-  const again = await runReplayPass(differing, { ...pace, headStartMs: pace.passMs }, (each, signal) =>
-    repeatWhileSlow(() => ask(each, signal, true), pace)
-  )
+  const again = await runReplayPass(differing, { ...pace, headStartMs: pace.passMs }, async (each, signal) => {
+    const repeated = await repeatWhileSlow(() => ask(each, signal, true), pace)
+    // Two runs can agree by chance, so ask the release what the query has read.
+    const mayVary = findDifference(repeated)?.[0] === 'changedResult' && (await each.read.mayVary?.(target, signal))
+    return mayVary === true ? { ...repeated, preserves: undefined } : repeated
+  })
   const compared = [...first.filter(each => !differing.includes(each)), ...again.values()]
   if (compared.length === 0) return createSkippedReplay('the time was too short for any request')
   const routes = [...new Set(compared.map(each => each.read.route))]

@@ -7,6 +7,7 @@ import { reader } from 'protons-runtime'
 import type { IsolatedHost } from '../driver.js'
 import { toRoutePattern } from '../routes.js'
 import { digestHtmlPage, digestResponseValue, digestXml, type ContentDigest } from './content-digest.js'
+import { digestQueryResult, type ResultDigest } from './result-digest.js'
 
 /** A release that runs on the rehearsal's copy of the data, and receives the replayed requests. */
 export interface ReplayTarget {
@@ -43,6 +44,8 @@ export interface SampledRead {
   follow(link: string, base: string | undefined): SampledRead | undefined
   /** Sends the request to a release. Rejects if the release does not respond before `signal` aborts. */
   send(target: ReplayTarget, signal: AbortSignal): Promise<ReplayResponse>
+  /** Runs a class's query once more. Resolves with true unless the release shows that the query reads no random number, member or other peer. */
+  mayVary?(target: ReplayTarget, signal: AbortSignal): Promise<boolean>
 }
 
 /** The response to a replayed request. For gRPC, `status` is the closest equivalent HTTP status, and `body` is the gRPC message. */
@@ -52,6 +55,8 @@ export interface ReplayResponse {
   /** The response body. A very large body is truncated. */
   readonly body: Buffer
   readonly isTranslated?: boolean
+  /** Set if a class's query has returned a value, or has thrown `Failed`. */
+  readonly isQueryResult?: boolean
 }
 
 /** The properties of a response that a replay compares between two releases. */
@@ -64,6 +69,8 @@ export interface ResponseSummary {
   readonly fields: ReadonlyMap<string, ReadonlySet<string>>
   /** Checksums of the response's text. Absent if there was no response, and for a script or stylesheet. */
   readonly content?: ContentDigest | undefined
+  /** Checksums of the result of a class's query. It is empty if the query has thrown `Failed`. */
+  readonly result?: ResultDigest | undefined
   /** The route of a script or stylesheet that the page links to, but that the release does not serve. */
   readonly missingAsset?: string | undefined
   /** Whether the response is an HTML page that ends in the middle of its content. */
@@ -114,6 +121,7 @@ export async function sendAndSummarise(
     bytes: body.byteLength,
     fields,
     content,
+    result: response.isQueryResult === true ? digestQueryResult(value) : undefined,
     missingAsset,
     breaksOff: isTruncatedHtml(html),
     isTranslated

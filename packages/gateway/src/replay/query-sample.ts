@@ -5,7 +5,7 @@ import { CallError, isAnonymousCaller, isHttpCaller } from '@instar/core'
 import { RouteTable, type HostCallHeader, type ReadAnswer, type ReplayTarget, type SampledRead } from '@instar/driver'
 import { fromRequestEnvelope, fromResultEnvelope, isQueryOffered, toRequestEnvelope } from '@instar/host'
 import { decodeValue } from '@instar/simulator-runtime/codec'
-import type { FacadeDescription } from '@instar/simulator-runtime/host'
+import type { FacadeDescription, WatchedQueryResult } from '@instar/simulator-runtime/host'
 import { findHeaderValue, omitHeaders } from '../http/headers.js'
 import { toProblemResponse } from '../http/problem.js'
 import { toJsonText } from '../http/reply.js'
@@ -144,10 +144,34 @@ class RecordedQuery implements SampledRead {
       const [redirect, , result = bytes] = isHttpCaller(caller) ? fromResultEnvelope(bytes) : []
       if (redirect !== undefined && redirect >= 300) return { status: redirect, contentType: '', body: noBytes }
       const body = Buffer.from(toJsonText(decodeValue(result)))
-      return { status: 200, contentType: 'application/json', body, isTranslated: revision < host.plan.object.revision }
+      return {
+        status: 200,
+        contentType: 'application/json',
+        body,
+        isTranslated: revision < host.plan.object.revision,
+        isQueryResult: true
+      }
     } catch (thrown) {
       if (!(thrown instanceof CallError) || thrown.code === 'Unreachable' || signal.aborted) throw thrown
-      return { status: toProblemResponse(thrown).status, contentType: '', body: noBytes }
+      return {
+        status: toProblemResponse(thrown).status,
+        contentType: '',
+        body: noBytes,
+        isQueryResult: thrown.code === 'Failed'
+      }
+    }
+  }
+
+  async mayVary({ host }: ReplayTarget, signal: AbortSignal): Promise<boolean> {
+    if (host === undefined) return true
+    try {
+      // The response to a watched query says what the query has read. The time does not vary, because it stands still on the copy.
+      const bytes = await host.call({ ...this.#header, watchId: 1 }, this.#body, signal)
+      const run = decodeValue(isHttpCaller(this.#header.caller) ? fromResultEnvelope(bytes)[2] : bytes)
+      return (run as WatchedQueryResult).inputs.some(each => each === 'random' || each === 'members')
+    } catch (thrown) {
+      // A watched query that calls another peer ends with `Disallowed`.
+      return !(thrown instanceof CallError && thrown.code === 'Failed')
     }
   }
 }

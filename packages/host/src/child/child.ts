@@ -358,6 +358,7 @@ process.on(
         invariant(rehearsal !== undefined, 'only the process of a rehearsal replays entries')
         return rehearsal.replay(durationMsMax)
       },
+      listPreservedResults: version => runtime?.listPreservedResults(version) ?? [],
       drain: async deadlineMs => ({ cut: (await runtime?.drain(deadlineMs))?.cut ?? 0 }),
       close,
       keepStates,

@@ -14,6 +14,7 @@ import type {
   HostRuntimeInit,
   InPlaceSwitchResult,
   OutboxStats,
+  PreservedResult,
   QueuedCall,
   QueuedCallListOptions,
   QueuedCallSelection,
@@ -65,6 +66,8 @@ export interface HostRequests {
    * time limit in milliseconds.
    */
   replayEntries: Request<number, EntryReplayResult>
+  /** Lists the methods whose results the upgrade step to the given version must preserve. */
+  listPreservedResults: Request<number, readonly PreservedResult[]>
   /** Refuses new calls and waits for running calls. Interrupts calls that are still running after the given number of milliseconds. */
   drain: Request<number, { readonly cut: number }>
   /** Closes the state, so that another process can open it. The same process can also open it again. */

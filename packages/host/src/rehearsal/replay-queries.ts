@@ -16,6 +16,7 @@ import {
   recordReplayBaselines,
   rehearseInScratchFolder,
   replayReads,
+  type ReadRequestBaseline,
   type ReplayTarget,
   type SampledRead,
   type StateRehearsalReport,
@@ -111,12 +112,31 @@ async function replayOnCopy(init: QueryReplayInit, folder: string): Promise<Repl
     if (offered.length === 0) return createSkippedReplay('the new release offers none of the recent queries')
     for (const each of baselines) if (!offered.includes(each)) causes.set(each.read, 'unshared')
     const replay = await replayReads(
-      offered,
+      await markPreservedResults(init, host, offered),
       toReplayTarget(host),
       pace,
       plan.object.revision !== serving.object.revision
     )
     return addOmittedRoutesToResult(replay, queries, causes)
+  })
+}
+
+/**
+ * Marks the queries that must return the same result after a pure conversion. Other results may differ on purpose: those after a repair,
+ * after several upgrades at once, or through the simulation object of another upgrade.
+ */
+async function markPreservedResults(
+  { plan, serving, isRepair }: QueryReplayInit,
+  host: HostProcess,
+  baselines: readonly ReadRequestBaseline[]
+): Promise<readonly ReadRequestBaseline[]> {
+  const [step, ...later] = plan.steps.filter(each => each.to > serving.object.version)
+  if (step === undefined || later.length > 0 || isRepair === true) return baselines
+  const preserved = await host.listPreservedResults(step.to)
+  return baselines.map(baseline => {
+    const { revision, route } = baseline.read
+    const preserves = preserved.find(each => revision === serving.object.revision && each.method === route)
+    return { ...baseline, preserves }
   })
 }
 

@@ -18,6 +18,7 @@ import type {
   EntryReplayResult,
   FacadeDescription,
   InPlaceSwitchResult,
+  PreservedResult,
   QueuedCallListOptions,
   QueuedCallSelection,
   StateCopyOptions,
@@ -341,6 +342,11 @@ export class HostProcess {
       signal,
       onProgress: ({ stage, detail }) => onStage?.(stage, detail)
     })
+  }
+
+  /** See `HostRuntime.listPreservedResults`. @throws InstarError HostFailed */
+  listPreservedResults(version: number): Promise<readonly PreservedResult[]> {
+    return this.#control.request('listPreservedResults', version, { task: 'list its methods', timeoutMs: this.#openMs })
   }
 
   /** Refuses new calls and waits for the running ones. @throws InstarError DrainTimeout if the host does not respond */

@@ -209,6 +209,7 @@ export class EffectRunner {
       back,
       roundTrip,
       replays,
+      isRepair,
       counts,
       isSample,
       skipsEntries
@@ -217,7 +218,7 @@ export class EffectRunner {
   ): Promise<void> {
     const result = await this.#init.stateRehearsals.run(
       version,
-      { plan, ...omitUndefined({ back, roundTrip, replays, counts, isSample, skipsEntries }) },
+      { plan, ...omitUndefined({ back, roundTrip, replays, isRepair, counts, isSample, skipsEntries }) },
       AbortSignal.any([this.#init.signal, cancelled])
     )
     if (!cancelled.aborted) this.#reportOutcome(id, toRehearsalOutcome(result, this.#init.wallMs()))

@@ -5,7 +5,8 @@ import { ensureProgramSettled, findSettledCheckWait } from '../../gates/settled-
 import { findTrustWait } from '../../gates/trust-gate.js'
 import { formatCount, formatDuration } from '../../format.js'
 import type { HostPlan, SwitchStage } from '../../host-plan/host-plan.js'
-import { findClassUpgrade } from '../../version-log/version-log.js'
+import { listVersionsSupersededBy } from '../../state/upgrade-path.js'
+import { classAtVersion, findClassUpgrade } from '../../version-log/version-log.js'
 import { computeBackoffMs, isUpgradeFailurePermanent } from '../../config.js'
 import {
   buildHostPlan,
@@ -173,6 +174,8 @@ export interface RehearsalHostPlans {
   readonly roundTrip?: RollbackTestPlans
   /** Set if the rehearsal also replays recent reads or stored entries. */
   readonly replays?: true
+  /** Set if the version supersedes the running code, whose results may therefore be wrong. */
+  readonly isRepair?: true
   /** Set if the rehearsal also counts the rows, files or entries before and after the migration, to detect a loss of data. */
   readonly counts?: DataCountRequest
   /** Set if the rehearsal only replays a sample of the stored entries and of recent queries. */
@@ -222,9 +225,11 @@ export function buildRehearsalPlans(
       ? buildRoundTripPlans(state, plan, upgrade)
       : undefined
   const replays = findReasonToSkipReplay(state, version) === undefined || undefined
+  const { codeVersion } = classAtVersion(state.log, lineage, running)
+  const isRepair = listVersionsSupersededBy(state, version).includes(codeVersion) || undefined
   return {
     plan: roundTrip?.upgraded ?? plan,
-    ...omitUndefined({ back, roundTrip, replays, counts: buildDataCountRequest(state, version) }),
+    ...omitUndefined({ back, roundTrip, replays, isRepair, counts: buildDataCountRequest(state, version) }),
     stateVersion: host.stateVersion
   }
 }
