@@ -25,7 +25,7 @@ it('holds a patch whose readEntry refuses a stored entry, until that entry is go
   for (const element of [1, 13]) await insert(peer!, element)
   await publish(peer!, modules.patchRefusesEntry)
   const { running, versions } = await peer!.until('has replayed', status => status.replay !== undefined)
-  const evidence = 'the new readEntry refuses the entry "items/13": planted: 13 is unreadable'
+  const evidence = 'the new version refuses the entry "items/13": planted: 13 is unreadable'
   expect(running.version).toBe(1)
   expect(versions.find(each => each.version === 2)?.reason).toContain(evidence)
   expect(await listScratchFolder(peer!)).toEqual([])
