@@ -77,7 +77,7 @@ abstract class RangeReader implements CollectionRanges<unknown, unknown, unknown
 }
 
 /** One collection during one request. Each write takes effect before it returns its promise, so concurrent writes cannot interleave. */
-export class CollectionView extends RangeReader implements Collection<unknown, unknown, Record<string, Fields>> {
+class CollectionView extends RangeReader implements Collection<unknown, unknown, Record<string, Fields>> {
   readonly #onMisfit: ((error: unknown) => void) | undefined
 
   constructor(access: StateAccess, collection: MountedCollection, onMisfit?: (error: unknown) => void) {

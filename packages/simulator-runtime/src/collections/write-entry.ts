@@ -2,23 +2,11 @@ import { Failed } from '../definition/call-refusal.js'
 import type { StateAccess } from '../state/access.js'
 import { byteKeyToBuffer, type ByteKey } from '../state/write-layer.js'
 import type { MountedCollection } from './catalog.js'
-import { describeUniqueIndex, listRows, type MountedIndex } from './indexes.js'
-
-/** Thrown if a write would give two entries the same fields in a unique index. The caller sees the message, so it names neither entry. */
-export class UniqueIndexError extends Failed {
-  /** @param owner the stored key of the entry that has the row */
-  constructor(
-    readonly index: MountedIndex,
-    readonly row: ByteKey,
-    readonly owner: ByteKey
-  ) {
-    super(`another entry of ${index.collection} has the same ${describeUniqueIndex(index)}`)
-  }
-}
+import { describeUniqueIndex, listRows } from './indexes.js'
 
 /**
  * Returns the database writes that replace one entry and its rows. `null` deletes the entry.
- * @throws UniqueIndexError
+ * @throws Failed if two entries would have the same fields in a unique index. The caller sees the message, so it names neither entry
  */
 export function planEntryWrites(
   { read }: Pick<StateAccess, 'read'>,
@@ -36,7 +24,7 @@ export function planEntryWrites(
     const owner = index.isUnique ? ownerOf(row) : old.has(row) ? key : undefined
     if (owner === key) continue
     if (owner !== undefined && listRows([index], owner, read(prefix + owner)).some(each => each.row === row))
-      throw new UniqueIndexError(index, row, owner)
+      throw new Failed(`another entry of ${index.collection} has the same ${describeUniqueIndex(index)}`)
     writes.push([row, byteKeyToBuffer(key)])
   }
   return writes

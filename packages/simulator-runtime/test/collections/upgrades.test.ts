@@ -239,6 +239,13 @@ describe('a derived upgrade', () => {
     expect(await declared.read(to, (_, state) => state.sublevel('jobs').get('1'))).toBe('run')
   })
 
+  it('deletes the undeclared data that `drops` names, such as a hand-made index', async () => {
+    const { object, read, write } = await start({ drops: ['byTitle'], unchanged: ['jobs'] })
+    for (const name of ['byTitle', 'jobs']) await write(from, (_, state) => state.sublevel(name).put('1', 'run'))
+    await object.upgrade()
+    expect(await read(to, (_, state) => state.keys().all())).toEqual(['!jobs!1'])
+  })
+
   it.each([
     ['collections.notes(key) was number and is string', { changes: [note] }],
     ['collections.notes.title is gone', { changes: [id] }],

@@ -121,7 +121,7 @@ export function deriveUpgrade(
   classes: OldAndNew<ConvertedClass> = { old: {}, new: {} }
 ): DerivedSimulations & { readonly entries?: EntriesTransform; readonly reverse?: ReverseDefinition } {
   assertValidDeriveOptions(contracts, options)
-  const { stored = {}, unchanged = [], transform } = options
+  const { stored = {}, unchanged = [], drops = [], transform } = options
   const derivesTransform =
     transform === undefined && (options.stored ?? options.unchanged ?? classes.old.collections) !== undefined
   const linker = new ShapeLinker(options.changes)
@@ -149,6 +149,7 @@ export function deriveUpgrade(
     findStored: createStoredTypeLookup(roots, linker),
     // An empty `stored` says that no entry has a changed type.
     isUnchanged: createNameMatcher(options.stored !== undefined && roots.length === 0 ? ['*'] : unchanged),
+    isDropped: createNameMatcher(drops),
     assertLookup: createLookupGuard(contracts.old, derived.derivation.methods)
   }
   const unpaired = (side: keyof typeof known) =>
@@ -157,7 +158,7 @@ export function deriveUpgrade(
   const loses = describeDataLostInRollback([...listCollectionTypes(pairs), ...roots], {
     added: unpaired('new').filter(name => !isByHand(name) && !(name in stored) && !unchanged.includes(name)),
     byHand: unpaired('new').filter(isByHand),
-    dropped: unpaired('old').filter(name => !isByHand(name))
+    dropped: drops
   })
   const derivation = {
     ...derived.derivation,

@@ -207,7 +207,7 @@ export function describeDataLostInRollback(
 ): string {
   const lost = new Set(collections.added.map(name => `the collection ${name}`))
   const unknown = new Set(collections.byHand.map(name => `any detail of ${name} that \`down\` drops`))
-  const [declared, dropped] = [new Set<string>(), new Set(collections.dropped.map(name => `the collection ${name}`))]
+  const [declared, dropped] = [new Set<string>(), new Set(collections.dropped)]
   for (const { name, link: root } of roots)
     for (const link of listLinksRecursively(root)) {
       const { change, notes } = link

@@ -1,5 +1,5 @@
-// Derives the entry-by-entry transform of an upgrade and its reverse. An entry belongs to a collection, to a name in `stored`, or to a name
-// in `unchanged`. Any other entry stops the upgrade, because its type is unknown.
+// Derives the entry-by-entry transform of an upgrade and its reverse. An entry belongs to a collection, to a name in `stored`, in
+// `unchanged` or in `drops`. Any other entry stops the upgrade, because its type is unknown.
 
 import type { ObjectContext } from '../context.js'
 import type { ClassDefinition } from '../define-class.js'
@@ -19,6 +19,7 @@ interface DerivedTransformInit {
   readonly collections: CollectionConverter
   readonly findStored: StoredTypeLookup
   readonly isUnchanged: (entry: MappedEntry) => boolean
+  readonly isDropped: (entry: MappedEntry) => boolean
   /** @throws TypeError unless both versions have this query with the same types */
   readonly assertLookup: (method: string) => void
 }
@@ -32,7 +33,10 @@ export function deriveEntriesTransform(init: DerivedTransformInit): EntriesTrans
       const runQuery = createQueryRunner(init, 'old', states.oldState, states.oldCollections)
       const isTyped = isInCollection(entry, classes.old)
       const type = isTyped ? undefined : findStored(entry)
-      if (!isTyped && type === undefined && !isUnchanged(entry)) throw createUncoveredDataError(entry)
+      if (!isTyped && type === undefined && !isUnchanged(entry)) {
+        if (init.isDropped(entry)) return
+        throw createUncoveredDataError(entry)
+      }
       try {
         const json = type && (await convertStoredEntry(type, entry, runQuery))
         if (!isTyped || (await collections.up(entry, states, runQuery)) === 'copy')
@@ -79,7 +83,7 @@ function createUncoveredDataError(entry: MappedEntry): TypeError {
   const name = entry.sublevel[0] ?? entry.key.replace(/\/.*/s, '').replace(/:.*/s, ':*')
   return new TypeError(
     `the upgrade does not know the type of the entry ${JSON.stringify(toEntryPath(entry))}: ` +
-      `add stored: { '${name}': <old type> }, or unchanged: ['${name}'] if that data keeps its form`
+      `add stored: { '${name}': <old type> }, or unchanged: ['${name}'] if that data keeps its form, or drops: ['${name}'] to delete it`
   )
 }
 
