@@ -106,6 +106,12 @@ it.for<[title: string, old: Site, changes: Site, ...found: string[]]>([
   ['no answer', three, { '/a': hangs }, '/a error!'],
   ['an error that passes', three, { '/a': firstThen(500, 'text') }],
   ['an error that the old release has too', { '/a': firstThen('text', 500) }, { '/a': 500 }],
+  [
+    'an old release that mounts its routes late',
+    { '/a': firstThen(404, 'text'), '/b': firstThen(503, 'text'), '/c': 'text' },
+    { '/a': 500, '/b': 'text' },
+    '/a error!'
+  ],
   ['a read that hangs on the old release', { ...three, '/a': hangs }, { '/b': 500 }, '/b error!'],
   ['a first read that blocks the old release', { ...three, '/a': blocks }, { '/b': 500 }, '/b error!'],
   ['a last read that blocks the old release', { ...three, '/c': blocks }, { '/b': 500 }, '/b error!'],
@@ -197,6 +203,11 @@ describe.for(['authorization', 'x-api-key'])('a caller with a key in %s', name =
 
   it('stays locked out if the old release cannot check its token again', async () => {
     expect(await differences(api, locked, { headers, later: { '/a': 503, '/b': 503 } })).toEqual(['/a lockOut!'])
+  })
+
+  it('stays locked out if the old release mounts its routes late', async () => {
+    const later = { '/a': firstThen(404, long), '/b': firstThen(404, long) }
+    expect(await differences(api, locked, { headers, later })).toEqual(['/a lockOut!'])
   })
 
   it('is only logged out if its login depends on a cookie', async () => {

@@ -1,6 +1,7 @@
 // Replays the peer's recent read requests against two releases, sequentially, on the rehearsal's copy of the data:
 //
-// 1. The running release gets each request twice, which shows what varies between runs, and once without its credentials.
+// 1. The running release gets each request twice, which shows what varies between runs, and once without its credentials. If most
+//    requests fail at first, that release gets ten seconds to finish its start.
 // 2. After the migration, the new release gets the requests that succeeded both times.
 // 3. Ten seconds later, the requests whose responses differed are retried, because many programs report ready while they still load data.
 //    A slow request is measured several times, without the time that the release waits for a CPU.
@@ -96,7 +97,7 @@ async function queryRunningRelease(
     read && sendAndSummarise(read, createReadSender(target, pace.hangMs, signal), served)
   const listSuccessful = (responses: ReadonlyMap<SampledRead, ResponseSummary>) =>
     reads.filter(read => hasSuccessStatus(responses.get(read) ?? { status: 0 }))
-  const first = await runReplayPass(reads, pace, ask)
+  const first = await runPassAfterStart(reads, pace, ask)
   // Check whether a hanging request has blocked the whole server. A single-threaded server responds to nothing else while a request hangs.
   const hung = reads.find(read => first.get(read)?.status === 0)
   const other = listSuccessful(first)[0] ?? reads.find(read => read.route !== hung?.route)
@@ -128,6 +129,25 @@ async function queryRunningRelease(
     return { ...baseline, hasKey: bare !== undefined && isTelling && areCredentialsStillAccepted(baseline, bare) }
   })
   return { baselines, harmful: findSuspectedLogouts(listSuccessful(first), second) }
+}
+
+/**
+ * Runs the first pass at a running release that has just started on the copy. If most requests fail, they are retried after `settleMs`,
+ * because some programs report ready before they have mounted their routes.
+ */
+async function runPassAfterStart<Item>(
+  items: readonly Item[],
+  pace: ReplayTiming,
+  ask: (item: Item, signal: AbortSignal) => Promise<ResponseSummary | undefined>
+): Promise<Map<Item, ResponseSummary>> {
+  const first = await runReplayPass(items, pace, ask)
+  const failed = items.filter(item => {
+    const status = first.get(item)?.status ?? 0
+    return status === 404 || status >= 500
+  })
+  if (failed.length <= first.size / 2) return first
+  await delay(pace.settleMs, undefined, { signal: pace.signal })
+  return new Map([...first, ...(await runReplayPass(failed, pace, ask))])
 }
 
 /**
@@ -269,7 +289,7 @@ export async function reclassifyLockOutIfTokensExpired(
   const served = new Set<string>()
   const responses = await withRunning(
     target =>
-      runReplayPass(refused, pace, ({ read }, signal) =>
+      runPassAfterStart(refused, pace, ({ read }, signal) =>
         sendAndSummarise(read, createReadSender(target, pace.hangMs, signal), served)
       ),
     true
