@@ -36,7 +36,7 @@ describe('a bad release that passes its health check', options, () => {
     expect(await author.fail(1, `release all-500 ${quickReleaseOptions}`)).toContain('status 500')
     await author.succeed('peer approve 2')
     await peer.until('has committed', ({ floor }) => floor === 2)
-    expect(await author.succeed('status')).toContain('GET / answers with status 500 (caught, and accepted)')
+    expect(await author.succeed('status')).toContain('GET / answers with status 500 (approved)')
     // The bad release answers nothing well, so nothing can hold up its repair.
     await author.succeed(`release new-look ${quickReleaseOptions}`)
     expect(await author.succeed('status')).toContain('nothing was replayed, because the running release answers no')
