@@ -296,6 +296,8 @@ export class HostRuntime {
     const steps = next.steps.filter(each => each.from >= (serving?.simulations.meta.current ?? Infinity))
     const step = planLeavesStateUnchanged({ steps }) ? steps.at(-1) : steps[0]
     if (serving === undefined || this.#draining || step === undefined || next.rollBack !== undefined) return
+    // A duplicate in a restored unique index must not fail the upgrade. The next host sets it aside.
+    if (step.restoresCollections === true) return
     if (this.#preparation?.isFor(step) !== true) {
       const code =
         step.transform === 'entries' &&

@@ -102,6 +102,11 @@ const classUpgradeSchema = z.strictObject({
    * version that it patches. Instar 0.5.0 has hashed the types in another form, so different hashes do not prove different contracts.
    */
   contract: hexDigestSchema.optional(),
+  /** A short hash of the names, types and indexes of the new class's collections. Absent if it has none. */
+  collections: z
+    .string()
+    .regex(/^[0-9a-f]{16}$/)
+    .optional(),
   /** The capabilities of the runtime that the code needs, sorted by name. */
   uses: z.array(z.enum(hostCapabilities)).min(1).max(64).optional(),
   /** The contracts that the new class calls, besides its own. */

@@ -22,6 +22,8 @@ export const defaultRuntimeRequirement = '>=0.3.0'
 export const hostCapabilities = [
   // The peer's HTTP gateway serves the assets (static files) in the bundle.
   'assets',
+  // The host has `ctx.collections`, and maintains their indexes.
+  'collections',
   // The host supports the options `inputs`, `startsEmpty` and `setsAside`. Instar uses them in the code that it generates for a derived upgrade.
   'derivation',
   // The host has `ctx.header`, `ctx.setHeader` and `ctx.redirect`, and refuses requests from web pages of other origins (CSRF protection).

@@ -178,6 +178,8 @@ export interface UpgradeStep extends CodeRef {
   readonly record?: readonly string[]
   /** Set if version `to` only restores earlier code. The program's `onUpgrade` does not run then. */
   readonly isRevert?: true
+  /** Set if version `to` returns to earlier collections. The host fits the entries to them, as in a rollback. */
+  readonly restoresCollections?: true
   /**
    * Migrations that this release has taken over from another release channel. They run in order, before the transform. Only releases that
    * were built with Instar 0.3.0 have this field.

@@ -1,3 +1,4 @@
+import { classifyCollectionChange } from '../version-log/collections.js'
 import { serviceTraitsOf } from '../service-traits.js'
 import { isSameJson } from '../codec/json.js'
 import { invariant } from '../errors.js'
@@ -398,6 +399,9 @@ function buildUpgradeSteps(state: PeerState, lineage: ClassLineage, object: numb
       ...(versionEntryOf(state.log, v).descriptor.reverts &&
         serviceTraitsOf(upgrade).hasOwnRelease &&
         !skipsEarlierVersion(state, v) && { isRevert: true }),
+      ...(classifyCollectionChange(state.log, lineage, before.codeVersion, v) === 'restores' && {
+        restoresCollections: true
+      }),
       ...planPendingMigrationSteps(state, v, before.upgrade),
       ...resolveUpgradeStepCode(state, upgrade, before.upgrade)
     })

@@ -3,7 +3,7 @@
 // - An upgrade builds its missing indexes before it is recorded. So a violated unique index fails the upgrade, and the old version stays.
 // - A rollback is never refused (R22). Its record only marks the state. The entries are then fitted to the old types and the old unique
 //   indexes, in place. Each change is one atomic write together with the original, which is set aside. After a kill, the mark is still
-//   there, and the next host continues.
+//   there, and the next host continues. A revert or a repair that restores earlier collections does the same.
 
 import { InstarError, isSameJson, messageOf, omitUndefined, type CollectionCatalog, type StateMeta } from '@instar/core'
 import { formatStateKey } from '../build/entry-converter.js'
@@ -63,11 +63,11 @@ interface Duplicate {
  */
 export async function prepareCollectionsForChange(
   init: CollectionsInit,
-  { from, to, made }: StateVersionChange
+  { from, to, made, step }: StateVersionChange
 ): Promise<Pick<StateMeta, 'collections'>> {
   const [types, space] = [init.code.object.collections, to.spaces.object]
   const before = from.collections?.[from.spaces.object]
-  if (init.plan.rollBack !== undefined) {
+  if (init.plan.rollBack !== undefined || (step !== undefined && 'restoresCollections' in step)) {
     // A kept copy, and the state of a twin, have only been written by the old class.
     if (types.size === 0 || (made === undefined && space !== from.spaces.object)) return {}
     return pickCatalogs(

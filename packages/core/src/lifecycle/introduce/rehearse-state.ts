@@ -5,6 +5,7 @@ import { ensureProgramSettled, findSettledCheckWait } from '../../gates/settled-
 import { findTrustWait } from '../../gates/trust-gate.js'
 import { formatCount, formatDuration } from '../../format.js'
 import type { HostPlan, SwitchStage } from '../../host-plan/host-plan.js'
+import { classifyCollectionChange } from '../../version-log/collections.js'
 import { findClassUpgrade } from '../../version-log/version-log.js'
 import { computeBackoffMs, isUpgradeFailurePermanent } from '../../config.js'
 import {
@@ -63,6 +64,7 @@ import type { Wait } from '../../state/wait.js'
 // - If the rehearsal could not run, for example because the disk was full, the peer reports the reason and retries later.
 //
 // A class without a transform has nothing to measure. The peer only replays sampled entries and queries, which can still block the release.
+// But if its collections change, the peer validates every entry and builds the new indexes on a whole copy.
 //
 // Stopping a version also cancels its rehearsal (P1).
 
@@ -129,8 +131,9 @@ function lacksRehearsal(state: PeerState, progress: VersionProgress, now: Now): 
   return isNeeded && !isImpossible && findValidRehearsal(state, progress) === undefined
 }
 
-/** Whether the upgrade or its rollback runs the author's code over the whole state. */
-function needsRehearsal({ log, lineage }: Readonly<PeerState>, version: number): boolean {
+/** Whether the upgrade or its rollback runs the author's code over the whole state, or gives that state other collections. */
+function needsRehearsal({ log, lineage, running }: Readonly<PeerState>, version: number): boolean {
+  if (lineage && classifyCollectionChange(log, lineage, running, version) === 'changes') return true
   const upgrade = lineage === undefined ? undefined : findClassUpgrade(log, lineage, version)
   if (serviceTraitsOf(upgrade).takesSnapshot) return true
   return upgrade?.transform === 'whole' || upgrade?.transform === 'entries' || upgrade?.back === 'transform'
@@ -142,8 +145,12 @@ function findSampleRequest(
   { version, hasReadEntry }: VersionProgress
 ): SampleReplayRequest | undefined {
   if (needsRehearsal(state, version)) return undefined
-  const upgrade = state.lineage && findClassUpgrade(state.log, state.lineage, version)
-  return upgrade && buildSampleReplayRequest(state, version, hasReadEntry === true && upgrade.transform === 'none')
+  const { log, lineage, running } = state
+  const upgrade = lineage && findClassUpgrade(log, lineage, version)
+  if (lineage === undefined || upgrade === undefined) return undefined
+  const keepsEntries =
+    upgrade.transform === 'none' && classifyCollectionChange(log, lineage, running, version) !== 'restores'
+  return buildSampleReplayRequest(state, version, hasReadEntry === true && keepsEntries)
 }
 
 /**

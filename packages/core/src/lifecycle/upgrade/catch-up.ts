@@ -10,7 +10,8 @@ import {
   mayBypassStrategy
 } from '../../gates/schedule-gate.js'
 import { countAdmittedPeersInOwnClass, isPeerInSameRollOut, listMatchingPeers } from '../../gates/peer-queries.js'
-import { chainIdPrefixOf, findClassUpgrade } from '../../version-log/version-log.js'
+import { classifyCollectionChange } from '../../version-log/collections.js'
+import { chainIdPrefixOf, findClassUpgrade, previousVersionOnUpgradePath } from '../../version-log/version-log.js'
 import { findUnavailableBundle, listRequiredBundles } from '../../hosting/programs.js'
 import { classifyDownloadWait, ensureClassBundles, selectMissingBundles } from '../introduce/bundles.js'
 import { buildHostPlan, hostGoalForVersion, needsGoneBundle, needsRoundTripTest } from '../../hosting/goal.js'
@@ -215,6 +216,7 @@ function canIncludeVersion(context: StepContext, progress: VersionProgress): boo
   if ([upgrade, state.host.plan?.object].some(each => serviceTraitsOf(each).hasSettledCheck)) return false
   // The schedule option `beforeLast` makes the last member of a group wait before it installs this version. So the version needs a separate upgrade.
   if (upgrade?.schedule.beforeLast !== undefined) return false
+  if (changesCollectionsInPlace(state, version)) return false
   const gate = findCodeGateWait(state, version, now) ?? findOperatorPolicyWait(state, progress, upgrade?.schedule, now)
   if (gate !== undefined || !isCommittedByMajority(state, version, now)) return false
   if (upgrade === undefined) return true
@@ -226,6 +228,13 @@ function canIncludeVersion(context: StepContext, progress: VersionProgress): boo
   return (
     isRolling || progress.schedule?.decision !== 'wait' || findCatchUpWait(state, progress, upgrade, now) === undefined
   )
+}
+
+/** Whether a version gives the stored entries other collections. A multi-version upgrade is rehearsed on an empty state, and would miss a bad entry. */
+function changesCollectionsInPlace({ log, lineage, running }: PeerState, version: number): boolean {
+  if (lineage === undefined || findClassUpgrade(log, lineage, version)?.collections === undefined) return false
+  const from = Math.max(running, previousVersionOnUpgradePath(log, lineage, version))
+  return classifyCollectionChange(log, lineage, from, version) !== undefined
 }
 
 /**

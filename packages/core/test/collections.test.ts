@@ -1,0 +1,78 @@
+// An upgrade without a transform gets a full rehearsal if it changes the collections, unless it only restores earlier ones.
+
+import { expect, it } from 'vitest'
+import type { Descriptor, HostPlan } from '../src/index.js'
+import { asPatch, classUpgrade, createVersionLog, repairDescriptor } from './descriptors.js'
+import { Simulation } from './simulation.js'
+
+const [a, b, c] = ['a', 'b', 'c'].map(digit => digit.repeat(16)) as [string, string, string]
+
+const logOf = (...hashes: Array<string | undefined>) =>
+  createVersionLog(hashes.length, version => ({
+    classes: [classUpgrade(version, { ...(version > 1 && asPatch), collections: hashes[version - 1] })]
+  }))
+
+/** Starts peers at version 1. `tested` lists how the first peer has rehearsed each version on its state. */
+function start(first: Descriptor, peers = 1) {
+  const [tested, plans] = [new Array<string>(), new Array<HostPlan>()]
+  const simulation: Simulation = new Simulation({
+    peers,
+    seed: 1,
+    faults: { hasReadEntry: true, switch: plan => void plans.push(plan) }
+  })
+  const peer = simulation.peers[0]!
+  for (const each of simulation.peers) each.boot()
+  simulation.publish(first)
+  simulation.run(() => simulation.peers.every(each => each.isSettledAt(1)))
+  const waitFor = (version: number): void => {
+    simulation.run(() => {
+      for (const { version: each, rehearsal } of peer.state.versions.values()) {
+        const text = rehearsal.passed && `${each} ${rehearsal.passed.isSample ? 'sample' : 'full'}`
+        if (text !== undefined && !tested.includes(text)) tested.push(text)
+      }
+      return peer.isSettledAt(version)
+    })
+  }
+  return { simulation, peer, tested, plans, waitFor }
+}
+
+it.each([
+  ['adopts collections', undefined, a, 'full'],
+  ['changes them', a, b, 'full'],
+  ['keeps them', a, a, 'sample']
+])('a patch that %s is rehearsed accordingly', (_, before, after, kind) => {
+  const [first, second] = logOf(before, after)
+  const { simulation, tested, waitFor } = start(first!.descriptor)
+  simulation.publish(second!.descriptor)
+  waitFor(2)
+  expect(tested).toEqual([`2 ${kind}`])
+})
+
+it.each<[string, string, Partial<Descriptor>, boolean]>([
+  ['a revert', a, { reverts: true }, true],
+  ['a repair with the earlier collections', a, {}, true],
+  ['a repair with further changes', c, {}, false]
+])('%s either fits the entries, or validates them all', (_, collections, more, restores) => {
+  const log = logOf(a, b)
+  const { simulation, tested, plans, waitFor } = start(log[0]!.descriptor)
+  simulation.publish(log[1]!.descriptor)
+  waitFor(2)
+  simulation.publish({ ...repairDescriptor(log, 1, () => ({ ...asPatch, collections })), ...more })
+  waitFor(3)
+  expect(tested).toEqual(restores ? ['2 full'] : ['2 full', '3 full'])
+  expect(plans.some(({ steps }) => steps.some(each => each.restoresCollections))).toBe(restores)
+})
+
+it('a peer that catches up still rehearses the one version that changes the collections', () => {
+  const [first, ...others] = logOf(a, a, a, b, b, b)
+  const { simulation, peer, tested, waitFor } = start(first!.descriptor, 4)
+  peer.kill()
+  for (const { descriptor, version } of others) {
+    simulation.publish(descriptor)
+    simulation.run(() => simulation.peers.slice(1).every(each => each.isCommittedAt(version)))
+  }
+  peer.boot()
+  waitFor(6)
+  expect(tested.filter(each => each.endsWith('full'))).toEqual(['4 full'])
+  expect(peer.disk.journal.filter(each => each.type === 'walk')).not.toEqual([])
+})
