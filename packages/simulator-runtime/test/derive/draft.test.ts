@@ -8,10 +8,12 @@ import { z } from 'zod'
 import { draftUpgradeOptions, type StoredDataSample } from '../../src/definition/derive/derive.js'
 import {
   change,
+  collection,
   command,
   defineClass,
   defineUpgrade,
   query,
+  type CollectionDefinitions,
   type Method,
   type UpgradeDefinition
 } from '../../src/index.js'
@@ -20,10 +22,12 @@ import { contract } from './builders.js'
 interface Version {
   readonly methods: Record<string, Method>
   readonly exports?: object
+  readonly collections?: CollectionDefinitions
 }
 
 function draft(old: Version, next: Version, stored: Record<string, unknown[]> = {}, unsampled: string[] = []) {
-  const toClass = ({ methods }: Version) => defineClass(contract(methods), Object as never)
+  const toClass = ({ methods, collections }: Version) =>
+    defineClass(contract(methods), Object as never, collections && { collections })
   const scope = {
     v1: toClass(old),
     v2: toClass(next),
@@ -39,8 +43,9 @@ function draft(old: Version, next: Version, stored: Record<string, unknown[]> = 
     unsampled
   })
   const run = (FILL_IN?: unknown): UpgradeDefinition => {
+    const source = lines.join('\n').replaceAll('.collections!', '.collections')
     const names = Object.keys({ ...scope, FILL_IN }).join()
-    const define = runInThisContext(`({ ${names} }) => defineUpgrade({\n${lines.join('\n')}\n})`) as (
+    const define = runInThisContext(`({ ${names} }) => defineUpgrade({\n${source}\n})`) as (
       given: object
     ) => UpgradeDefinition
     return define({ ...scope, FILL_IN })
@@ -57,10 +62,10 @@ const Task = z.object({ title: z.string(), done: z.boolean() })
 const Renamed = z.object({ summary: z.string(), done: z.boolean() })
 const task = { title: 'a', done: true }
 
-it('finishes a rename, and names only the stored data that has the type', () => {
+it('finishes a rename, and lists the stored data that lacks the type as unchanged', () => {
   const { text, run } = draft(saving(Task), saving(Renamed), { tasks: [task], sessions: [{ endMs: 1 }], count: [1] })
   expect(text).toBe(
-    "from: v1, to: v2, changes: [ change(V1.Task, V2.Task, { renamed: { title: 'summary' } }) ], stored: { tasks: V1.Task }"
+    "from: v1, to: v2, changes: [ change(V1.Task, V2.Task, { renamed: { title: 'summary' } }) ], stored: { tasks: V1.Task }, unchanged: ['sessions', 'count']"
   )
   expect(
     run()
@@ -148,4 +153,56 @@ it('needs no upgrade for an extension', () => {
   expect(draft(saving(Task), saving(Task.extend({ note: z.string().optional() })), { tasks: [task] }).isNeeded).toBe(
     false
   )
+})
+
+it('never says that unseen data is unchanged', () => {
+  const { text, run } = draft(saving(Task), saving(Renamed))
+  expect(text).toMatch(/\], unchanged: \[\]$/)
+  expect(() => run()).not.toThrow()
+})
+
+const keeping = (collections: CollectionDefinitions, exports: object = {}): Version => ({
+  methods: {},
+  collections,
+  exports
+})
+
+it('converts a type that only a collection has, and names only the data outside collections', () => {
+  const version = (Row: z.ZodType) => keeping({ rows: collection(z.string(), Row) }, { Row })
+  const start = "from: v1, to: v2, changes: [ change(V1.Row, V2.Row, { renamed: { title: 'summary' } }) ]"
+  expect(draft(version(Task), version(Renamed), { rows: [task] }, ['save']).text).toBe(start)
+  const { text, isNeeded, run } = draft(version(Task), version(Renamed), { rows: [task], count: [1] })
+  expect([text, isNeeded]).toEqual([`${start}, unchanged: ['count']`, true])
+  expect(run().derivation?.collections).toMatchObject([{ old: 'rows', value: { change: { name: 'change 1' } } }])
+})
+
+it.each([
+  [true, 'change(V1.collections.tasks.key, V2.collections.tasks.key, { up: value => FILL_IN /* string */,'],
+  [false, 'change(v1.collections!.tasks.key, v2.collections!.tasks.key, {']
+])('reaches a changed key (exported: %s)', (isExported, stub) => {
+  const version = (key: z.ZodType<string | number>) => {
+    const collections = { tasks: collection(key, Task) }
+    return keeping(collections, isExported ? { collections } : {})
+  }
+  const { text, run } = draft(version(z.int()), version(z.string()))
+  expect(text).toContain(stub)
+  expect(run().derivation?.collections).toMatchObject([{ key: { change: { name: 'change 1' } } }])
+})
+
+it('guesses a renamed collection, and leaves one that is gone to the author', () => {
+  const [tasks, counts] = [collection(z.string(), Task), collection(z.string(), z.int())]
+  const { text, isNeeded, run } = draft(keeping({ tasks, counts }), keeping({ todos: tasks }))
+  expect(text).toContain(
+    "collections: { tasks: { renamed: 'todos' }, counts: { up: (key, value, { newCollections }) => FILL_IN } }"
+  )
+  expect([isNeeded, run().derivation?.collections]).toMatchObject([true, [{ old: 'tasks', new: 'todos' }]])
+})
+
+it('needs no upgrade to adopt a sublevel, or to add an index', () => {
+  const [plain, indexed] = [
+    collection(z.string(), Task),
+    collection(z.string(), Task, { indexes: { byTitle: ['title'] } })
+  ]
+  expect(draft({ methods: {} }, keeping({ tasks: plain }), { tasks: [task] }).isNeeded).toBe(false)
+  expect(draft(keeping({ tasks: plain }), keeping({ tasks: indexed })).isNeeded).toBe(false)
 })

@@ -16,7 +16,7 @@ import {
 import { resolveNameInNewVersion, type OldAndNew, type ShapeLink, type ShapeLinker } from './link.js'
 import { convertWithLookups, type QueryRunner } from './lookups.js'
 import { findUndeclaredLoss } from './losses.js'
-import type { ContractShape } from './shapes/inspect.js'
+import { inspectContract, type ContractShape } from './shapes/inspect.js'
 import type { ValidatorShape } from './shapes/shape.js'
 import { findPathOfLostValue, formatFirstIssue, keepUndeclaredFields, validateNow } from './values.js'
 
@@ -42,9 +42,17 @@ export function toCollectionContract(definitions: CollectionDefinitions = {}): C
   return { name: 'collections', methods: Object.fromEntries(methods) as Contract['methods'] }
 }
 
+/** Returns the shapes of the collections of two classes. */
+export function inspectCollections(
+  classes: OldAndNew<{ readonly collections?: CollectionDefinitions | undefined }>
+): OldAndNew<ContractShape> {
+  const inspect = (side: keyof typeof classes) => inspectContract(toCollectionContract(classes[side].collections))
+  return { old: inspect('old'), new: inspect('new') }
+}
+
 /**
  * Pairs the collections of two versions, and compares their types. Skips a collection for which the author has written `up`.
- * @param shapes the shapes of the results of {@link toCollectionContract}
+ * @param shapes the result of {@link inspectCollections}
  */
 export function pairCollections(
   shapes: OldAndNew<ContractShape>,

@@ -11,6 +11,7 @@ import {
   writeChangeOptions,
   type UnexplainedType
 } from './change-stub.js'
+import { inspectCollections, listCollectionTypes, pairCollections } from './collections.js'
 import { listUnexplainedTypes, type TopLevelTypePair } from './differences.js'
 import {
   findObjectShapesConvertedByField,
@@ -38,7 +39,7 @@ export interface DraftedVersion {
 
 /** What the old class is known to store under one name. */
 export interface StoredDataSample {
-  /** A name for the option `stored`. */
+  /** A name for the option `stored` or `unchanged`. The name of an old collection is ignored. */
   readonly name: string
   /** Some stored values. Empty if the sources have this name, but no sample call has written to it. */
   readonly values: readonly unknown[]
@@ -69,12 +70,15 @@ export function draftUpgradeOptions(init: DraftUpgradeOptionsInit): { lines: str
   const linker = new ShapeLinker()
   const { methods } = pairContractMethods(contracts, linker, { renamed: Object.fromEntries(renamed) })
   const ofMethods = listTopLevelTypes(methods)
-  const known = listLinksRecursively(...ofMethods.map(each => each.link))
-  const stored = init.stored.map(sample => ({ ...sample, link: linkStoredSample(sample, init, names, linker, known) }))
+  const collections = draftCollections(init, linker)
+  const known = listLinksRecursively(...[...ofMethods, ...collections.types].map(each => each.link))
+  const stored = init.stored
+    .filter(({ name }) => !collections.old.includes(name))
+    .map(sample => ({ ...sample, link: linkStoredSample(sample, init, names, linker, known) }))
   const ofStored = stored.flatMap(({ name, link }): TopLevelTypePair[] =>
     link ? [{ name, link, role: 'stored' }] : []
   )
-  const types = listUnexplainedTypes([...ofMethods, ...ofStored])
+  const types = listUnexplainedTypes([...ofMethods, ...collections.types, ...ofStored])
   // A `change(…)` converts one value, so it does not suit a changed list of arguments.
   const needsMethod = ({ link }: UnexplainedType) =>
     link.old.source === undefined || methods.some(each => each.args === link)
@@ -83,8 +87,7 @@ export function draftUpgradeOptions(init: DraftUpgradeOptionsInit): { lines: str
   const paired = new Set(methods.map(each => each.old).filter(name => !byHand.has(name)))
   const past = Object.keys(contracts.old).filter(name => !paired.has(name))
   const future = past.map(name => renamed.get(name) ?? name).filter(name => Object.hasOwn(contracts.new, name))
-  const storedLines = stored.flatMap(each => writeStored(each, changes, names, known))
-  const isOpen = init.unsampled.length > 0 && storedLines.length === 0 && changes.length > 0
+  const untyped = stored.map(each => ({ name: each.name, lines: writeStored(each, changes, names, known) }))
   const entries = [...renamed].map(([old, next]) => `${toPropertyName(old)}: ${toStringLiteral(next)}`)
   const options = [
     [`from: ${init.old.name}`],
@@ -97,31 +100,67 @@ export function draftUpgradeOptions(init: DraftUpgradeOptionsInit): { lines: str
     renamed.size === 0 ? [] : [`renamed: { ${entries.join(', ')} }`],
     writeMethodsByHand('past', past),
     writeMethodsByHand('future', future),
+    collections.lines,
     init.new.definition.program === undefined
-      ? [
-          '// List each sublevel or key prefix whose values have a changed type. Instar copies all other entries unchanged.',
-          ...(init.unsampled.length === 0
-            ? []
-            : [`// Instar could not see what these commands store: ${init.unsampled.join(', ')}.`]),
-          ...writeBlock('stored: {', isOpen ? [[`...${draftGapName}`]] : storedLines, '}')
-        ]
+      ? writeUntypedData(untyped, init.unsampled, collections.old.length > 0, changes.length > 0)
       : []
   ]
-  return {
-    lines: joinItems(options),
-    isNeeded: changes.length + renamed.size + past.length > 0 || stored.some(each => each.hasChanged)
-  }
+  const differences = changes.length + renamed.size + past.length + collections.lines.length
+  return { lines: joinItems(options), isNeeded: differences > 0 || stored.some(each => each.hasChanged) }
+}
+
+/** Pairs the collections of two classes. Writes the option `collections` for those that seem renamed, or that are gone. */
+function draftCollections({ old, new: next }: OldAndNew<DraftedVersion>, linker: ShapeLinker) {
+  const shapes = inspectCollections({ old: old.definition, new: next.definition })
+  const renamed = guessRenamedMethods(shapes)
+  const collections = Object.fromEntries(Array.from(renamed, ([name, newName]) => [name, { renamed: newName }]))
+  const { pairs } = pairCollections(shapes, linker, { collections })
+  const gone = Object.keys(shapes.old).filter(name => !pairs.some(each => each.old === name))
+  const items = [
+    ...Array.from(renamed, ([name, newName]) => [`${toPropertyName(name)}: { renamed: ${toStringLiteral(newName)} }`]),
+    ...gone.map(name => [
+      `// Write each entry to its new place, or give the new name in \`renamed\`. To delete them, write drops: ['${name}'] instead.`,
+      `${toPropertyName(name)}: { up: (key, value, { newCollections }) => ${draftGapName} }`
+    ])
+  ]
+  const lines = items.length === 0 ? [] : writeBlock('collections: {', items, '}')
+  return { old: Object.keys(shapes.old), types: listCollectionTypes(pairs), lines }
+}
+
+/**
+ * Writes the options `stored` and `unchanged`. It never writes `stored: {}`, which would also cover the data that no sample has shown.
+ * @param untyped the names outside collections, each with its item of `stored`. The item is empty if the values keep their type
+ */
+function writeUntypedData(
+  untyped: ReadonlyArray<{ readonly name: string; readonly lines: readonly string[] }>,
+  unsampled: readonly string[],
+  hasCollections: boolean,
+  hasChanges: boolean
+): string[] {
+  if (hasCollections && untyped.length === 0) return []
+  const items = untyped.map(each => each.lines).filter(lines => lines.length > 0)
+  const isOpen = !hasCollections && hasChanges && unsampled.length > 0 && items.length === 0
+  const stored = isOpen ? [[`...${draftGapName}`]] : items
+  const unchanged = untyped.flatMap(({ name, lines }) => (lines.length === 0 ? toStringLiteral(name) : []))
+  return [
+    '// Name each sublevel or key prefix outside collections: in `stored` if its type changes, and otherwise in `unchanged`.',
+    ...(unsampled.length === 0 ? [] : [`// Instar could not see what these commands store: ${unsampled.join(', ')}.`]),
+    ...joinItems([
+      stored.length === 0 ? [] : writeBlock('stored: {', stored, '}'),
+      unchanged.length === 0 && stored.length > 0 ? [] : [`unchanged: [${unchanged.join(', ')}]`]
+    ])
+  ]
 }
 
 type ValidatorNames = ReadonlyMap<unknown, string>
 
 /** The properties through which zod and valibot expose nested validators. */
 const nestingProperties =
-  /* @__PURE__ */ 'contract methods input output shape element entries item wrapped value items options def innerType valueType in'.split(
+  /* @__PURE__ */ 'contract methods input output key shape element entries item wrapped value items options def innerType valueType in'.split(
     ' '
   )
 /** The properties that hold validators under arbitrary keys. */
-const containerPattern = /\.(methods|shape|entries|items|options)$/
+const containerPattern = /\.(collections!?|methods|shape|entries|items|options)$/
 
 /**
  * Finds the shortest expression for each validator, such as `V1.Task`. A `change(…)` needs the very validator that the contract uses, and
@@ -136,6 +175,11 @@ function nameValidators({ definition, name, modules }: DraftedVersion): Validato
   for (const [module, exports] of Object.entries(modules))
     for (const [key, value] of Object.entries(exports)) if (isValidator(value)) add(value, module, key)
   add(definition.contract, name, 'contract')
+  for (const [module, exports] of Object.entries(modules))
+    if ('collections' in exports) add(exports.collections, module, 'collections')
+  // The type of a class does not promise collections.
+  if (definition.collections !== undefined && !names.has(definition.collections))
+    names.set(definition.collections, `${name}.collections!`)
   for (const [value, expression] of names) {
     const owner = value as Readonly<Record<string, unknown>>
     if (isValidator(owner) && owner['~standard'].vendor === 'arktype') continue
@@ -149,6 +193,7 @@ function isValidator(value: unknown): value is StandardSchemaV1 {
   return '~standard' in Object(value)
 }
 
+/** Pairs each name that is gone with the only new name of the same types. It suits collections too. */
 function guessRenamedMethods(contracts: OldAndNew<ContractShape>): Map<string, string> {
   const onlyIn = (own: ContractShape, other: ContractShape) =>
     Object.entries(own)
@@ -207,32 +252,31 @@ function listNestedKeys(value: unknown): string[] {
   return isObjectWithFields(value) ? Object.entries(value).flatMap(([key, part]) => [key, ...listNestedKeys(part)]) : []
 }
 
-/** Writes the item of `stored` for one name. Returns no item if its values certainly keep their type. */
+/** Writes the item of `stored` for one name. Returns no lines if its values certainly keep their type. */
 function writeStored(
   { name, values, hasChanged, isAbandoned, link }: StoredDataSample & { readonly link: ShapeLink | undefined },
   changes: readonly UnexplainedType[],
   names: OldAndNew<ValidatorNames>,
   known: readonly ShapeLink[]
-): string[][] {
+): string[] {
   const key = toPropertyName(name)
   if (isAbandoned === true)
     return [
-      [
-        '// The new class stores nothing here. To move these values, replace `stored` with a `transform`.',
-        `${key}: ${draftGapName}`
-      ]
+      '// The new class stores nothing here. To move these values, replace `stored` and `unchanged` with a `transform`.',
+      `${key}: ${draftGapName}`
     ]
   if (link !== undefined && listLinksRecursively(link).some(each => each.notes.length > 0)) {
     const [old, next] = [nameOf(link, 'old', names), nameOf(link, 'new', names)]
     const isInferred = known.includes(link) && link.old.source?.validator['~standard'].vendor !== 'arktype'
-    return [[`${key}: ${isInferred ? old : `[${old}, ${next}]`}`]]
+    return [`${key}: ${isInferred ? old : `[${old}, ${next}]`}`]
   }
   const changedFields = changes.flatMap(each => listUnionOptions(each.link.old).flatMap(listFieldNames))
   const mayHaveChangedType =
     values.length === 0 ? changes.length > 0 : values.flatMap(listNestedKeys).some(each => changedFields.includes(each))
   if (!hasChanged && (link !== undefined || !mayHaveChangedType)) return []
   return [
-    ['// Give the validator of these values, or delete this line if their type is the same.', `${key}: ${draftGapName}`]
+    '// Give the validator of these values, or move the name to `unchanged` if their type is the same.',
+    `${key}: ${draftGapName}`
   ]
 }
 
