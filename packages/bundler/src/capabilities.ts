@@ -10,7 +10,7 @@ import { extractAuthorCode } from './source-map.js'
 
 /**
  * Searches a module's code for the `ctx` features that the module needs, and adds them to the metadata's `uses` field. Also lists, in the
- * `queued` field, the methods that the module may call through `ctx.after`.
+ * `queued` field, the methods that the module may call through `ctx.after`, and sets `hasUntypedData`.
  * @param code the built module
  */
 export function addDetectedCapabilities(facts: ModuleMetadata, code: string): ModuleMetadata {
@@ -25,8 +25,17 @@ export function addDetectedCapabilities(facts: ModuleMetadata, code: string): Mo
   if (hasTwin && /\.\s*after\s*\(|\b(?:set|clear)Timer\b/.test(searched)) uses.add('repeatedEffects')
   const called = new Set(Array.from(searched.matchAll(/\.\s*([\w$]+)\s*\(/g), ([, name]) => name))
   const queued = facts.contract.methods.flatMap(({ name }) => (called.has(name) ? name : []))
-  return { ...facts, ...(uses.size > 0 && { uses: [...uses].sort() }), ...(called.has('after') && { queued }) }
+  const hasUntypedData = facts.collections !== undefined && stateAccessPattern.test(searched)
+  return {
+    ...facts,
+    ...(uses.size > 0 && { uses: [...uses].sort() }),
+    ...(called.has('after') && { queued }),
+    ...(hasUntypedData && { hasUntypedData })
+  }
 }
+
+/** Matches a call of a method of `ctx.state`. A bare `.state` is also a common field of records. */
+const stateAccessPattern = /\.\s*state\s*\.\s*(?:sublevel|get|getMany|has|put|batch|iterator|keys|values)\s*\(/
 
 /**
  * Removes from the code each access to a `random…` member of `crypto`, such as `crypto.randomUUID`. This covers the global `crypto` and

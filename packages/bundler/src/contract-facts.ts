@@ -86,6 +86,11 @@ function hashKnownType(shape: ValidatorShape | undefined): string | undefined {
 }
 
 function summarizeTypes(contract: Contract): ContractSummary['types'] {
+  return { ...serialiseTypesWithDetails(contract), fingerprint: fingerprintContract(contract) }
+}
+
+/** Returns the types of a contract as JSON, together with the details of their validators. */
+export function serialiseTypesWithDetails(contract: Contract): SerialisedContractTypes {
   const roots = new Set<unknown>(Object.values(contract.methods).flatMap(each => [each.input, each.output]))
   const annotate = (shape: ValidatorShape): object => {
     // If a reader fails at any part of a later version's type, that whole type is opaque, and only its JSON Schema can be compared.
@@ -93,7 +98,7 @@ function summarizeTypes(contract: Contract): ContractSummary['types'] {
     const ofRoot = validator && roots.has(validator) && { schema: hashJsonSchema(validator) }
     return { details: { ...summarizeDetails(shape), ...ofRoot }, requiredKeys: listRequiredKeys(shape) }
   }
-  return { ...serialiseContractTypes(contract, annotate), fingerprint: fingerprintContract(contract) }
+  return serialiseContractTypes(contract, annotate)
 }
 
 /** The result of comparing two contracts. */
@@ -183,14 +188,18 @@ function compareContractDetails(before: ContractSummary, after: ContractSummary)
   })
 }
 
-/** Returns the diff of two contracts, for the plan of a release. */
-export function diffContracts(before: ContractSummary, after: ContractSummary): ContractDiffLine[] {
+/** Returns the diff of two contracts, and of the types of their classes' collections, for the plan of a release. */
+export function diffContracts(
+  before: ContractSummary,
+  after: ContractSummary,
+  collections?: Parameters<typeof diffContractTypes>[2]
+): ContractDiffLine[] {
   const toLine = (text: string): ContractDiffLine => ({ text, methods: [], stored: [] })
   const onlyIn = ({ methods }: ContractSummary, other: ContractSummary) =>
     methods.filter(({ name }) => !other.methods.some(each => each.name === name))
   const lines =
     before.types && after.types
-      ? diffContractTypes(before.types, after.types)
+      ? diffContractTypes(before.types, after.types, collections)
       : [
           ...onlyIn(before, after).map(each => `- method ${each.name}`),
           ...onlyIn(after, before).map(each => `+ method ${each.name}`),

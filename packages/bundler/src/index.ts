@@ -10,6 +10,7 @@ export {
 export { buildScheduleBundle, toScheduleEntryName } from './build-schedule.js'
 export { buildSpecification } from './build-specification.js'
 export { loadBundleManifest, readBundle, verifyBundle, writeBundle, type Bundle } from './bundle-files.js'
+export { compareCollections, diffIndexes, type CollectionsSummary } from './collection-facts.js'
 export { compareContracts, diffContracts, type ContractSummary } from './contract-facts.js'
 export {
   draftUpgradeFile,

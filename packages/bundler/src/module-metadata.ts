@@ -17,6 +17,7 @@ import type {
   UpgradeDefinition
 } from '@instar/simulator-runtime'
 import { diffDerivedUpgrade, type ContractDiffLine } from '@instar/simulator-runtime/derive'
+import { type CollectionsSummary, summarizeCollections } from './collection-facts.js'
 import { compareContracts, type ContractSummary, summarizeContract } from './contract-facts.js'
 import { assertGrpcChangesHandled } from './grpc-upgrade.js'
 import { extractProgramMetadata, type ProgramMetadata } from './program-metadata.js'
@@ -31,6 +32,12 @@ export interface ModuleMetadata {
   /** The contract that the upgrade starts from. */
   readonly oldContract?: ContractSummary
   readonly contract: ContractSummary
+  /** The collections of the new class, if any. */
+  readonly collections?: CollectionsSummary
+  /** The collections that the upgrade starts from. Absent if its `from` has none, or is only a contract. */
+  readonly oldCollections?: CollectionsSummary
+  /** Set if a class with collections seems to use `ctx.state` too. It is found by a text search of the code. */
+  readonly hasUntypedData?: true
   /** The contracts that the new class declares in `calls`, if any. */
   readonly calls?: readonly DeclaredCallSummary[]
   /** The contracts that the simulation objects call, if any. */
@@ -41,7 +48,7 @@ export interface ModuleMetadata {
   readonly past?: SimulationModel
   /** The commands that a peer may refuse until it has switched to the new version. Present only if the simulation objects are derived. */
   readonly refusable?: readonly string[]
-  /** How the contracts and the stored types differ, and what the upgrade does about it. Present only for a derived upgrade. */
+  /** How the contracts, the collections and the stored types differ, and what the upgrade does about it. Present only for a derived upgrade. */
   readonly diff?: readonly ContractDiffLine[]
   /** The names in `stored` of a derived upgrade. Absent if the author has written the transform. */
   readonly stored?: readonly string[]
@@ -111,9 +118,10 @@ export function extractModuleMetadata(exported: unknown): ModuleMetadata {
   if (definition.instar === 'class') {
     const contract = inspectClass(definition)
     const state = stateKindOf(definition)
-    const program = omitUndefined({
+    const optional = omitUndefined({
       program: extractProgramMetadata(definition),
-      config: listRequiredConfig(definition)
+      config: listRequiredConfig(definition),
+      collections: summarizeCollections(definition.collections)
     })
     return {
       kind: 'class',
@@ -121,7 +129,7 @@ export function extractModuleMetadata(exported: unknown): ModuleMetadata {
       contract,
       transform: 'none',
       state,
-      ...program,
+      ...optional,
       ...extractCallsAndSimulations(definition),
       ...listCapabilities(definition),
       ...summarizeOptions(definition),
@@ -151,6 +159,8 @@ export function extractModuleMetadata(exported: unknown): ModuleMetadata {
       transformHash: hashTransform(upgrade),
       losses: upgrade.loses,
       config: listRequiredConfig(to),
+      collections: summarizeCollections(to.collections),
+      oldCollections: summarizeCollections(upgrade.oldCollections),
       future: future && inspectSimulation(future, to.contract, from),
       past: past && inspectSimulation(past, from, to.contract)
     }),
@@ -160,7 +170,7 @@ export function extractModuleMetadata(exported: unknown): ModuleMetadata {
     ...inspectHealth(upgrade),
     ...inspectDrops(upgrade),
     ...summarizeOptions(to),
-    ...summarizeDerivation(from, to.contract, upgrade),
+    ...summarizeDerivation(from, to, upgrade),
     ...(refused.length > 0 && { refused }),
     state: stateKindOf(to),
     compatible: future === undefined && past === undefined && keepsContract
@@ -179,12 +189,14 @@ function convertsNoCalls({ from, derivation }: Partial<UpgradeDefinition>): bool
 
 function summarizeDerivation(
   old: Contract,
-  next: Contract,
-  { derivation }: Partial<UpgradeDefinition>
+  next: ClassDefinition,
+  { derivation, oldCollections }: Partial<UpgradeDefinition>
 ): Pick<ModuleMetadata, 'refusable' | 'diff' | 'stored'> {
   if (derivation === undefined) return {}
   const { refusable, stored, hasOwnTransform } = derivation
-  return { refusable, diff: diffDerivedUpgrade({ old, new: next }, derivation), ...(!hasOwnTransform && { stored }) }
+  const classes = { old: omitUndefined({ collections: oldCollections }), new: next }
+  const diff = diffDerivedUpgrade({ old, new: next.contract }, derivation, classes)
+  return { refusable, diff, ...(!hasOwnTransform && { stored }) }
 }
 
 function summarizeOptions(code: Partial<ClassDefinition>): Pick<ModuleMetadata, 'options' | 'turnedOff'> {
@@ -204,9 +216,15 @@ function listCapabilities(
   code: Partial<ClassDefinition>,
   upgrade: Partial<UpgradeDefinition> = {}
 ): Pick<ModuleMetadata, 'uses'> {
-  const uses: HostCapability[] = usesDerivation(upgrade) ? ['derivation'] : []
+  const declared = [code.collections, ...[upgrade, ...(code.simulations ?? [])].flatMap(listCollectionsOfUpgrade)]
+  const uses: HostCapability[] = declared.some(each => Object.keys(each ?? {}).length > 0) ? ['collections'] : []
+  if (usesDerivation(upgrade)) uses.push('derivation')
   if ([code, upgrade, ...(code.simulations ?? [])].some(each => 'headers' in each)) uses.push('headers')
   return uses.length === 0 ? {} : { uses }
+}
+
+function listCollectionsOfUpgrade({ oldCollections, to }: Partial<UpgradeDefinition>): Array<object | undefined> {
+  return [oldCollections, to?.collections]
 }
 
 function usesDerivation({ derivation, entries, reverse }: Partial<UpgradeDefinition>): boolean {
@@ -294,6 +312,8 @@ function inspectClass({
   program
 }: Partial<ClassDefinition>): ContractSummary {
   if (contract === undefined) throw new TypeError('the class has no contract')
+  if (program !== undefined && 'collections' in program)
+    throw new TypeError('a program keeps its data in files, so it cannot have `collections`: remove them')
   const misplaced = Object.entries(contract.methods).find(
     ([, { grpc }]) => (grpc !== undefined) !== (program?.endpoints?.['port']?.kind === 'grpc')
   )

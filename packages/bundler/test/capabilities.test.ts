@@ -27,6 +27,12 @@ it('a class names the methods that it may queue', async () => {
   expect((await inspect('export default ctx => ctx.state.put(1)')).queued).toBeUndefined()
 })
 
+it('a class with collections has untyped data if it calls ctx.state, but not for a field of that name', async () => {
+  const typed = { collections: {} } as ModuleMetadata
+  expect((await inspect("export default ctx => ctx.state.sublevel('a')", typed)).hasUntypedData).toBe(true)
+  expect((await inspect('export default issue => issue.state.length', typed)).hasUntypedData).toBeUndefined()
+})
+
 it.each([
   ['ctx => ctx.randomUUID()', ['randomBytes']],
   ['class { #c; salt() { return this.#c.randomBytes(8) } }', ['randomBytes']],

@@ -6,6 +6,7 @@ import { sampleStoredData, type CallsSpecification } from '@instar/check'
 import type { ClassDefinition, UpgradeDefinition } from '@instar/simulator-runtime'
 import { describeFailureOfConfinedCode, lockDown } from '@instar/simulator-runtime/confinement'
 import { draftUpgradeOptions, type DraftedVersion } from '@instar/simulator-runtime/derive'
+import { compareCollections, findCollectionMismatch, summarizeCollections } from '../collection-facts.js'
 import { compareContracts, summarizeContract } from '../contract-facts.js'
 import { describeStoredDifference, groupStoredValues, listLostFields } from './stored-layout.js'
 
@@ -53,6 +54,9 @@ async function draft(request: DraftChildRequest): Promise<DraftChildReply> {
     ? compareContracts(summarizeContract(running.contract), summarizeContract(old.definition.contract))
     : {}
   if (difference !== undefined) return { mismatch: `their contract differs: ${difference}` }
+  const collections = summarizeCollections(old.definition.collections)
+  const ofCollections = running && findCollectionMismatch(summarizeCollections(running.collections), collections)
+  if (ofCollections !== undefined) return { mismatch: `their collections differ: ${ofCollections}` }
 
   const calls = loaded['calls'] as Partial<CallsSpecification> | undefined
   const classes = [old.definition, next.definition, ...(running === undefined ? [] : [running])] as const
@@ -77,7 +81,9 @@ async function draft(request: DraftChildRequest): Promise<DraftChildReply> {
   })
   const { methods } = summarizeContract(old.definition.contract)
   const unsampled = samples[0]?.failed ?? methods.flatMap(each => (each.kind === 'command' ? each.name : []))
-  return draftUpgradeOptions({ old, new: next, stored, unsampled })
+  const { lines, isNeeded } = draftUpgradeOptions({ old, new: next, stored, unsampled })
+  const { difference: unconverted } = compareCollections(collections, summarizeCollections(next.definition.collections))
+  return { lines, isNeeded: isNeeded || unconverted !== undefined }
 }
 
 function toVersion(loaded: Exports, { name, modules }: VersionNames): DraftedVersion | undefined {

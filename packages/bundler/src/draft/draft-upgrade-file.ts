@@ -83,7 +83,8 @@ export async function draftUpgradeFile(init: DraftUpgradeFileInit): Promise<Draf
         `The two versions of ${init.new.module} cannot be compared: ${reply.flaw}.`
       )
     if ('mismatch' in reply) return reply
-    const body = reply.lines.map(line => `  ${line}`).join('\n')
+    const typed = reply.lines.map(line => `  ${line}`).join('\n')
+    const body = /\.m?js$/.test(init.new.module) ? typed.replaceAll('.collections!', '.collections') : typed
     const gaps = body.split(draftGapName).length - 1
     const imports = (side: 'old' | 'new') => writeImports(sides[side], request[side].name, body, toImportPath)
     const text = `${[

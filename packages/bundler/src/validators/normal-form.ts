@@ -96,6 +96,7 @@ function toSet(values: readonly unknown[]): string[] {
   return [...new Set(values.map(each => JSON.stringify(each)))].sort()
 }
 
-function hashJson(value: unknown): string {
+/** Returns the SHA-256 hash of a value's JSON. */
+export function hashJson(value: unknown): string {
   return computeNativeSha256(new TextEncoder().encode(JSON.stringify(value)))
 }

@@ -177,6 +177,7 @@ function buildGenesisClassUpgrade(
   init: GenesisInit
 ): ClassUpgrade {
   const { newClass, state, config, uses } = facts
+  const collections = facts.collections?.hash
   const contract = hashContract(facts.contract)
   return {
     newClass,
@@ -185,7 +186,14 @@ function buildGenesisClassUpgrade(
     compatible: false,
     transform: 'none',
     state,
-    ...omitUndefined({ contract, calls, uses, program: builtProgram?.program, needs: config && { config } }),
+    ...omitUndefined({
+      contract,
+      collections,
+      calls,
+      uses,
+      program: builtProgram?.program,
+      needs: config && { config }
+    }),
     durability: init.durability,
     back: 'none',
     // Version 1 needs no schedule, but the descriptor format requires these fields.

@@ -1,4 +1,4 @@
-// Compares a release with the code that it replaces, as a diff of methods, fields, stored data, options and files.
+// Compares a release with the code that it replaces, as a diff of methods, collections, fields, stored data, options and files.
 
 import {
   assetIndexPath,
@@ -102,15 +102,19 @@ async function diffClass(
   before: BuiltClass | undefined,
   after: BuiltClass
 ): Promise<ContractDiffLine[]> {
-  const { diffContracts } = await import('@instar/bundler')
+  const { diffContracts, diffIndexes } = await import('@instar/bundler')
   const { oldClass, newClass, program, durability, bundle } = upgrade
   // A module that upgrades to the contract which the peers already have is released as a patch.
   const { oldContract = before?.facts.contract, diff } = upgradeSharesState(upgrade) ? {} : after.facts
+  const collections = { old: before?.facts.collections ?? after.facts.oldCollections, new: after.facts.collections }
+  // If the old code is lost, its collections are unknown.
+  const types = before && { old: collections.old?.types, new: collections.new?.types }
   const lines = [
     ...(oldClass === newClass || oldClass === generatedProgramClassName
       ? []
       : [toLine(`~ class ${oldClass} becomes ${newClass}`)]),
-    ...(diff ?? (oldContract === undefined ? [] : diffContracts(oldContract, after.facts.contract))),
+    ...(diff ?? (oldContract === undefined ? [] : diffContracts(oldContract, after.facts.contract, types))),
+    ...diffIndexes(collections.old, collections.new),
     ...[
       ...(before === undefined ? [] : diffOptions(before, after)),
       ...(program !== undefined || old?.durability === durability
@@ -122,16 +126,29 @@ async function diffClass(
   if (lines.length === 0 && old?.bundle === bundle) return [toLine('none: the code is the same')]
   return [
     ...(lines.length > 0 ? lines : [toLine('~ only the code; the contract stays as it is')]),
-    toLine(describeStoredData(upgrade, after))
+    toLine(describeStoredData(upgrade, after)),
+    // A patch rarely changes how data is stored, and the line above already warns its author.
+    ...(hasUntypedData(after) && !(upgrade.compatible && upgradeSharesState(upgrade)) ? [toLine(untypedDataText)] : [])
   ]
 }
 
-function describeStoredData({ transform }: ClassUpgrade, { facts }: BuiltClass): string {
-  if (transform === 'none' || facts.stored?.length === 0)
-    return '= stored data is not converted: the new code must read it as it is'
+const untypedDataText = '? Instar cannot protect types, hand-made keys or indexes in ctx.state: use collections'
+
+function hasUntypedData({ facts }: BuiltClass): boolean {
+  return facts.collections === undefined || facts.hasUntypedData === true
+}
+
+function describeStoredData({ transform }: ClassUpgrade, module: BuiltClass): string {
+  const { facts } = module
+  if (transform === 'none' || (facts.stored?.length === 0 && facts.oldCollections === undefined))
+    return hasUntypedData(module)
+      ? '= stored data is not converted: the new code must read it as it is'
+      : '= stored data is not converted: peers check that it fits the collections'
   if (transform === 'mapping') return '~ stored data: the twin keeps one copy for each version'
   if (facts.stored === undefined) return '~ stored data: your transform converts it'
-  return `~ stored data: Instar converts only ${formatNameList(facts.stored)}; other entries stay as they are`
+  if (facts.oldCollections === undefined)
+    return `~ stored data: Instar converts only ${formatNameList(facts.stored)}; other entries stay as they are`
+  return `~ stored data: Instar converts ${formatNameList(['the changed collections', ...facts.stored])}`
 }
 
 function diffOptions(before: BuiltClass, after: BuiltClass): string[] {
@@ -157,7 +174,7 @@ function describeUnsignedRisks({ facts }: BuiltClass, { transform, back }: Class
   const names = (lines: readonly ContractDiffLine[]) =>
     formatNameList(lines.map(each => each.text.slice('- field '.length)))
   // With a reverse transform, the descriptor names the deleted fields.
-  const deleted = back === 'transform' ? [] : removed.filter(each => each.stored.length > 0)
+  const deleted = back === 'transform' || stored === undefined ? [] : removed.filter(each => each.stored.length > 0)
   const unknown = stored === undefined && transform !== 'none' ? removed : []
   return [
     ...(deleted.length === 0 ? [] : [`The upgrade deletes the stored values of ${names(deleted)}.`]),

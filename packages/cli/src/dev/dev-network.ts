@@ -8,7 +8,7 @@ import { once } from 'node:events'
 import { mkdir, rm, writeFile } from 'node:fs/promises'
 import { createServer } from 'node:net'
 import { basename, join, resolve } from 'node:path'
-import { compareContracts } from '@instar/bundler'
+import { compareCollections, compareContracts } from '@instar/bundler'
 import { InstarError, invariant, listChannelUpgradePath, stableChannel, toPeerName } from '@instar/core'
 import { dataPaths } from '@instar/node/control'
 import {
@@ -122,16 +122,18 @@ export class DevNetwork {
   }
 
   /**
-   * Describes why the given classes cannot be released as patches or extensions of the running classes, which must keep the contracts or
-   * only add to them. Returns undefined if they can be released that way.
+   * Describes why the given classes cannot be released as patches or extensions of the running classes, which must keep the contracts and
+   * the collections, or only add to them. Returns undefined if they can be released that way.
    */
   describeIncompatibility({ classes }: BuiltDevModules): string | undefined {
     if (classes.length !== this.#code.classes.length) return 'The list of classes has changed'
     for (const [i, { facts: old }] of this.#code.classes.entries()) {
-      const { contract, state } = (classes[i] as BuiltClass).facts
+      const { contract, collections, state } = (classes[i] as BuiltClass).facts
       const { difference, additions } = compareContracts(old.contract, contract)
       if (difference !== undefined && additions === undefined)
         return `The contract of ${old.newClass} has changed: ${difference}`
+      const unconverted = compareCollections(old.collections, collections).difference
+      if (unconverted !== undefined) return `The collections of ${old.newClass} have changed: ${unconverted}`
       if (state !== old.state) return `${old.newClass} has another kind of state`
     }
     return undefined

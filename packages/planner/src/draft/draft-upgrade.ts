@@ -44,6 +44,7 @@ import {
   mergeHealthPolicy,
   type ClassChange
 } from './class-change.js'
+import { assertCollectionsAreExplained } from './collections.js'
 import { hashContract, lookUpContractHashes, resolveCalledContracts } from './link-contracts.js'
 import { reviewValidators, toNarrowingTest } from './narrowings.js'
 import { copyRepairsForSupersededVersions, describeUpgradeAsPatch, hasRunUpgrade } from './repeated-upgrades.js'
@@ -110,6 +111,7 @@ export async function draftUpgrade(init: DraftUpgradeInit): Promise<ReleaseDraft
   })
   assertSameTargetContract(init.modules)
   const built = dropIncompleteSourceVersions(assigned, init)
+  for (const each of built) await assertCollectionsAreExplained(each, init)
   const steps = draftReleaseSteps(built, init)
   const missing = listVersionsWithMissingClassUpgrades(built, log, mainBase, supersedes)
   const narrowed = [...new Set(built.flatMap(each => each.change.narrows ?? []))]
@@ -352,7 +354,7 @@ async function deriveClassChange(
 
 function buildClassUpgrade(built: BuiltClassUpgrade, stated: DescriptorSteps, init: DraftUpgradeInit): ClassUpgrade {
   const { sourceVersion, module, change } = built
-  const [{ bundle, entry }, { config, uses }] = [module.built, module.facts]
+  const [{ bundle, entry }, { config, uses, collections }] = [module.built, module.facts]
   const { oldClass, newClass, program } = change.fields
   const before = classesAtVersion(init.log, sourceVersion).get(oldClass ?? newClass)
   const inherited = init.base === undefined ? undefined : classesAtVersion(init.log, init.base).get(newClass)
@@ -377,7 +379,7 @@ function buildClassUpgrade(built: BuiltClassUpgrade, stated: DescriptorSteps, in
     ...change.fields,
     bundle,
     entry,
-    ...omitUndefined({ uses }),
+    ...omitUndefined({ uses, collections: collections?.hash }),
     // Callers rely on the current durability, so keep it unless the author chooses another one.
     durability: init.durability ?? (inherited ?? before)?.durability ?? 'os',
     ...rollback,

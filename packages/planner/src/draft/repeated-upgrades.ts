@@ -2,10 +2,11 @@
 // again: to repair its class, or by mistake. Peers that have run the upgrade then get the module as a patch.
 //
 // If an upgrade changes the contract, the contract of a version shows whether the upgrade has run there. A migration keeps its contract.
-// So the only evidence is the name of its file, the code of its transform, and its old sources. None is proof: an author can edit a file in place, and a
+// If it changes the types of collections, those show it. Otherwise the only evidence is the name of its file, the code of its transform, and its old sources. None is proof: an author can edit a file in place, and a
 // transform can call a function that has changed. So the author decides, unless the evidence is complete.
 
-import type { ContractSummary } from '@instar/bundler'
+import type { ContractSummary, ModuleMetadata } from '@instar/bundler'
+import { compareCollections, findCollectionMismatch } from '@instar/bundler/collections'
 import { compareContracts } from '@instar/bundler/contracts'
 import {
   classAtVersion,
@@ -107,7 +108,11 @@ export async function hasRunUpgrade(
   const listMigrations = () => listEarlierConversions(module, [current, current], sourceVersion, context)
   if (hasSameContract(oldContract, contract)) {
     if (difference === undefined)
-      return facts.transform !== 'none' && hasRunMigration(module, await listMigrations(), sourceVersion, context)
+      return (
+        facts.transform !== 'none' &&
+        (hasConvertedCollections(facts, running?.facts) ||
+          hasRunMigration(module, await listMigrations(), sourceVersion, context))
+      )
   } else if (running === undefined) return current === (await findPublishedContractHash(contract, context))
   else if (hasSameContract(running.facts.contract, contract)) return true
   if (difference !== undefined) await assertMayClaimContract(module, difference, sourceVersion, context)
@@ -117,6 +122,15 @@ export async function hasRunUpgrade(
   if (similar === undefined) return false
   throw createBadInputError(
     `${describeRepeat(module, similar)} Remove that conversion. ${suggestFurtherConversion(module, similar, sourceVersion)}`
+  )
+}
+
+/** Whether a migration changes the types of collections, and the published class already has the new types. */
+function hasConvertedCollections(migration: ModuleMetadata, published: ModuleMetadata | undefined): boolean {
+  return (
+    published !== undefined &&
+    compareCollections(migration.oldCollections, migration.collections).difference !== undefined &&
+    findCollectionMismatch(published.collections, migration.collections) === undefined
   )
 }
 

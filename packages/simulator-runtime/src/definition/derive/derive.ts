@@ -14,9 +14,9 @@ import type { ReverseDefinition } from '../reverse.js'
 import type { SimulationDefinition } from '../simulation.js'
 import {
   CollectionConverter,
+  inspectCollections,
   listCollectionTypes,
   pairCollections,
-  toCollectionContract,
   type CollectionPair,
   type DerivedCollectionOptions
 } from './collections.js'
@@ -55,7 +55,7 @@ import {
 } from './stored.js'
 import { deriveEntriesTransform, deriveReverseTransform, type ConvertedClass } from './transform.js'
 
-export { pairCollections, toCollectionContract, type CollectionPair } from './collections.js'
+export { listCollectionTypes, pairCollections, toCollectionContract, type CollectionPair } from './collections.js'
 export {
   draftGapName,
   draftUpgradeOptions,
@@ -126,9 +126,7 @@ export function deriveUpgrade(
     transform === undefined && (options.stored ?? options.unchanged ?? classes.old.collections) !== undefined
   const linker = new ShapeLinker(options.changes)
   const shapes = { old: inspectContract(contracts.old), new: inspectContract(contracts.new) }
-  const inspectCollections = (side: keyof typeof classes) =>
-    inspectContract(toCollectionContract(classes[side].collections))
-  const known = { old: inspectCollections('old'), new: inspectCollections('new') }
+  const known = inspectCollections(classes)
   assertValidCollectionChanges(known, options)
   assertValidChanges(linker.changes, [shapes.old, known.old], stored)
   const linked = pairContractMethods(shapes, linker, options)
@@ -279,18 +277,28 @@ export function compareContractTypes(
   }
 }
 
-/** Returns the diff of two contracts that no upgrade explains. */
-export function diffContractTypes(old: SerialisedContractTypes, next: SerialisedContractTypes): ContractDiffLine[] {
-  return diffContractShapes({ old: toContractShape(old), new: toContractShape(next) })
+/** Returns the diff of two contracts, and of the collections of their classes, that no upgrade explains. */
+export function diffContractTypes(
+  old: SerialisedContractTypes,
+  next: SerialisedContractTypes,
+  collections: Partial<OldAndNew<SerialisedContractTypes | undefined>> = {}
+): ContractDiffLine[] {
+  const restore = (types: SerialisedContractTypes | undefined) => (types === undefined ? {} : toContractShape(types))
+  return diffContractShapes(
+    { old: restore(old), new: restore(next) },
+    { old: restore(collections.old), new: restore(collections.new) }
+  )
 }
 
-/** Returns the diff of the two contracts of a derived upgrade, with its renamed and converted fields and its stored types. */
+/** Returns the diff of the two contracts of a derived upgrade, with its renamed and converted fields, its collections and its stored types. */
 export function diffDerivedUpgrade(
   contracts: OldAndNew<Contract>,
-  { declared }: DerivedUpgradeMetadata
+  { declared }: DerivedUpgradeMetadata,
+  classes: OldAndNew<ConvertedClass> = { old: {}, new: {} }
 ): ContractDiffLine[] {
   const lines = diffContractShapes(
     { old: inspectContract(contracts.old), new: inspectContract(contracts.new) },
+    inspectCollections(classes),
     declared
   )
   if (declared !== undefined) return lines

@@ -1,8 +1,8 @@
-// Lists how the methods and types of two contracts differ, for the plan of a release. Unlike `differences.ts`, it also lists the
+// Lists how the methods and types of two contracts and their collections differ, for the plan of a release. Unlike `differences.ts`, it also lists the
 // differences that a `change(…)` covers, and says what that change does.
 
 import type { Change, StoredTypes } from '../change.js'
-import type { DerivedCollectionOptions } from './collections.js'
+import { pairCollections, type DerivedCollectionOptions } from './collections.js'
 import { listLinksRecursively, resolveNameInNewVersion, ShapeLinker, type OldAndNew, type ShapeLink } from './link.js'
 import type { ContractShape } from './shapes/inspect.js'
 import { formatLiteral, formatShape } from './shapes/shape.js'
@@ -14,7 +14,7 @@ export interface ContractDiffLine {
   readonly text: string
   /** The old names of the methods whose arguments or results have this difference. Empty for a line about a method itself. */
   readonly methods: readonly string[]
-  /** The names in `stored` whose values have this difference. */
+  /** The collections, and the names in `stored`, whose entries have this difference. */
   readonly stored: readonly string[]
 }
 
@@ -26,11 +26,13 @@ export interface DeclaredChanges extends DerivedCollectionOptions {
   readonly unchanged?: readonly string[]
 }
 
-/** Returns the diff of two contracts: first the methods, and then their types. It leaves out validators that cannot be inspected. */
+/** Returns the diff of two contracts: first the methods and the collections, and then their types. It leaves out validators that cannot be inspected. */
 export function diffContractShapes(
   contracts: OldAndNew<ContractShape>,
-  { changes, renamed = {}, stored = {} }: DeclaredChanges = {}
+  collections: OldAndNew<ContractShape>,
+  declared: DeclaredChanges = {}
 ): ContractDiffLine[] {
+  const { changes, renamed = {}, stored = {} } = declared
   const linker = new ShapeLinker(changes)
   const lines = new Map<string, { methods: Set<string>; stored: Set<string> }>()
   const add = (text: string) => lines.get(text) ?? lines.set(text, { methods: new Set(), stored: new Set() }).get(text)
@@ -51,11 +53,37 @@ export function diffContractShapes(
     roots.push({ name, link: linker.link(old.output, next.output), subject: 'the result' })
   }
   for (const name of unpaired.keys()) add(`+ method ${name}`)
+  const { pairs } = pairCollections(collections, linker, declared)
+  for (const text of describeCollections(collections, pairs, declared)) add(text)
   for (const { name, link, subject } of roots)
     for (const text of describeType(link, subject)) add(text)?.methods.add(name)
-  for (const { name, link } of linkStoredTypes(stored, linker, listLinksRecursively(...roots.map(each => each.link))))
+  for (const { old: name, key, value } of pairs)
+    for (const text of [...describeType(key, 'the key'), ...describeType(value, 'the value')])
+      add(text)?.stored.add(name)
+  const known = listLinksRecursively(...roots.map(each => each.link), ...pairs.map(each => each.value))
+  for (const { name, link } of linkStoredTypes(stored, linker, known))
     for (const text of describeType(link, 'the value')) add(text)?.stored.add(name)
   return [...lines].map(([text, places]) => ({ text, methods: [...places.methods], stored: [...places.stored] }))
+}
+
+/** Describes the collections that are new, gone, renamed, or converted by hand. */
+function describeCollections(
+  shapes: OldAndNew<ContractShape>,
+  pairs: ReadonlyArray<OldAndNew<string>>,
+  { collections = {} }: DeclaredChanges
+): string[] {
+  const unpaired = (side: keyof typeof shapes) =>
+    Object.keys(shapes[side]).filter(name => !pairs.some(each => each[side] === name))
+  const [gone, come] = [unpaired('old'), unpaired('new')]
+  return [
+    ...gone.map(name =>
+      collections[name]?.up === undefined
+        ? `- collection ${name}`
+        : `${come.includes(name) ? '~' : '-'} collection ${name}: your function converts its entries`
+    ),
+    ...pairs.flatMap(each => (each.old === each.new ? [] : `~ collection ${each.old} becomes ${each.new}`)),
+    ...come.filter(name => collections[name]?.up === undefined).map(name => `+ collection ${name}`)
+  ]
 }
 
 const argumentsSubject = 'the list of arguments'
