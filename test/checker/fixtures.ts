@@ -2,6 +2,7 @@
 // ledger/v2-back.ts, whose reverse transform pauses on purpose in each of its many runs.
 import {
   change,
+  collection,
   defineClass,
   defineContract,
   defineUpgrade,
@@ -41,10 +42,10 @@ const renamedStarter = defineUpgrade({
       save: command(z.tuple([z.int(), Renamed]), z.void()),
       list: query(z.tuple([]), z.array(Renamed))
     }),
-    starter.implementation as never
+    starter.implementation as never,
+    { collections: { tasks: collection(z.int(), Renamed) } }
   ),
-  changes: [change(Task, Renamed, { renamed: { title: 'name' } })],
-  stored: { tasks: Task }
+  changes: [change(Task, Renamed, { renamed: { title: 'name' } })]
 })
 
 /** Both versions of the courier throw unless their first argument can be the id of a peer. */

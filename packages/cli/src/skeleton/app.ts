@@ -1,8 +1,8 @@
 // The service. A class consists of a contract and the code that implements it.
 //
-// Edit this file in place, and run `instar release src/app.ts`. A fix, a new method or a new optional argument needs no upgrade code. For
-// any other change of a type, `instar upgrade draft src/app.ts` writes the upgrade.
-import { command, defineClass, defineContract, query, type ObjectContext } from '@instar/simulator-runtime'
+// Edit this file in place, and run `instar release src/app.ts`. A fix, a new method, a new optional field or a new index needs no upgrade
+// code. For any other change of a type, `instar upgrade draft src/app.ts` writes the upgrade.
+import { collection, command, defineClass, defineContract, query, type ObjectContext } from '@instar/simulator-runtime'
 import * as z from 'zod'
 
 /** Export each type that callers send or that the class stores, so that an upgrade can name it. */
@@ -15,21 +15,25 @@ export const contract = defineContract('tasks', {
   list: query(z.tuple([]), z.array(Task))
 })
 
-/** Instar creates a new instance for each call, so store everything that must persist in `ctx.state`. */
-class Tasks {
-  readonly #ctx: ObjectContext
+/** The stored data: each collection has the types of its keys and values. Instar validates every write, and converts the entries in an upgrade. */
+export const collections = { tasks: collection(z.int(), Task) }
+type Context = ObjectContext<unknown, typeof collections>
 
-  constructor(ctx: ObjectContext) {
+/** Instar creates a new instance for each call, so store everything that must persist in `ctx.collections`. */
+class Tasks {
+  readonly #ctx: Context
+
+  constructor(ctx: Context) {
     this.#ctx = ctx
   }
 
   save(id: number, task: Task): Promise<void> {
-    return this.#ctx.state.sublevel('tasks').put(String(id), task)
+    return this.#ctx.collections.tasks.put(id, task)
   }
 
   list(): Promise<Task[]> {
-    return this.#ctx.state.sublevel<string, Task>('tasks').values().all()
+    return this.#ctx.collections.tasks.values().all()
   }
 }
 
-export default defineClass(contract, Tasks)
+export default defineClass(contract, Tasks, { collections })
