@@ -1,6 +1,6 @@
-// One author adopts a sublevel, and changes its collection without upgrade code. Each test continues where the test before it ended.
+// One author adopts a sublevel, and then changes its collection. Each test continues where the test before it ended.
 
-import { mkdtemp, readFile, symlink, writeFile } from 'node:fs/promises'
+import { copyFile, mkdtemp, readFile, symlink, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { runCliCaptured } from '@instar/cli'
@@ -40,7 +40,7 @@ function writeClass({ isRaw = false, indexes = '', fields = '', stored = '' }: E
       find: query(z.tuple([z.string()]), z.string().optional()),
       list: query(z.tuple([]), z.array(z.string()))
     })
-    const collections = { tasks: collection(z.string(), Task.extend({ ${stored} }), { indexes: { ${indexes} } }) }
+    export const collections = { tasks: collection(z.string(), Task.extend({ ${stored} }), { indexes: { ${indexes} } }) }
     class Tasks {
       constructor(ctx) { this.tasks = ${isRaw ? "ctx.state.sublevel('tasks')" : 'ctx.collections.tasks'} }
       put(id, task) { return this.tasks.put(id, task) }
@@ -87,7 +87,7 @@ test('the plan of an extension with raw state says what Instar cannot protect, a
 
 test('the adoption of a sublevel stops at a bad entry, and names it', async () => {
   expect(await release({}, undefined, false)).toContain('+ collection tasks')
-  expect(await instar('why', false).catch(() => instar('why'))).toMatch(/refuses the entry .*bad.*expected object/s)
+  expect(await instar('why')).toMatch(/refuses the entry .*bad.*expected object/s)
   await instar('call del bad')
   await instar('peer rehearse')
   await peer.until('commits version 2', ({ floor }) => floor === 2)
@@ -100,7 +100,7 @@ test('a patch adds an index, which finds an old entry', async () => {
 
 test('a violated unique index stops the release, and names both entries', async () => {
   await release({ indexes: unique }, undefined, false)
-  expect(await instar('why', false).catch(() => instar('why'))).toMatch(/"a".*"b"|\/a.*\/b/s)
+  expect(await instar('why')).toMatch(/"a".*"b"|\/a.*\/b/s)
   expect((await peer.control.status()).running.version).toBe(3)
   await instar('call del b')
   await release({ indexes: unique }, '--stable 1s --supersedes 4')
@@ -125,4 +125,23 @@ test('the revert of a committed patch fits its entries to the strict type and to
   expect(await instar('call list')).toContain("[ 'Old', 'New', 'Last' ]")
   expect(await instar('call find Old')).toContain("'a'")
   expect(await readSetAside(8)).toMatch(/0x[^]*rank/)
+})
+
+test('a required field needs an upgrade, which is a migration, and runs only once', async () => {
+  await writeClass({ indexes: unique })
+  await copyFile(join(home, 'app.ts'), join(home, 'old.ts'))
+  const refusal = await release({ indexes: unique, stored: 'rank: z.int()' }, undefined, false)
+  expect(refusal).toContain('collections.tasks.rank is new and required')
+  await writeFile(
+    join(home, 'rank.ts'),
+    `import { change, defineUpgrade } from '@instar/simulator-runtime'
+    import from, * as Old from './old.ts'
+    import to, * as New from './app.ts'
+    const changes = [change(Old.collections.tasks.value, New.collections.tasks.value, { added: { rank: 1 } })]
+    export default defineUpgrade({ from, to, changes })`
+  )
+  const line = 'release rank.ts --probation 0s --stable 1s --yes --no-check'
+  expect(await instar(line)).toMatch(/In the stored tasks:\n +\+ field rank, which is 1 in old values/)
+  expect(await instar('call list')).toContain("[ 'Old,1', 'New,1', 'Last,1' ]")
+  expect(await instar(`${line} --dry-run`)).toContain('have already run this upgrade')
 })

@@ -153,13 +153,15 @@ test("a colleague's fresh clone recreates the old sources without a peer, and bu
   expect(await instar('upgrade draft', 2, join(home, 'shallow'))).toContain('--unshallow')
 })
 
-test('the draft refuses sources with another contract or other stored data, and leaves no folder of them', async () => {
+test('the draft refuses sources with another contract, other collections or other stored data, and leaves no folder of them', async () => {
   await rm(join(project, '.instar-sources'), { recursive: true })
   expect(await instar(`upgrade draft src/app.ts --from ${first}`, 2)).toContain('their contract differs')
   await mkdir(join(home, 'copy'))
   const source = git('show', `${third}:src/app.ts`)
-  await writeFile(join(home, 'copy/app.ts'), source.replace('String(id), task', 'String(id), { ...task, id }'))
+  await writeFile(join(home, 'copy/app.ts'), source.replace('put(id, task)', 'put(id, { ...task, id })'))
   expect(await instar('upgrade draft src/app.ts --from ../copy', 2)).toContain('they store tasks.id as a number')
+  await writeFile(join(home, 'copy/app.ts'), source.replace('collection(z.int()', 'collection(z.number()'))
+  expect(await instar('upgrade draft src/app.ts --from ../copy', 2)).toContain('their collections differ')
   expect(await instar('upgrade draft src/app.ts --from nowhere', 2)).toContain('neither a folder nor a commit')
   expect(await listOldSources()).toEqual([])
 })
@@ -198,14 +200,12 @@ test('after the released commit was amended, the draft takes the new one, which 
   expect(drafted + (await instar('release src/app.ts --dry-run'))).not.toContain('git merge')
 })
 
-test('the release and the draft notice stored data that has moved, and the draft refuses a folder as its file', async () => {
-  await edit('src/app.ts', /(?<=sublevel.*)'tasks'/g, "'todos'")
-  expect(await instar('release src/app.ts --dry-run', 1)).toMatch(/old code has stored is lost[^]*instar upgrade draft/)
+test('the release and the draft notice a renamed collection, and the draft refuses a folder as its file', async () => {
+  await edit('src/app.ts', /(?<=collections\W+)tasks/g, 'todos')
+  expect(await instar('release src/app.ts --dry-run', 2)).toMatch(/collections.tasks is gone[^]*instar upgrade draft/)
   expect(await instar('upgrade draft src/app.ts --out src', 2)).toContain('name a new file')
   await instar('upgrade draft src/app.ts')
-  expect(await readFile(join(project, 'src/upgrade-from-v4.ts'), 'utf8')).toMatch(
-    /To move these values.*\n +tasks: FILL_IN/
-  )
+  expect(await readFile(join(project, 'src/upgrade-from-v4.ts'), 'utf8')).toContain("tasks: { renamed: 'todos' }")
 })
 
 test('without a recorded commit, the draft asks for --from', async () => {

@@ -155,6 +155,16 @@ it('needs no upgrade for an extension', () => {
   )
 })
 
+it('asks for a transform if the new class has abandoned a sublevel', () => {
+  const version = { definition: defineClass(contract({}), Object as never), name: 'v', modules: {} }
+  const stored = [{ name: 'tasks', values: [task], hasChanged: true, isAbandoned: true }]
+  const { lines, isNeeded } = draftUpgradeOptions({ old: version, new: version, stored, unsampled: [] })
+  expect([lines.join('\n'), isNeeded]).toEqual([
+    expect.stringMatching(/To move these values.*\n +tasks: FILL_IN/),
+    true
+  ])
+})
+
 it('never says that unseen data is unchanged', () => {
   const { text, run } = draft(saving(Task), saving(Renamed))
   expect(text).toMatch(/\], unchanged: \[\]$/)
