@@ -33,6 +33,23 @@ export type { BinaryLevelDatabase } from '@instar/disk/level'
 export { encodeNetworkMembers, MembershipSnapshot, placeholderPeerId, type ClassMembers } from './members.js'
 export { isUnawaitedCallError, suppressUnhandledCallRejection } from './call/pending-flow-calls.js'
 export { assertValidQueuedCall, createContractStub, wrapPeerCallError } from './call/peer-calls.js'
+export { mountCollections, nameMissingIndexes, type MountedCollection } from './collections/catalog.js'
+export {
+  compileCollections,
+  listIndexDefinitions,
+  type CollectionType,
+  type CollectionTypes
+} from './collections/collection-type.js'
+export {
+  createCollectionViews,
+  createUntypedStateView,
+  encodeFittingPart,
+  type CollectionViews
+} from './collections/collection-view.js'
+export { listRows, toCollectionPrefix } from './collections/indexes.js'
+export { formatKeyBytes } from './collections/ordered-key.js'
+export { decodeStoredValue, encodeStoredValue } from './collections/stored-value.js'
+export { findUndeclaredLoss } from './definition/derive/losses.js'
 export { inspectValidator } from './definition/derive/shapes/inspect.js'
 export { isOptionalShape, listUnionOptions, type ValidatorShape } from './definition/derive/shapes/shape.js'
 export { findPathOfLostArrayItem, findPathOfLostValue, formatFirstIssue } from './definition/derive/values.js'

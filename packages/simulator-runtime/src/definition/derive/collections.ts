@@ -6,7 +6,7 @@ import type { Contract } from '../../contract/contract.js'
 import type { CollectionChange, CollectionChangeStates } from '../change.js'
 import type { CollectionDefinitions } from '../collection.js'
 import type { MappedEntry } from '../twin.js'
-import { ConverterCompiler, identityConverter, type ConversionDirection } from './converters.js'
+import { ConverterCompiler, identityConverter, type ConversionDirection, type ConverterPair } from './converters.js'
 import {
   compareTopLevelTypes,
   type ContractDifference,
@@ -158,6 +158,11 @@ export class CollectionConverter {
   /** Whether a conversion leads to this collection of the new version, or from it. */
   coversNewCollection(name: string): boolean {
     return this.#pairs.some(each => each.new === name) || this.#byHand[name]?.down !== undefined
+  }
+
+  /** Returns the converters of the key or the value of a collection. */
+  compile(link: ShapeLink): ConverterPair {
+    return this.#converters.compile(link)
   }
 
   #isUnchanged(pair: CollectionPair): boolean {

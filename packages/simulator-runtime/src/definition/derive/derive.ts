@@ -12,6 +12,7 @@ import type { Change, StoredTypes } from '../change.js'
 import type { EntriesTransform } from '../entries.js'
 import type { ReverseDefinition } from '../reverse.js'
 import type { SimulationDefinition } from '../simulation.js'
+import type { MappedEntry } from '../twin.js'
 import {
   CollectionConverter,
   listCollectionTypes,
@@ -20,10 +21,11 @@ import {
   type CollectionPair,
   type DerivedCollectionOptions
 } from './collections.js'
-import { ConverterCompiler } from './converters.js'
+import { ConverterCompiler, type ConverterPair } from './converters.js'
 import { diffContractShapes, type ContractDiffLine, type DeclaredChanges } from './diff.js'
 import { compareTopLevelTypes, UnexplainedDifferencesError, type ContractTypeComparison } from './differences.js'
 import { listLinksRecursively, ShapeLinker, type OldAndNew, type ShapeLink } from './link.js'
+import { convertWithLookups } from './lookups.js'
 import { createArgumentComparison, describeDeclaredLosses } from './losses.js'
 import {
   collectArgumentValidators,
@@ -53,7 +55,7 @@ import {
   linkStoredTypes,
   type StoredTypeLookup
 } from './stored.js'
-import { deriveEntriesTransform, deriveReverseTransform, type ConvertedClass } from './transform.js'
+import { deriveEntriesTransform, deriveReverseTransform, findUncoveredName, type ConvertedClass } from './transform.js'
 
 export { pairCollections, toCollectionContract, type CollectionPair } from './collections.js'
 export {
@@ -83,6 +85,12 @@ export interface DerivedUpgradeMetadata {
   readonly findStored: StoredTypeLookup
   /** The collections whose conversion is derived. Absent if the bundle contains the authoring functions of Instar 0.5.0. */
   readonly collections?: readonly CollectionPair[]
+  /** Returns the converters of the key or the value of one of `collections`. */
+  readonly compileStored?: (link: ShapeLink) => ConverterPair
+  /** Returns the name that `stored` or `unchanged` needs for an old entry that no option covers. Absent whenever `collections` is. */
+  readonly findUncoveredName?: (entry: MappedEntry) => string | undefined
+  /** Runs the converters of this upgrade. Each bundle has its own copy of that function. Absent in a bundle of Instar 0.5.0. */
+  readonly convertWithLookups?: typeof convertWithLookups
   /** The old fields that the author drops on purpose. */
   readonly removed: readonly string[]
   /** The author's descriptions of the data that `up` functions drop on purpose. They come from the `loses` option of each `change(…)`. */
@@ -164,7 +172,9 @@ export function deriveUpgrade(
     ...derived.derivation,
     stored: Object.keys(stored),
     findStored: init.findStored,
-    collections: pairs
+    collections: pairs,
+    compileStored: (link: ShapeLink) => init.collections.compile(link),
+    findUncoveredName: (entry: MappedEntry) => findUncoveredName(init, entry)
   }
   return {
     ...derived,
@@ -205,6 +215,7 @@ function deriveSimulations(
     toOldCall: createNewToOldCallConverter(methods, inputs),
     stored: [],
     findStored: () => undefined,
+    convertWithLookups,
     removed: linker.changes.flatMap(each => Object.keys(each.removed ?? {})),
     loses: linker.changes.flatMap(describeDeclaredLosses),
     additions: linked.additions,

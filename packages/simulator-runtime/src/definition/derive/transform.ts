@@ -34,8 +34,9 @@ export function deriveEntriesTransform(init: DerivedTransformInit): EntriesTrans
       const isTyped = isInCollection(entry, classes.old)
       const type = isTyped ? undefined : findStored(entry)
       if (!isTyped && type === undefined && !isUnchanged(entry)) {
-        if (init.isDropped(entry)) return
-        throw createUncoveredDataError(entry)
+        const name = findUncoveredName(init, entry)
+        if (name === undefined) return
+        throw createUncoveredDataError(entry, name)
       }
       try {
         const json = type && (await convertStoredEntry(type, entry, runQuery))
@@ -75,12 +76,21 @@ export function deriveReverseTransform(init: DerivedTransformInit): ReverseEntri
   }
 }
 
+/** Returns the name that `stored` or `unchanged` needs for an old entry, or `undefined` if the upgrade covers that entry. */
+export function findUncoveredName(
+  { classes, findStored, isUnchanged, isDropped }: DerivedTransformInit,
+  entry: MappedEntry
+): string | undefined {
+  if (isInCollection(entry, classes.old) || findStored(entry) !== undefined || isUnchanged(entry) || isDropped(entry))
+    return undefined
+  return entry.sublevel[0] ?? entry.key.replace(/\/.*/s, '').replace(/:.*/s, ':*')
+}
+
 function isInCollection({ sublevel: [name] }: MappedEntry, { collections = {} }: ConvertedClass): boolean {
   return name !== undefined && Object.hasOwn(collections, name)
 }
 
-function createUncoveredDataError(entry: MappedEntry): TypeError {
-  const name = entry.sublevel[0] ?? entry.key.replace(/\/.*/s, '').replace(/:.*/s, ':*')
+function createUncoveredDataError(entry: MappedEntry, name: string): TypeError {
   return new TypeError(
     `the upgrade does not know the type of the entry ${JSON.stringify(toEntryPath(entry))}: ` +
       `add stored: { '${name}': <old type> }, or unchanged: ['${name}'] if that data keeps its form, or drops: ['${name}'] to delete it`
