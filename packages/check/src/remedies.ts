@@ -38,6 +38,7 @@ const remedies: Readonly<Record<FlawKind, string>> = {
   transform: `Let the transform accept every stored entry, and compute its output only from the states that it gets. ${assumeAdvice}`,
   converter: `Let \`up\` and \`down\` return a valid value for each valid input. ${assumeAdvice}`,
   erasure: `Merge the given record with the stored one. ${adviseToDeclareLoss()}`,
+  leftover: 'Name that data in `unchanged` of defineUpgrade.',
   retry:
     'Let the `past` and `future` methods return the result of the command itself, in the type of the called version.',
   interleaving: 'Keep all data in ctx.state, and none in variables that several calls share. Await each write.',

@@ -5,12 +5,13 @@ import {
   byteKeyToBuffer,
   createContractStub,
   placeholderPeerId,
-  splitSublevelKey
+  splitSublevelKey,
+  type ByteKey
 } from '@instar/simulator-runtime/internal'
 import { TestBrowser } from '@instar/simulator-runtime/testing'
 import { generateCallPools } from './arguments/call-pools.js'
 import type { CallsSpecification } from './calls-specification.js'
-import { decodeStoredValue } from './reference/memory-state.js'
+import { decodeJsonValue } from './reference/memory-state.js'
 import { isErrorResponse, ReferenceObject } from './reference/reference-object.js'
 import { classOfRevision, prepareVersionsUnderTest } from './versions.js'
 
@@ -26,6 +27,11 @@ export interface StoredSamples {
   readonly failed: readonly string[]
 }
 
+/** Like {@link StoredSamples}, but with the entries as they are stored. */
+interface SampledEntries extends Pick<StoredSamples, 'failed'> {
+  readonly entries: ReadonlyArray<readonly [key: ByteKey, value: Buffer]>
+}
+
 const callsPerCommand = 8
 const seed = 1
 
@@ -39,10 +45,25 @@ export async function sampleStoredData(
   classes: readonly [ClassDefinition, ...ClassDefinition[]],
   calls?: CallsSpecification
 ): Promise<StoredSamples[]> {
+  const decode = ([bytes, value]: SampledEntries['entries'][number]) => {
+    const { names, rest } = splitSublevelKey(bytes)
+    return { sublevel: names[0], key: byteKeyToBuffer(rest).toString(), value: decodeJsonValue(value) }
+  }
+  return (await sampleStoredEntries(classes, calls)).map(({ entries, failed }) => ({
+    entries: entries.map(decode),
+    failed
+  }))
+}
+
+/** Like {@link sampleStoredData}, but does not decode the entries. */
+export async function sampleStoredEntries(
+  classes: readonly [ClassDefinition, ...ClassDefinition[]],
+  calls?: CallsSpecification
+): Promise<SampledEntries[]> {
   const commands = generateCallPools(prepareVersionsUnderTest([classes[0]], [calls]), {}, seed)[0]?.commands ?? []
-  const samples: StoredSamples[] = []
+  const samples: SampledEntries[] = []
   for (const definition of classes) {
-    const stored = new Map<string, StoredSamples['entries'][number]>()
+    const stored = new Map<string, SampledEntries['entries'][number]>()
     const succeeded = new Set<string>()
     const browser = new TestBrowser()
     let count = 0
@@ -57,11 +78,7 @@ export async function sampleStoredData(
       )
       if (isErrorResponse(response)) return undefined
       succeeded.add(method)
-      for (const [bytes, value] of object.state.entries()) {
-        const { names, rest } = splitSublevelKey(bytes)
-        const entry = { sublevel: names[0], key: byteKeyToBuffer(rest).toString(), value: decodeStoredValue(value) }
-        stored.set(`${bytes}=${value.toString('latin1')}`, entry)
-      }
+      for (const [key, value] of object.state.entries()) stored.set(`${key}=${value.toString('latin1')}`, [key, value])
       return response.value
     }
     const shared = await ReferenceObject.create(classOfRevision(prepareVersionsUnderTest([definition], []), 1), 1)

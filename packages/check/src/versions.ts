@@ -1,3 +1,4 @@
+import { omitUndefined } from '@instar/core'
 import type { Contract, ClassDefinition, UpgradeDefinition, ReverseDefinition } from '@instar/simulator-runtime'
 import {
   compareContractTypes,
@@ -8,7 +9,9 @@ import {
 } from '@instar/simulator-runtime/derive'
 import {
   areSameContracts,
+  compileCollections,
   computeContractRevisions,
+  type CollectionTypes,
   isStatePreservingVersion,
   mergeExampleConfigs,
   placeholderPeerId,
@@ -31,6 +34,8 @@ export interface DerivedUpgradeOrExtension extends DerivedSimulations {
   /** The version that this upgrade or extension leads to. */
   readonly version: number
   readonly isExtension: boolean
+  /** Absent for an extension. */
+  readonly upgrade?: UpgradeDefinition
 }
 
 /** The versions to check. Versions with the same contract share a *revision*: the number of the version that introduced that contract (§6). */
@@ -135,8 +140,9 @@ function toDerivedStep(versions: VersionDefinitions, version: number): DerivedUp
       version,
       isExtension: true
     }
-  const { derivation, past, future } = definition ?? {}
-  return derivation && past && future && { derivation, past, future, version, isExtension: false }
+  if (definition === undefined) return undefined
+  const { derivation, past, future } = definition
+  return derivation && past && future && { derivation, past, future, version, isExtension: false, upgrade: definition }
 }
 
 /** Returns whether two contracts have the same methods and types, as far as their validators can be inspected. */
@@ -186,10 +192,30 @@ export function storesOwnCompleteState(lineage: VersionsUnderTest, revision: num
   return upgrade?.instar === 'upgrade' && upgrade.map !== undefined
 }
 
-export function contractOfVersion(lineage: Pick<VersionsUnderTest, 'versions'>, version: number): Contract {
+/** Returns the class that a peer runs at a version. */
+export function classOfVersion(lineage: Pick<VersionsUnderTest, 'versions'>, version: number): ClassDefinition {
   const definition = lineage.versions[version - 1]
   if (definition === undefined) throw new RangeError(`there is no version ${version}`)
-  return definition.instar === 'class' ? definition.contract : definition.to.contract
+  return definition.instar === 'class' ? definition : definition.to
+}
+
+export function contractOfVersion(lineage: Pick<VersionsUnderTest, 'versions'>, version: number): Contract {
+  return classOfVersion(lineage, version).contract
+}
+
+export function collectionsOfVersion(lineage: Pick<VersionsUnderTest, 'versions'>, version: number): CollectionTypes {
+  return compileCollections(classOfVersion(lineage, version).collections)
+}
+
+const noCollections = {}
+
+/** Like {@link classOfRevision}, but returns the code of a patch too. */
+export function toClassUnderTest(lineage: VersionsUnderTest, version: number): ClassUnderTest {
+  const revision = revisionOfVersion(lineage, version)
+  const first = classOfRevision(lineage, revision)
+  if (revision === version) return first
+  const { implementation, config, collections = noCollections } = classOfVersion(lineage, version)
+  return { ...first, implementation, ...omitUndefined({ config }), collections }
 }
 
 /** Returns an error message if an upgrade's old contract does not match the preceding version. Otherwise returns `undefined`. */

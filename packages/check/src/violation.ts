@@ -11,6 +11,7 @@
  * - `transform`: a transform gives different results when it is repeated or interrupted
  * - `converter`: `up` or `down` of a derived upgrade throws, gives an invalid value, or does not restore an old value
  * - `erasure`: an old client reads a record and writes it back, which erases a field that only the new version has
+ * - `leftover`: a rollback leaves data of the new class behind, at which a second upgrade would stop
  * - `retry`: a retried command ran twice
  * - `interleaving`: a query saw the changes of an unfinished command
  * - `determinism`: the same generated test gave different responses in two runs
@@ -29,6 +30,7 @@ export type FlawKind =
   | 'transform'
   | 'converter'
   | 'erasure'
+  | 'leftover'
   | 'retry'
   | 'interleaving'
   | 'determinism'

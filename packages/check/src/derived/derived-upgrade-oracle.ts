@@ -6,13 +6,13 @@
 //
 // - As long as only old callers write, the oracle does not overwrite the old class's state with a converted one. So a wrong transform or
 //   reverse transform also shows as a difference from the old class's responses.
+//   If the author declares a loss, the oracle removes exactly that data from the old class's state.
 // - An old class cannot verify data that only the new contract can write. After a command writes such data, the oracle stops predicting
 //   across that upgrade.
 // - A new class may compute a value for a new field, where a future simulation object can only return a default. To ignore such fields,
 //   responses of the new version are converted with `down` before they are compared. Likewise, responses of the old version are converted
 //   with `up` if the upgrade fills in absent values, or if the author drops old data on purpose.
 
-import { omitUndefined } from '@instar/core'
 import { isStatePreservingVersion } from '@instar/simulator-runtime/internal'
 import { isList, isPlainObject, valueAtPath, type ArgumentList } from '../arguments/nested-values.js'
 import { ViolationError, type CheckViolation } from '../violation.js'
@@ -27,13 +27,14 @@ import {
 } from '../reference/reference-object.js'
 import type { ReferenceModel } from '../reference/reference-model.js'
 import {
-  classOfRevision,
   contractOfVersion,
   declaredLossesOf,
   revisionOfVersion,
+  toClassUnderTest,
   type DerivedUpgradeOrExtension,
   type VersionsUnderTest
 } from '../versions.js'
+import { runConverter, type LookupSource } from './lookups.js'
 import {
   convertArgumentsToNewVersion,
   convertArgumentsToOldVersion,
@@ -41,7 +42,7 @@ import {
   findMethodPair,
   type ConverterDirection
 } from './round-trip.js'
-import { StateConverter } from './state-converter.js'
+import { StateConverter, type ConvertedState } from './state-converter.js'
 import { FieldErasureChecker } from './write-back.js'
 
 interface DerivedUpgradeOracleInit {
@@ -75,7 +76,7 @@ export class DerivedUpgradeOracle {
   constructor(init: DerivedUpgradeOracleInit) {
     this.#init = init
     this.#steps = [...init.lineage.derived.values()]
-    this.converters = new Map(this.#steps.map(step => [step, new StateConverter(step)]))
+    this.converters = new Map(this.#steps.map(step => [step, new StateConverter(init.lineage, step)]))
   }
 
   /**
@@ -92,13 +93,12 @@ export class DerivedUpgradeOracle {
     const called = command && revisionOfVersion(lineage, command.version)
     const own = called === undefined ? undefined : reference.objectOf(called)
     // The real code may store less for such a command than the called version's class does. So do not take that class's state as expected.
-    const mayStoreLess =
-      command !== undefined && (this.hasDeclaredLoss(command) || this.#isLossyHandwrittenCall(command))
+    const isLossy = command !== undefined && this.#isLossyHandwrittenCall(command) && !this.#knowsLossesOf(command)
+    const mayStoreLess = isLossy || (command !== undefined && this.hasDeclaredLoss(command))
     for (const step of this.#steps) {
-      if (step.version <= life.current) await this.#convertExpectedState(step)
       if (step.version > life.current) reference.stopPredicting(step.version, 1)
-      else if (mayStoreLess || this.#altersOldData(step) || this.#withNewData.has(step))
-        reference.stopPredicting(step.version - 1, -1)
+      else if (mayStoreLess || this.#withNewData.has(step)) reference.stopPredicting(step.version - 1, -1)
+      else await this.#applyDeclaredLosses(step)
     }
     const isApproximated = own && called && !reference.canPredict(called) && !mayStoreLess
     this.#approximatedRevision = isApproximated ? called : undefined
@@ -140,7 +140,7 @@ export class DerivedUpgradeOracle {
     for (const step of this.#listSteps(call.version, this.#init.lineage.versions.length)) {
       const pair = findMethodPair(step, 'up', method)
       const next: ArgumentList | undefined =
-        pair?.byHand.past === false ? await convertArgumentsToNewVersion(step, pair, args) : undefined
+        pair?.byHand.past === false ? await convertArgumentsToNewVersion(step, pair, args, this.#running) : undefined
       if (pair === undefined || next === undefined) break
       args = next
       method = pair.new
@@ -157,16 +157,17 @@ export class DerivedUpgradeOracle {
   }
 
   /** Returns whether a response matches the expected one, ignoring data that the running version does not have. */
-  matchesExpected(call: CheckedCall, response: CallResponse, expected: CallResponse): boolean {
+  async matchesExpected(call: CheckedCall, response: CallResponse, expected: CallResponse): Promise<boolean> {
     if (areSameResponses(response, expected) || this.hasDeclaredLoss(call)) return true
     const isApproximate = this.#isCommand(call) || this.#approximatedRevision !== undefined
-    if (isApproximate && this.#isLossyHandwrittenCall(call)) return true
     const { lineage, life } = this.#init
+    const hasOwnTransform = this.#listSteps(call.version, life.current).some(step => step.derivation.hasOwnTransform)
+    if ((isApproximate || hasOwnTransform) && this.#isLossyHandwrittenCall(call)) return true
     const direction = call.version > life.current ? 'down' : 'up'
     const isFilled = direction === 'up' && isFilledIn(expected, response)
     // A value that an upgrade has filled in stays after a rollback.
     const steps = this.#listSteps(call.version, isFilled ? life.reached : life.current)
-    const converters: Array<(value: unknown) => unknown> = []
+    const converters: ResultConverter[] = []
     let { method } = call
     const isLossy = direction === 'down' || steps.some(step => this.#altersOldData(step))
     for (const step of isLossy || isFilled ? steps : []) {
@@ -174,15 +175,22 @@ export class DerivedUpgradeOracle {
       // This method is handwritten, so there is no converter that could make the two responses comparable. Accept the mismatch for a
       // command, or if the expected state is only approximate. In all other cases, the response must match exactly (R10).
       if (pair === undefined) return isLossy && isApproximate
-      converters.push(pair.result[direction])
+      converters.push({ step, convert: pair.result[direction] })
       method = direction === 'up' ? pair.new : pair.old
     }
     // A response may contain fields that a later extension of the contract added, because some validators let undeclared fields through. So
     // also compare the responses with those fields removed.
     const later = this.#listSteps(call.version, lineage.versions.length)
     const extensions = later.filter((_, i) => later.slice(0, i + 1).every(step => step.isExtension))
-    const strips = extensions.flatMap(step => findMethodPair(step, 'up', call.method)?.result.down ?? [])
-    return [converters, strips.toReversed()].some(each => areSameAfterConversion(each, response, expected))
+    const strips = extensions.flatMap(step => {
+      const convert = findMethodPair(step, 'up', call.method)?.result.down
+      return convert === undefined ? [] : { step, convert }
+    })
+    const source = this.#init.reference().objectOf(revisionOfVersion(lineage, call.version)) ?? this.#running
+    return (
+      (await areSameAfterConversion(converters, source, response, expected)) ||
+      areSameAfterConversion(strips.toReversed(), source, response, expected)
+    )
   }
 
   /**
@@ -234,9 +242,9 @@ export class DerivedUpgradeOracle {
       if (step === undefined && !isStatePreservingVersion(lineage.versions[crossed - 1])) return
       if (step === undefined) continue
       if (step.derivation.hasOwnTransform) return
-      const { size } = entries
+      let converted: ConvertedState
       try {
-        entries = await (this.converters.get(step) as StateConverter).convert(entries, direction)
+        converted = await (this.converters.get(step) as StateConverter).convert(entries, direction)
       } catch (error) {
         // Ignore this failure, because no real peer would make this conversion: it gives entries that a later class has stored to the
         // `down` converter of an older upgrade.
@@ -248,22 +256,43 @@ export class DerivedUpgradeOracle {
           return
         throw error
       }
-      if (entries.size < size) this.#withNewData.add(step)
+      entries = converted.entries
+      if (!converted.isComplete) this.#withNewData.add(step)
       isPredictable &&= !this.#withNewData.has(step)
       if (isPredictable && version <= life.high) this.#fillExpectedState(version, entries)
     }
   }
 
-  /** Converts the old class's expected state, to learn whether the upgrade fills in a value that an old caller has left out after the switch. */
-  async #convertExpectedState(step: DerivedUpgradeOrExtension): Promise<void> {
-    const old = this.#init.reference().objectOf(revisionOfVersion(this.#init.lineage, step.version - 1))
-    if (old === undefined || this.#altersOldData(step)) return
+  /** Removes the data that an applied upgrade loses on purpose from the old class's expected state, and adds the values that it fills in. */
+  async #applyDeclaredLosses(step: DerivedUpgradeOrExtension): Promise<void> {
+    const reference = this.#init.reference()
+    const revision = revisionOfVersion(this.#init.lineage, step.version - 1)
+    const old = reference.objectOf(revision)
+    let entries: StoredEntries | undefined
     try {
-      await this.converters.get(step)?.convert(old.state.entries(), 'up')
+      if (old !== undefined && this.#canConvertExpectedState(step))
+        entries = await this.converters.get(step)?.applyDeclaredLosses(old.state.entries())
     } catch (error) {
       // Ignore a violation, because no peer converts this state.
       if (!(error instanceof ViolationError)) throw error
     }
+    if (!this.#altersOldData(step)) return
+    if (entries !== undefined) old?.setState(MemoryState.fromEntries(entries))
+    // A hand-written transform has no stored types. Its old class keeps all data, and only the comparison ignores the declared losses.
+    const keepsState = entries !== undefined || step.derivation.hasOwnTransform === true
+    reference.stopPredicting(keepsState ? revision - 1 : revision, -1)
+  }
+
+  /** Whether the converters of an upgrade apply to the expected state of its old contract. They do not if a migration comes between. */
+  #canConvertExpectedState({ version, derivation }: DerivedUpgradeOrExtension): boolean {
+    const { lineage } = this.#init
+    return !derivation.hasOwnTransform && this.#findUnpatched(version - 1) === revisionOfVersion(lineage, version - 1)
+  }
+
+  /** Whether the expected state of an old call's version lacks exactly the data that the upgrades since then lose on purpose. */
+  #knowsLossesOf({ version }: CheckedCall): boolean {
+    const [first, ...later] = this.#listSteps(version, this.#init.life.current)
+    return first !== undefined && this.#canConvertExpectedState(first) && !later.some(declaresDataLoss)
   }
 
   #fillExpectedState(version: number, entries: StoredEntries): void {
@@ -288,13 +317,7 @@ export class DerivedUpgradeOracle {
   }
 
   #createObject(version: number, entries: StoredEntries): ReferenceObject {
-    const { lineage } = this.#init
-    const definition = lineage.versions[version - 1] as VersionsUnderTest['versions'][number]
-    const first = classOfRevision(lineage, revisionOfVersion(lineage, version))
-    const { implementation, config } = definition.instar === 'class' ? definition : definition.to
-    const code =
-      implementation === first.implementation ? first : { ...first, implementation, ...omitUndefined({ config }) }
-    return new ReferenceObject(code, version, MemoryState.fromEntries(entries))
+    return new ReferenceObject(toClassUnderTest(this.#init.lineage, version), version, MemoryState.fromEntries(entries))
   }
 
   async #recordNewData(call: CheckedCall): Promise<void> {
@@ -303,7 +326,7 @@ export class DerivedUpgradeOracle {
     for (const step of this.#listSteps(call.version, 1)) {
       const pair = findMethodPair(step, 'down', method)
       const old: ArgumentList | undefined =
-        pair?.byHand.future === false ? await convertArgumentsToOldVersion(step, pair, args) : undefined
+        pair?.byHand.future === false ? await convertArgumentsToOldVersion(step, pair, args, this.#running) : undefined
       if (pair === undefined || old === undefined) break
       args = old
       method = pair.old
@@ -354,15 +377,25 @@ function isFilledIn(expected: unknown, actual: unknown): boolean {
   return Object.entries(expected).every(([key, each]) => isFilledIn(each, valueAtPath(actual, [key])))
 }
 
-function areSameAfterConversion(
-  converters: ReadonlyArray<(value: unknown) => unknown>,
+interface ResultConverter {
+  readonly step: DerivedUpgradeOrExtension
+  readonly convert: (value: unknown) => unknown
+}
+
+async function areSameAfterConversion(
+  converters: readonly ResultConverter[],
+  source: LookupSource,
   a: CallResponse,
   b: CallResponse
-): boolean {
-  const convert = (response: CallResponse): CallResponse =>
-    isErrorResponse(response) ? response : { value: converters.reduce((value, each) => each(value), response.value) }
+): Promise<boolean> {
+  const convertResponse = async (response: CallResponse): Promise<CallResponse> => {
+    if (isErrorResponse(response)) return response
+    let { value } = response
+    for (const { step, convert } of converters) value = await runConverter(step, convert, value, source)
+    return { value }
+  }
   try {
-    return areSameResponses(convert(a), convert(b))
+    return areSameResponses(await convertResponse(a), await convertResponse(b))
   } catch {
     // Treat a failed conversion as a mismatch. The caller then reports the difference between the unconverted responses.
     return false

@@ -8,6 +8,7 @@ import { formatValueDifference, formatValueShort } from '../plain-values.js'
 import { assumeAdvice } from '../remedies.js'
 import type { UpgradeSide } from '../reference/specification-runner.js'
 import type { DerivedUpgradeOrExtension } from '../versions.js'
+import { LookupError, runConverter, type LookupSource } from './lookups.js'
 
 /** The direction of a conversion: `up` goes from the old version to the new one, and `down` goes back. */
 export type ConverterDirection = 'up' | 'down'
@@ -16,6 +17,7 @@ type MethodPair = DerivedUpgradeOrExtension['derivation']['methods'][number]
 /** The converters and validators of one type. */
 export interface TypeConverters extends Readonly<Record<ConverterDirection, (value: unknown) => unknown>> {
   readonly step: DerivedUpgradeOrExtension
+  readonly source: LookupSource
   /** Names the value in messages, such as `the entry "issues/1"`. */
   readonly subject: string
   /** Validates a value, and returns it in the form that the class receives. @throws Error with the validator's message */
@@ -33,18 +35,23 @@ export function findMethodPair(
   return derivation.methods.find(each => each[direction === 'up' ? 'old' : 'new'] === method)
 }
 
-/** Returns whether the author has declared that the upgrade's `up` converter drops data. */
-export function declaresDataLoss({ derivation }: DerivedUpgradeOrExtension): boolean {
-  return derivation.removed.length > 0 || derivation.loses.length > 0
+/** Returns whether the author has declared that the upgrade drops a field, a part of a value, or a whole collection. */
+export function declaresDataLoss({ derivation, upgrade }: DerivedUpgradeOrExtension): boolean {
+  const dropsData = upgrade?.drops !== undefined && !derivation.hasOwnTransform
+  return derivation.removed.length > 0 || derivation.loses.length > 0 || dropsData
 }
 
-/** Returns whether a converter refuses a value on purpose, by throwing `Disallowed`. */
-export function isDisallowedBy(convert: (value: unknown) => unknown, value: unknown): boolean {
+/** Returns whether a converter refuses a value on purpose, by throwing `Disallowed`, or because a lookup fails. */
+export async function isRefusedBy(
+  type: TypeConverters,
+  direction: ConverterDirection,
+  value: unknown
+): Promise<boolean> {
   try {
-    convert(structuredClone(value))
+    await runConverter(type.step, type[direction], value, type.source)
     return false
   } catch (error) {
-    return (error as { instar?: unknown } | undefined)?.instar === 'disallowed'
+    return error instanceof LookupError || (error as { instar?: unknown } | undefined)?.instar === 'disallowed'
   }
 }
 
@@ -64,7 +71,7 @@ export async function convertAndValidate(
   const remedy = conversionRemedies[direction]
   let converted: unknown
   try {
-    converted = type[direction](structuredClone(value))
+    converted = await runConverter(type.step, type[direction], value, type.source)
   } catch (error) {
     throw createViolationError('converter', `${converter} throws for ${type.subject}: ${messageOf(error)}`, {
       actual: formatValueShort(value),
@@ -95,34 +102,43 @@ export async function convertUpAndBack(
   if (lost === undefined) return { converted, restored }
   const part = lost === '' ? '' : `${lost.replace(/^\./, '')} in `
   const text = `\`up\` and then \`down\` of version ${type.step.version} change ${part}${type.subject}. \`up\` gives ${formatValueShort(converted)}`
+  const field = /\.([^.[]+)[^.]*$/.exec(lost)?.[1]
+  const whole = "loses: 'what is lost'"
+  const declaration =
+    field === undefined
+      ? whole
+      : `loses: { ${field}: 'what is lost' }, or ${whole} if the change converts a whole value`
   throw createViolationError('converter', text, {
     ...formatValueDifference(value, restored),
-    remedy: `Let \`down\` restore the value. If \`up\` drops data on purpose, declare it in that change: loses: 'what is lost'. ${assumeAdvice}`
+    remedy: `Let \`down\` restore the value. If \`up\` drops data on purpose, declare it in that change: ${declaration}. ${assumeAdvice}`
   })
 }
 
 /**
- * Converts the arguments of an old call to the new version. Returns `undefined` if `up` throws `Disallowed`.
+ * Converts the arguments of an old call to the new version. Returns `undefined` if `up` refuses them.
  *
  * @throws ViolationError if an upgraded peer would refuse the call for no declared reason
  */
 export async function convertArgumentsToNewVersion(
   step: DerivedUpgradeOrExtension,
   pair: MethodPair,
-  args: ArgumentList
+  args: ArgumentList,
+  source: LookupSource
 ): Promise<ArgumentList | undefined> {
-  const type = createArgumentConverters(step, pair)
+  const type = createArgumentConverters(step, pair, source)
   const valid = await type.validate('old', args)
-  return isDisallowedBy(type.up, valid) ? undefined : ((await convertUpAndBack(type, valid)).converted as ArgumentList)
+  if (await isRefusedBy(type, 'up', valid)) return undefined
+  return (await convertUpAndBack(type, valid)).converted as ArgumentList
 }
 
 /** Converts the arguments of a new call to the old version. Returns `undefined` if the old contract cannot express them. */
 export async function convertArgumentsToOldVersion(
   step: DerivedUpgradeOrExtension,
   pair: MethodPair,
-  args: ArgumentList
+  args: ArgumentList,
+  source: LookupSource
 ): Promise<ArgumentList | undefined> {
-  const type = createArgumentConverters(step, pair)
+  const type = createArgumentConverters(step, pair, source)
   try {
     const valid = (await type.validate('new', args)) as ArgumentList
     const old = (await convertAndValidate(type, 'down', valid)) as ArgumentList
@@ -135,10 +151,15 @@ export async function convertArgumentsToOldVersion(
   }
 }
 
-function createArgumentConverters(step: DerivedUpgradeOrExtension, pair: MethodPair): TypeConverters {
+function createArgumentConverters(
+  step: DerivedUpgradeOrExtension,
+  pair: MethodPair,
+  source: LookupSource
+): TypeConverters {
   return {
     ...pair.args,
     step,
+    source,
     subject: `the arguments of ${pair.old}`,
     findLoss(original, restored) {
       // The authoring functions of 0.5.0 cannot say which types a declared loss covers. Assume that it covers all arguments.

@@ -32,6 +32,7 @@ import { decodeStoredValue } from '../reference/memory-state.js'
 import { isErrorResponse, type ReferenceObject, type TestRequestContext } from '../reference/reference-object.js'
 import { adviseToDeclareLoss, roundingAdvice } from '../remedies.js'
 import type { DerivedUpgradeOrExtension } from '../versions.js'
+import { runConverter } from './lookups.js'
 import { findMethodPair, type ConverterDirection } from './round-trip.js'
 
 /** A value that the running class returns, but that old clients cannot see. */
@@ -90,10 +91,10 @@ export class FieldErasureChecker {
     for (let i = 0; i < attemptsMax && hiddenValues.length > 0; i++) {
       const [pool, hidden] = [pickRandom(pools, random), pickRandom(hiddenValues, random)]
       const call = sample(pool)
-      const next = convertAcrossUpgrades(steps, 'up', 'args', call.method, call.args)
+      const next = await this.#convert(steps, 'up', 'args', call.method, call.args)
       const filled = next && withRecord(next.value as ArgumentList, hidden, this.#predicateOf(next.method), random)
       if (next === undefined || filled === undefined) continue
-      const args = convertAcrossUpgrades(steps, 'down', 'args', next.method, filled)?.value
+      const args = (await this.#convert(steps, 'down', 'args', next.method, filled))?.value
       if (!isList(args) || !pool.accepts(args)) continue
       const after = object.copy()
       await after.call(next.method, filled, moment)
@@ -124,13 +125,8 @@ export class FieldErasureChecker {
             remedy: roundingAdvice
           }
         )
-      const method = convertAcrossUpgrades(
-        steps.slice(0, steps.indexOf(step)),
-        'up',
-        'args',
-        call.method,
-        call.args
-      )?.method
+      const earlier = steps.slice(0, steps.indexOf(step))
+      const method = (await this.#convert(earlier, 'up', 'args', call.method, call.args))?.method
       const correction = step.isExtension
         ? `Let ${method} of the class keep the stored \`${field}\` if its argument has none.`
         : `Write \`past.${method}\` of version ${step.version} by hand, so that it merges the record with the stored one.`
@@ -148,7 +144,7 @@ export class FieldErasureChecker {
 
   async #isErasedByCall(call: CheckedCall, hidden: HiddenValue, after: ReferenceObject): Promise<boolean> {
     const { steps, object, moment } = this.#init
-    const next = convertAcrossUpgrades(steps, 'up', 'args', call.method, call.args)
+    const next = await this.#convert(steps, 'up', 'args', call.method, call.args)
     if (next === undefined) return false
     const completed = listCompletedArguments(next.value as ArgumentList, hidden, this.#predicateOf(next.method))
     if (completed.length === 0) return false
@@ -182,10 +178,12 @@ export class FieldErasureChecker {
     const { steps, object, moment } = this.#init
     const response = await object.call(query.method, query.args, moment)
     if (isErrorResponse(response)) return []
-    const knownBefore = steps.map((_, i) => {
-      const old = convertAcrossUpgrades(steps.slice(i), 'down', 'result', query.method, response.value)
-      return old && convertAcrossUpgrades(steps.slice(i), 'up', 'result', old.method, old.value)?.value
-    })
+    const knownBefore = await Promise.all(
+      steps.map(async (_, i) => {
+        const old = await this.#convert(steps.slice(i), 'down', 'result', query.method, response.value)
+        return old && (await this.#convert(steps.slice(i), 'up', 'result', old.method, old.value))?.value
+      })
+    )
     const [known] = knownBefore
     if (known === undefined) return []
     return listLostParts(response.value, known)
@@ -197,29 +195,30 @@ export class FieldErasureChecker {
         return { ...part, query, whole: response.value, known, step }
       })
   }
-}
 
-/** Converts the arguments or the result of a method through several upgrades. Returns `undefined` if one of the upgrades cannot convert the value. */
-function convertAcrossUpgrades(
-  steps: readonly DerivedUpgradeOrExtension[],
-  direction: ConverterDirection,
-  part: 'args' | 'result',
-  method: string,
-  value: unknown
-): { readonly method: string; readonly value: unknown } | undefined {
-  let translated = { method, value }
-  for (const step of direction === 'up' ? steps : steps.toReversed()) {
-    const pair = findMethodPair(step, direction, translated.method)
-    if (pair === undefined) return undefined
-    try {
-      translated = { method: direction === 'up' ? pair.new : pair.old, value: pair[part][direction](translated.value) }
-    } catch {
-      // Ignore the error, because the value may be an invalid guess. If a converter throws for a valid value, the separate round-trip check
-      // reports that.
-      return undefined
+  /** Converts the arguments or the result of a method through several upgrades. Returns `undefined` if one of the upgrades cannot convert the value. */
+  async #convert(
+    steps: readonly DerivedUpgradeOrExtension[],
+    direction: ConverterDirection,
+    part: 'args' | 'result',
+    method: string,
+    value: unknown
+  ): Promise<{ readonly method: string; readonly value: unknown } | undefined> {
+    let translated = { method, value }
+    for (const step of direction === 'up' ? steps : steps.toReversed()) {
+      const pair = findMethodPair(step, direction, translated.method)
+      if (pair === undefined) return undefined
+      try {
+        const converted = await runConverter(step, pair[part][direction], translated.value, this.#init.object)
+        translated = { method: direction === 'up' ? pair.new : pair.old, value: converted }
+      } catch {
+        // Ignore the error, because the value may be an invalid guess. If a converter throws for a valid value, the separate round-trip check
+        // reports that.
+        return undefined
+      }
     }
+    return translated
   }
-  return translated
 }
 
 function listLostParts(value: unknown, known: unknown, path: NestedValue['path'] = []): readonly NestedValue[] {

@@ -3,6 +3,7 @@ import type { VersionCallPool } from '../arguments/call-pools.js'
 import { emptyTestCoverage } from '../coverage/gaps.js'
 import { convertArgumentsToNewVersion, findMethodPair } from '../derived/round-trip.js'
 import { StateConverter } from '../derived/state-converter.js'
+import { assertDataCovered } from '../derived/uncovered-data.js'
 import { ViolationError } from '../violation.js'
 import { formatCallAndResponse } from '../reference/calls.js'
 import { MemoryState, type StoredEntries } from '../reference/memory-state.js'
@@ -39,7 +40,9 @@ export async function checkConvertersInMemory(
     const next = lineage.versions.slice(revision, last).every(isStatePreservingVersion)
       ? lineage.derived.get(last + 1)
       : undefined
-    const [backward, forward] = [lineage.derived.get(revision), next].map(step => step && new StateConverter(step))
+    const [backward, forward] = [lineage.derived.get(revision), next].map(
+      step => step && new StateConverter(lineage, step)
+    )
     if (backward === undefined && forward === undefined) return undefined
     object = await ReferenceObject.create(classOfRevision(lineage, revision), revision)
     if (entries !== undefined) object.setState(MemoryState.fromEntries(entries))
@@ -58,11 +61,15 @@ export async function checkConvertersInMemory(
         by: 'the class alone'
       })
       const pair = next && findMethodPair(next, 'up', call.method)
-      if (next !== undefined && pair?.byHand.past === false) await convertArgumentsToNewVersion(next, pair, call.args)
+      if (next !== undefined && pair?.byHand.past === false)
+        await convertArgumentsToNewVersion(next, pair, call.args, object)
+      if (next !== undefined) await assertDataCovered(lineage, next.version, object.state.entries())
       await backward?.convert(object.state.entries(), 'down')
       await forward?.convert(object.state.entries(), 'up')
     }
-    return next?.derivation.hasOwnTransform ? undefined : forward?.convert(object.state.entries(), 'up')
+    return next?.derivation.hasOwnTransform
+      ? undefined
+      : (await forward?.convert(object.state.entries(), 'up'))?.entries
   }
 
   try {

@@ -11,18 +11,21 @@ import type {
   ReverseStates,
   ReverseTransform,
   SimulationDefinition,
-  StateView,
   Transform,
   TransformStates
 } from '@instar/simulator-runtime'
+import { compileCollections, type CollectionTypes } from '@instar/simulator-runtime/internal'
 import { areEqualValues, formatValueShort } from '../plain-values.js'
-import { MemoryState } from '../reference/memory-state.js'
+import { MemoryState, type StateViews } from '../reference/memory-state.js'
 import type { TranslatedCall } from '../reference/equivalent-calls.js'
 import { createViolationError, ViolationError } from '../violation.js'
 import type { VersionDefinitions, VersionsUnderTest } from '../versions.js'
 import type { ExecutionRecorder, InstrumentedClassInfo } from './execution-recorder.js'
 
 type AnyClass = new (...args: never[]) => object
+
+/** The collections of the two classes of an upgrade. */
+type UpgradeCollections = Readonly<Record<'old' | 'new', CollectionTypes>>
 
 /** Returns the same versions, but with classes that report every call to the recorder. */
 export function instrumentVersions(
@@ -37,13 +40,17 @@ export function instrumentVersions(
     const isSpecified = specifications.has(revision)
     const { future, past, transform, entries, map, reverse } = definition
     const [older, newer] = [definition.from, definition.to.contract]
+    const types = {
+      old: compileCollections(definition.oldCollections),
+      new: compileCollections(definition.to.collections)
+    }
     return {
       ...definition,
       to: instrumentClass(definition.to, i + 1, revision, recorder),
       ...omitUndefined({
-        transform: transform && withPrecheck(transform, recorder, states => checkTransform(transform, states)),
+        transform: transform && withPrecheck(transform, recorder, states => checkTransform(transform, states, types)),
         entries: entries && instrumentEntries(entries, recorder),
-        reverse: reverse && instrumentReverse(reverse, recorder),
+        reverse: reverse && instrumentReverse(reverse, types, recorder),
         map: map && instrumentEntryConverter(map, ['new'], recorder),
         future:
           future && instrumentSimulation(future, newer, older, { revision, delegate: from, isSpecified }, recorder),
@@ -57,6 +64,7 @@ export function instrumentVersions(
 
 function instrumentReverse(
   { transform, entries, ...rest }: ReverseDefinition,
+  types: UpgradeCollections,
   recorder: ExecutionRecorder
 ): ReverseDefinition {
   const observed = (reverse: ReverseEntry): ReverseEntry => instrumentEntryConverter(reverse, ['old'], recorder)
@@ -64,7 +72,8 @@ function instrumentReverse(
   return {
     ...rest,
     ...omitUndefined({
-      transform: transform && withPrecheck(transform, recorder, states => checkReverseTransform(transform, states)),
+      transform:
+        transform && withPrecheck(transform, recorder, states => checkReverseTransform(transform, states, types)),
       entries: ofObject && {
         entries: observed(ofObject),
         ...omitUndefined({ pastEntries: pastEntries && observed(pastEntries) })
@@ -74,12 +83,13 @@ function instrumentReverse(
 }
 
 function instrumentEntries(
-  { entries, futureEntries }: EntriesTransform,
+  { entries, futureEntries, ...rest }: EntriesTransform,
   recorder: ExecutionRecorder
 ): EntriesTransform {
   const observed = (transform: EntryTransform): EntryTransform =>
     instrumentEntryConverter(transform, ['new', 'past'], recorder)
   return {
+    ...rest,
     entries: observed(entries),
     ...omitUndefined({ futureEntries: futureEntries && observed(futureEntries) })
   }
@@ -89,15 +99,23 @@ function instrumentEntries(
  * Wraps a function that converts one entry, so that each conversion is checked for determinism.
  * @param written the states to which the function writes
  */
-function instrumentEntryConverter<States>(
+function instrumentEntryConverter<States extends object>(
   convert: (entry: MappedEntry, states: States) => void | Promise<void>,
   written: ReadonlyArray<'old' | 'new' | 'past'>,
   recorder: ExecutionRecorder
 ): typeof convert {
   return withPrecheck(convert, recorder, (entry, states) =>
-    checkEntryConversion(entry, stateOf =>
-      convert(entry, { ...states, ...Object.fromEntries(written.map(name => [`${name}State`, stateOf(name)])) })
-    )
+    checkEntryConversion(entry, stateOf => {
+      const views = written.flatMap((side): Array<[string, object]> => {
+        const [state, option] = [stateOf(side), `${side}Collections`]
+        const names = Object.keys((states as Record<string, object | undefined>)[option] ?? {})
+        return [
+          [`${side}State`, state],
+          [option, Object.fromEntries(names.map(name => [name, state.sublevel(name)]))]
+        ]
+      })
+      return convert(entry, { ...states, ...Object.fromEntries(views) })
+    })
   )
 }
 
@@ -156,8 +174,10 @@ function instrumentSimulation(
         recorder.recordShadowCalls(revision, () =>
           recorder.runAndRecordThrower(name, () => (shadow as (call: unknown) => unknown).call(this, call))
         )
-      const state = contexts.get(this)?.state
-      return isCompared && state !== undefined ? recordShadowRun(revision, method, state, run, recorder) : run()
+      const ctx = contexts.get(this)
+      if (!isCompared || ctx === undefined) return run()
+      const copyState = () => MemoryState.fromContext(ctx, compileCollections(definition.collections))
+      return recordShadowRun(revision, method, copyState, run, recorder)
     })
   }
   const { instead } = definition
@@ -169,14 +189,14 @@ function instrumentSimulation(
 async function recordShadowRun(
   revision: number,
   method: string,
-  state: StateView,
+  copyState: () => Promise<MemoryState>,
   run: () => Promise<unknown>,
   recorder: ExecutionRecorder
 ): Promise<unknown> {
-  const before = await MemoryState.fromView(state)
+  const before = await copyState()
   const result = await run()
   if (Array.isArray(result)) {
-    const after = await MemoryState.fromView(state)
+    const after = await copyState()
     recorder.shadowRuns.push({ revision, method, calls: result as readonly TranslatedCall[], before, after })
   }
   return result
@@ -225,6 +245,7 @@ function defineMethod(of: AnyClass, name: string, value: (this: object, ...args:
 interface TransformInputs {
   readonly old: MemoryState
   readonly future: MemoryState
+  readonly types: UpgradeCollections
 }
 
 interface TransformOutput {
@@ -240,8 +261,9 @@ const killPointsMax = 8
  *
  * @throws ViolationError
  */
-async function checkTransform(transform: Transform, states: TransformStates): Promise<void> {
+async function checkTransform(transform: Transform, states: TransformStates, types: UpgradeCollections): Promise<void> {
   const inputs = {
+    types,
     old: await MemoryState.fromView(states.oldState),
     future: await MemoryState.fromView(states.futureState)
   }
@@ -249,19 +271,24 @@ async function checkTransform(transform: Transform, states: TransformStates): Pr
 }
 
 /** Checks a reverse transform in the same way as {@link checkTransform}. @throws ViolationError */
-async function checkReverseTransform(reverse: ReverseTransform, states: ReverseStates): Promise<void> {
+async function checkReverseTransform(
+  reverse: ReverseTransform,
+  states: ReverseStates,
+  types: UpgradeCollections
+): Promise<void> {
   const inputs = {
+    types: { old: types.new, new: types.old },
     old: await MemoryState.fromView(states.newState),
     future: await MemoryState.fromView(states.pastState)
   }
   // Wrap the reverse transform as an ordinary transform, whose input is the new state instead of the old one.
-  const turned: Transform = ({ oldState, futureState, newState, signal }) =>
+  const turned: Transform = ({ oldState, futureState, newState, oldCollections, newCollections, signal }) =>
     reverse({
       newState: oldState,
       pastState: futureState,
       oldState: newState,
-      oldCollections: {},
-      newCollections: {},
+      oldCollections: newCollections,
+      newCollections: oldCollections,
       signal
     })
   return assertTransformRepeatable(turned, inputs, 'the reverse transform')
@@ -312,33 +339,33 @@ async function runTransformInMemory(
   inputs: TransformInputs,
   stop = Infinity
 ): Promise<TransformOutput | undefined> {
-  const built = { new: new MemoryState(), past: new MemoryState() }
   let writes = 0
   const onWrite = (): void => {
     if (writes >= stop) throw new SimulatedKillError('the process was killed')
     writes++
   }
-  const run = (newState: StateView): Promise<void> =>
-    built.past.change(
-      pastState =>
-        transform({
-          oldState: inputs.old.view(),
-          futureState: inputs.future.view(),
-          newState,
-          pastState,
-          oldCollections: {},
-          newCollections: {},
-          signal: new AbortController().signal
-        }),
-      onWrite
-    )
+  const none = compileCollections(undefined)
+  const old = inputs.old.inspect(inputs.types.old)
+  const run = (next: StateViews, past: StateViews) =>
+    transform({
+      oldState: old.state,
+      futureState: inputs.future.inspect(none).state,
+      newState: next.state,
+      pastState: past.state,
+      oldCollections: old.collections,
+      newCollections: next.collections,
+      signal: new AbortController().signal
+    })
+  let past = new MemoryState()
+  const buildPast = async (next: StateViews) =>
+    (past = await MemoryState.build(none, each => run(next, each), { onWrite }))
   try {
-    await built.new.change(run, onWrite)
+    const built = await MemoryState.build(inputs.types.new, buildPast, { onWrite })
+    return { state: `${built.dump()}\n— past —\n${past.dump()}`, writes }
   } catch (error) {
     if (error instanceof ViolationError) throw error
     return undefined
   }
-  return { state: `${built.new.dump()}\n— past —\n${built.past.dump()}`, writes }
 }
 
 /** Calls the author's function for one entry. Its writes go to the states that `stateOf` returns. */

@@ -10,10 +10,11 @@ import {
   type CallResponse,
   type TestRequestContext
 } from '../reference/reference-object.js'
-import type { MemoryState } from '../reference/memory-state.js'
+import type { MemoryState, StateViews } from '../reference/memory-state.js'
 import type { ReferenceModel } from '../reference/reference-model.js'
 import {
   classOfRevision,
+  collectionsOfVersion,
   findReverseTransformDefinition,
   hasLosslessRollback,
   revisionOfVersion,
@@ -97,7 +98,9 @@ export class ObjectUnderTest {
     if (gap !== undefined) throw createViolationError('load', gap)
     const [first] = this.#versions
     const { initialize } = first
-    if (state !== undefined) Object.assign(first, { initialize: state.writeTo.bind(state) })
+    const restore = (view: StateViews['state'], collections: StateViews['collections']) =>
+      state?.writeTo({ state: view, collections }, collectionsOfVersion(this.#lineage, 1))
+    if (state !== undefined) Object.assign(first, { initialize: restore })
     this.#object = await reportErrorsAsViolations(() =>
       createTestObject({
         versions: this.#versions,

@@ -101,14 +101,14 @@ export class ResponseVerifier {
    * @param after the event, such as an upgrade, that came directly before the call, if any
    * @param loses the author's description of the data that a rollback loses. Set only after a rollback.
    */
-  compare(
+  async compare(
     call: CheckedCall,
     response: CallResponse,
     expected: CallResponse,
     after?: LifecycleEvent,
     loses?: string
-  ): void {
-    if (this.#history.oracle.matchesExpected(call, response, expected)) return
+  ): Promise<void> {
+    if (await this.#history.oracle.matchesExpected(call, response, expected)) return
     const isSwitch = after !== undefined && ['upgrade', 'rollBack', 'commit'].includes(after.event)
     const kind = isSwitch ? 'identity' : 'sequence'
     const behind = loses === undefined ? '' : ` after rolling back, which loses: ${loses}`
@@ -142,8 +142,8 @@ export class ResponseVerifier {
   ): Promise<void> {
     const { oracle } = this.#history
     if (
-      oracle.matchesExpected(query, response, before) ||
-      oracle.matchesExpected(query, response, after) ||
+      (await oracle.matchesExpected(query, response, before)) ||
+      (await oracle.matchesExpected(query, response, after)) ||
       (await this.isRefused(query, response))
     )
       return

@@ -5,8 +5,11 @@ import type { VersionCallPool } from '../arguments/call-pools.js'
 import { CoverageRecorder } from '../coverage/coverage-recorder.js'
 import { emptyTestCoverage } from '../coverage/gaps.js'
 import { DerivedUpgradeOracle } from '../derived/derived-upgrade-oracle.js'
+import { assertDataCovered } from '../derived/uncovered-data.js'
 import { createViolationError, isWrongResult, ViolationError } from '../violation.js'
 import type { SampleCallSource } from '../reference/equivalent-calls.js'
+import { fitToCollections } from '../reference/fit-state.js'
+import { MemoryState } from '../reference/memory-state.js'
 import {
   isErrorResponse,
   ReferenceObject,
@@ -16,6 +19,7 @@ import {
 import { ReferenceModel, type RoundTrippedState } from '../reference/reference-model.js'
 import {
   classOfRevision,
+  collectionsOfVersion,
   contractOfVersion,
   findReverseTransformDefinition,
   revisionOfVersion,
@@ -43,7 +47,13 @@ import {
   formatCheckedCall,
   formatResponseDifference
 } from '../reference/calls.js'
-import { formatExpectedStates, formatStoredStates, RollbackCompatibilityChecker } from './stored-state.js'
+import {
+  findUntypedEntryReader,
+  formatExpectedStates,
+  formatStoredStates,
+  RollbackCompatibilityChecker
+} from './stored-state.js'
+import { isCausedByChangedUniqueIndex } from './unique-indexes.js'
 
 interface HistoryRun {
   readonly lineage: VersionsUnderTest
@@ -96,6 +106,8 @@ class HistoryRunner {
   #last: { readonly call: CheckedCall; readonly id: CommandId; readonly answer: CallResponse } | undefined
   /** True if the test must end, because the correct responses to later calls are unknown. */
   #isOver = false
+  /** True once the test has continued after a wrong result. */
+  #hasDiverged = false
 
   constructor(run: HistoryRun, real: ObjectUnderTest) {
     const { lineage, history, pools } = run
@@ -126,9 +138,9 @@ class HistoryRunner {
       }
       return this.#result()
     } catch (error) {
-      if (error instanceof ViolationError)
-        return { ...this.#result(), flaw: this.#oracle.addLikelyCauses(this.#trialWrites.addLikelyCause(error.flaw)) }
-      throw error
+      if (!(error instanceof ViolationError)) throw error
+      if (isCausedByChangedUniqueIndex(this.#run.lineage, error.flaw)) return this.#result()
+      return { ...this.#result(), flaw: this.#oracle.addLikelyCauses(this.#trialWrites.addLikelyCause(error.flaw)) }
     }
   }
 
@@ -178,6 +190,8 @@ class HistoryRunner {
         ? findReverseTransformDefinition(lineage.versions[this.#lifecycle.current - 1])
         : undefined
     const { current } = this.#lifecycle
+    const hasMisfits = step.event === 'rollBack' && this.#hasDiverged && (await this.#hasMisfits())
+    if (step.event === 'upgrade') await this.#assertDataCovered()
     await applyLifecycleEvent(step, {
       lineage,
       life: this.#lifecycle,
@@ -206,12 +220,32 @@ class HistoryRunner {
     // earlier responses, so discard those. Only the oracle's predictions can verify the new responses.
     if ([...lineage.derived.keys()].some(each => each > current !== each > this.#lifecycle.current))
       this.#verifier.clearResponses()
+    // The new class behaves differently, so the old class cannot predict which entries the rollback has cut or set aside.
+    if (hasMisfits) {
+      const state = MemoryState.fromEntries(await this.#real.stored.loadEntries('object'))
+      this.#reference.objectOf(revisionOfVersion(lineage, this.#lifecycle.current))?.setState(state)
+    }
     await this.#oracle.refresh()
     await this.#retryLastCommand()
     this.#verifier.clearUnservedResponses()
     await this.#runProbes(step, reverse)
     // If the author declared that a rollback changes some responses, end the test here: later responses cannot be predicted.
     this.#isOver = (reverse?.changes ?? []).length > 0
+  }
+
+  async #assertDataCovered(): Promise<void> {
+    const { current, reached } = this.#lifecycle
+    const entries = await this.#real.stored.loadEntries('object')
+    await assertDataCovered(this.#run.reference, current + 1, entries, reached > current)
+  }
+
+  /** Whether the rollback of the running patch or extension must fit some entry to the old collections. */
+  async #hasMisfits(): Promise<boolean> {
+    const [{ lineage }, { current }] = [this.#run, this.#lifecycle]
+    if (!isStatePreservingVersion(lineage.versions[current - 1])) return false
+    const entries = await this.#real.stored.loadEntries('object')
+    const fitted = fitToCollections(entries, collectionsOfVersion(lineage, current - 1))
+    return !MemoryState.fromEntries(entries).equals(MemoryState.fromEntries(fitted))
   }
 
   /**
@@ -221,9 +255,8 @@ class HistoryRunner {
   async #findUnreadableAfterRollback(): Promise<string | undefined> {
     const { lineage } = this.#run
     const { current, before = current } = this.#lifecycle
-    const old = lineage.versions[before - 1]
-    if (!isStatePreservingVersion(lineage.versions[current - 1]) || old === undefined) return undefined
-    const { readEntry } = old.instar === 'class' ? old : old.to
+    if (!isStatePreservingVersion(lineage.versions[current - 1])) return undefined
+    const readEntry = findUntypedEntryReader(lineage, before)
     const state = this.#reference.objectOf(revisionOfVersion(lineage, before))?.state
     return this.#trialWrites.findUnreadableEntry(current, { version: before, readEntry, state })
   }
@@ -295,7 +328,7 @@ class HistoryRunner {
       // If the call failed, do not compare its effects. The code below compares the call's response, which gives a clearer report.
       isErrorResponse(response) ? undefined : this.#verifier.findTranslatedCalls(revision, each)
     )
-    if (expected !== undefined) this.#verifier.compare(call, response, expected)
+    if (expected !== undefined) await this.#verifier.compare(call, response, expected)
   }
 
   /** Retries the last command. The object must return the stored response instead of running the command again (§12). */
@@ -332,7 +365,7 @@ class HistoryRunner {
         this.#verifier.assertInContract(response)
         const isRefused = await this.#verifier.isRefused(probe, response)
         if (expected === undefined) this.#verifier.compareWithPrevious(probe, response, event)
-        else if (!isRefused) this.#verifier.compare(probe, response, expected, event, reverse?.loses)
+        else if (!isRefused) await this.#verifier.compare(probe, response, expected, event, reverse?.loses)
       })
     }
   }
@@ -349,6 +382,7 @@ class HistoryRunner {
       onResponse?.({ ...observed, violation })
       if (onResponse === undefined || !isWrongResult(violation))
         await this.#fail(error, formatCallAndResponse(call, response), call)
+      this.#hasDiverged = true
     }
     this.#chooser.recordCall(call, response)
     this.#coverage.recordResponse(call, response)

@@ -21,7 +21,7 @@ import {
 } from '../reference/memory-state.js'
 import type { ReferenceModel } from '../reference/reference-model.js'
 import { rollbackAdvice } from '../remedies.js'
-import { revisionOfVersion, storesOwnCompleteState, type VersionsUnderTest } from '../versions.js'
+import { classOfVersion, revisionOfVersion, storesOwnCompleteState, type VersionsUnderTest } from '../versions.js'
 import type { VersionLifecycle } from './steps.js'
 
 /** Reads the data that the checked code has actually stored in its database. */
@@ -92,6 +92,12 @@ async function formatState(entries: StoredEntries, revision: number, reference: 
     if (!(error instanceof ViolationError)) throw error
     return formatStoredEntries(entries)
   }
+}
+
+/** Returns the `readEntry` of a class, which skips its collections, because a rollback fits their entries to the old types. */
+export function findUntypedEntryReader(lineage: VersionsUnderTest, version: number): ReadEntry | undefined {
+  const { readEntry, collections = {} } = classOfVersion(lineage, version)
+  return readEntry && (entry => (Object.hasOwn(collections, entry.sublevel[0] ?? '') ? undefined : readEntry(entry)))
 }
 
 /** The class that a patch replaces. A patch is an upgrade that keeps the contract. */

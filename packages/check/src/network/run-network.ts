@@ -19,6 +19,7 @@ import { ViolationError, type CheckViolation } from '../violation.js'
 import { reportErrorsAsViolations } from '../history/object-under-test.js'
 import type { HistoryResult } from '../history/result.js'
 import { describeLifecycleEvent, type LifecycleEvent, VersionLifecycle } from '../history/steps.js'
+import { isCausedByChangedUniqueIndex } from '../history/unique-indexes.js'
 import type { ClientCall, NetworkClient, NetworkHistory, NetworkSpecification } from '../network-specification.js'
 import { formatValueShort } from '../plain-values.js'
 import { pickRandom } from '../random.js'
@@ -123,7 +124,7 @@ class NetworkRunner {
       })
     } catch (error) {
       if (!(error instanceof ViolationError)) throw error
-      this.#fail(error.flaw, this.#lines.at(-1))
+      if (!isCausedByChangedUniqueIndex(this.#run.lineage, error.flaw)) this.#fail(error.flaw, this.#lines.at(-1))
     }
     const result = { ...this.#counts, failure: this.#failure, coverage: this.#coverage.coverage }
     await this.#openNetwork?.close()

@@ -1,14 +1,28 @@
 import {
   type ByteKey,
   byteKeyToBuffer,
+  type CollectionType,
+  type CollectionTypes,
+  type CollectionViews,
+  createCollectionViews,
+  createUntypedStateView,
+  decodeStoredValue as decodeTaggedValue,
+  encodeStoredValue,
+  formatKeyBytes,
+  listIndexDefinitions,
+  listRows,
   mergeLayerEntries,
+  mountCollections,
+  type MountedCollection,
+  nameMissingIndexes,
   PrefixedStateView,
   splitSublevelKey,
   type StateAccess,
+  toCollectionPrefix,
   toDecodedStateValue,
   WriteLayer
 } from '@instar/simulator-runtime/internal'
-import type { ReadOnlyStateView, StateView } from '@instar/simulator-runtime'
+import type { ObjectContext, ReadOnlyStateView, StateView } from '@instar/simulator-runtime'
 import { formatValueShort } from '../plain-values.js'
 
 /** The prefix of every key. It mimics the key layout of a real database. */
@@ -18,15 +32,41 @@ const asBytes = { keyEncoding: 'buffer', valueEncoding: 'buffer' } as const
 /** The entries of one state, as they are stored. A key begins with the names of its sublevels (nested key spaces). */
 export type StoredEntries = ReadonlyMap<ByteKey, Buffer>
 
+/** The two ways in which an author's code reaches one state. */
+export interface StateViews {
+  readonly state: StateView
+  readonly collections: CollectionViews
+}
+
+interface BuildOptions {
+  readonly onWrite?: (key: ByteKey) => void
+  /** If given, a collection takes as much of an invalid entry as fits, as in a rollback, and calls this function. */
+  readonly onMisfit?: (() => void) | undefined
+}
+
+/** The rows of the indexes that one class declares. */
+interface IndexRows {
+  readonly types: CollectionTypes
+  readonly mounted: readonly MountedCollection[]
+  readonly rows: WriteLayer
+}
+
+/** A state in memory. It consists of its entries alone. The rows of indexes are computed from them, for the class that uses the state. */
 export class MemoryState {
   #committed = new WriteLayer()
+  #indexes: IndexRows | undefined
 
   static async fromView(view: ReadOnlyStateView): Promise<MemoryState> {
-    const copy = new MemoryState()
     const entries = await view.iterator<Buffer, Buffer>(asBytes).all()
-    await copy.change(async state => {
-      for (const [key, value] of entries) await state.put(key, value, asBytes)
-    })
+    return MemoryState.fromEntries(new Map(entries.map(([key, value]) => [key.toString('latin1'), value])))
+  }
+
+  /** Copies all data of a running method. */
+  static async fromContext(ctx: ObjectContext, types: CollectionTypes): Promise<MemoryState> {
+    const copy = await MemoryState.fromView(ctx.state)
+    for (const [name, type] of types)
+      for (const [key, value] of (await (ctx.collections as CollectionViews)[name]?.iterator().all()) ?? [])
+        copy.#committed.entries.set(prefix + toEntryKey(type, key), encodeStoredValue(value))
     return copy
   }
 
@@ -40,8 +80,13 @@ export class MemoryState {
     return new Map([...this.#committed.entries].map(([key, value]) => [key.slice(prefix.length), value as Buffer]))
   }
 
-  async writeTo(state: StateView): Promise<void> {
-    for (const [key, value] of this.entries()) await state.put(byteKeyToBuffer(key), value, asBytes)
+  /** Writes all entries into an empty state, as the function `initialize` of a class with these collections does. */
+  async writeTo({ state, collections }: StateViews, types: CollectionTypes): Promise<void> {
+    for (const [key, value] of this.entries()) {
+      const found = findCollection(types, key)
+      if (found === undefined) await state.put(byteKeyToBuffer(key), value, asBytes)
+      else await collections[found.type.name]?.put(found.type.decodeKey(found.key), decodeTaggedValue(value))
+    }
   }
 
   equals(other: MemoryState): boolean {
@@ -60,6 +105,9 @@ export class MemoryState {
   copy(): MemoryState {
     const copy = new MemoryState()
     copy.#committed.merge(this.#committed)
+    if (this.#indexes === undefined) return copy
+    copy.#indexes = { ...this.#indexes, rows: new WriteLayer() }
+    copy.#indexes.rows.merge(this.#indexes.rows)
     return copy
   }
 
@@ -67,19 +115,43 @@ export class MemoryState {
     return this.#committed.entries.size
   }
 
-  /** Runs `use` on a copy of the state, and keeps the changes if `use` succeeds. If `use` throws, the state stays unchanged. */
-  async change<T>(use: (state: StateView) => T | Promise<T>, onWrite?: (key: ByteKey) => void): Promise<T> {
-    const written = new WriteLayer()
-    const result = await use(
-      new PrefixedStateView(createLayerAccess([this.#committed, written], written, onWrite), prefix)
-    )
-    this.#committed.merge(written)
-    for (const [key, value] of written.entries) if (value === null) this.#committed.entries.delete(key)
+  /** Returns the views of a query. */
+  read(types: CollectionTypes): StateViews {
+    const { mounted, rows } = this.#indexesFor(types)
+    return createContextViews(createLayerAccess([this.#committed, rows]), mounted)
+  }
+
+  /** Runs `use` with the views of a command, and keeps the changes if `use` succeeds. If `use` throws, the state stays unchanged. */
+  async change<T>(types: CollectionTypes, use: (views: StateViews) => T | Promise<T>): Promise<T> {
+    const [{ mounted, rows }, written] = [this.#indexesFor(types), new WriteLayer()]
+    const result = await use(createContextViews(createLayerAccess([this.#committed, rows, written], written), mounted))
+    for (const [key, value] of written.entries) {
+      const { entries } = key.startsWith(prefix) ? this.#committed : rows
+      if (value === null) entries.delete(key)
+      else entries.set(key, value)
+    }
     return result
   }
 
-  view(): StateView {
-    return new PrefixedStateView(createLayerAccess([this.#committed]), prefix)
+  /** Returns the views with which a transform reads its input. There, `state` also shows the entries of the collections. */
+  inspect(types: CollectionTypes): StateViews {
+    const state = new PrefixedStateView(createLayerAccess([this.#committed]), prefix)
+    return { state, collections: this.read(types).collections }
+  }
+
+  /** Builds a state with the views that a transform has of its output. There, the collections have no indexes. */
+  static async build(
+    types: CollectionTypes,
+    use: (views: StateViews) => unknown,
+    { onWrite, onMisfit }: BuildOptions = {}
+  ): Promise<MemoryState> {
+    const built = new MemoryState()
+    const { entries } = built.#committed
+    const access = createLayerAccess([built.#committed], built.#committed, onWrite)
+    const collections = createCollectionViews(access, mountCollections(types, prefix), onMisfit)
+    await use({ state: new PrefixedStateView(access, prefix), collections })
+    for (const [key, value] of entries) if (value === null) entries.delete(key)
+    return built
   }
 
   /** Returns all entries as text, in the order of their keys. Equal states give equal text. */
@@ -87,6 +159,23 @@ export class MemoryState {
     const sorted = [...this.#committed.entries].sort(([a], [b]) => (a < b ? -1 : 1))
     return sorted.map(([key, value]) => `${JSON.stringify(key)}=${value?.toString('latin1') ?? ''}`).join('\n')
   }
+
+  #indexesFor(types: CollectionTypes): IndexRows {
+    if (this.#indexes?.types === types) return this.#indexes
+    const spaces = nameMissingIndexes(listIndexDefinitions(types), 'index', {}, () => 0)
+    const [mounted, rows] = [mountCollections(types, prefix, spaces), new WriteLayer()]
+    for (const { prefix: start, indexes } of mounted.filter(each => each.indexes.length > 0))
+      for (const [whole, value] of this.#committed.entries) {
+        if (!whole.startsWith(start)) continue
+        const key = whole.slice(start.length)
+        for (const { row } of listRows(indexes, key, value)) rows.entries.set(row, byteKeyToBuffer(key))
+      }
+    return (this.#indexes = { types, mounted, rows })
+  }
+}
+
+function createContextViews(access: StateAccess, mounted: readonly MountedCollection[]): StateViews {
+  return { state: createUntypedStateView(access, prefix, mounted), collections: createCollectionViews(access, mounted) }
 }
 
 function createLayerAccess(
@@ -117,10 +206,39 @@ function createLayerAccess(
   }
 }
 
+/** Returns the collection of a stored key, and the rest of that key. Returns `undefined` for untyped data. */
+export function findCollection(
+  types: CollectionTypes,
+  stored: ByteKey
+): { readonly type: CollectionType; readonly key: ByteKey } | undefined {
+  const type = types.get(splitSublevelKey(stored).names[0] ?? '')
+  return type && { type, key: stored.slice(toCollectionPrefix('', type.name).length) }
+}
+
+/** Returns the stored key of an entry of a collection. */
+export function toEntryKey(type: CollectionType, key: unknown): ByteKey {
+  return toCollectionPrefix('', type.name) + type.encodeKey(key)
+}
+
+/** Names the data to which a key belongs, as `drops` does: its outermost sublevel, or else the key up to its first `:` or `/`. */
+export function toDataName(key: ByteKey): string {
+  const { names, rest } = splitSublevelKey(key)
+  return names[0] ?? byteKeyToBuffer(rest.replace(/[:/].*/s, '')).toString()
+}
+
 /** Decodes a value as JSON, the default encoding. Returns the raw bytes if the class uses another encoding. */
-export function decodeStoredValue(bytes: Buffer): unknown {
+export function decodeJsonValue(bytes: Buffer): unknown {
   try {
     return toDecodedStateValue(bytes)
+  } catch {
+    return bytes
+  }
+}
+
+/** Like {@link decodeJsonValue}, but also restores the dates, bytes and bigints of a collection. */
+export function decodeStoredValue(bytes: Buffer): unknown {
+  try {
+    return decodeTaggedValue(bytes)
   } catch {
     return bytes
   }
@@ -129,7 +247,7 @@ export function decodeStoredValue(bytes: Buffer): unknown {
 /** Formats a key together with the names of its sublevels (nested key spaces), such as `rooms/a`. */
 export function formatEntryKey(key: ByteKey): string {
   const { names, rest } = splitSublevelKey(key)
-  return [...names, byteKeyToBuffer(rest).toString('utf8')].join('/')
+  return [...names, formatKeyBytes(rest)].join('/')
 }
 
 export function formatStoredEntries(entries: StoredEntries): string {

@@ -1,6 +1,7 @@
+import { runConverter } from '../derived/lookups.js'
 import { createViolationError } from '../violation.js'
 import { areEqualValues } from '../plain-values.js'
-import { classOfRevision, revisionOfVersion, type VersionsUnderTest } from '../versions.js'
+import { classOfRevision, collectionsOfVersion, revisionOfVersion, type VersionsUnderTest } from '../versions.js'
 import {
   assertCallsHaveSpecifiedEffect,
   findEquivalentCalls,
@@ -53,7 +54,10 @@ export class ReferenceModel {
     this.#lineage = lineage
     this.#samples = samples
     this.#specifications = new Map(
-      [...lineage.specifications].map(([revision, each]) => [revision, new SpecificationRunner(each)])
+      [...lineage.specifications].map(([revision, each]) => {
+        const old = collectionsOfVersion(lineage, revisionOfVersion(lineage, revision - 1))
+        return [revision, new SpecificationRunner(each, { old, new: collectionsOfVersion(lineage, revision) })]
+      })
     )
   }
 
@@ -296,10 +300,11 @@ export class ReferenceModel {
   ): Promise<readonly ExecutedCommand[] | undefined> {
     const [call, ...others] = calls ?? []
     const object = this.#objects.get(revision)
-    const pair = this.#lineage.derived.get(revision)?.derivation.methods.find(each => each.old === call?.method)
+    const step = this.#lineage.derived.get(revision)
+    const pair = step?.derivation.methods.find(each => each.old === call?.method)
     const isNeeded = [...this.#specifications.keys()].some(each => each > revision && this.canPredict(each))
-    if (!isNeeded || !call || others.length > 0 || !object || pair?.byHand.past !== false) return undefined
-    const args = pair.args.up(call.givenArgs) as readonly unknown[]
+    if (!isNeeded || !call || others.length > 0 || !object || !step || pair?.byHand.past !== false) return undefined
+    const args = (await runConverter(step, pair.args.up, call.givenArgs, object)) as readonly unknown[]
     const executed = await runCallsOnObjectCopy(object, [{ method: pair.new, args, result: undefined }], moment)
     if (executed?.[0] !== undefined) object.setState(executed[0].after.copy())
     return executed

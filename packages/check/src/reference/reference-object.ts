@@ -1,11 +1,12 @@
 import { CallError } from '@instar/core'
 import { decodeValue, encodeValue } from '@instar/simulator-runtime/codec'
-import type { Contract, Method, ObjectContext, StateView } from '@instar/simulator-runtime'
+import type { Contract, Method, ObjectContext } from '@instar/simulator-runtime'
 import {
   assertHeadersOptionDeclared,
   assertValidQueuedCall,
   authorErrorToCallError,
   type ClassMembers,
+  compileCollections,
   ConfigResolver,
   createContractStub,
   createOutOfContractError,
@@ -23,7 +24,7 @@ import {
 } from '@instar/simulator-runtime/internal'
 import type { TestBrowser } from '@instar/simulator-runtime/testing'
 import type { ClassUnderTest } from '../versions.js'
-import { MemoryState } from './memory-state.js'
+import { MemoryState, type StateViews } from './memory-state.js'
 
 const noPeersMessage = 'a history of one node reaches no peer'
 
@@ -103,8 +104,9 @@ export class ReferenceObject {
   }
 
   static async create(definition: ClassUnderTest, version: number): Promise<ReferenceObject> {
-    const state = new MemoryState()
-    if (definition.initialize !== undefined) await state.change(view => definition.initialize?.(view, {}))
+    const state = await MemoryState.build(compileCollections(definition.collections), views =>
+      definition.initialize?.(views.state, views.collections)
+    )
     return new ReferenceObject(definition, version, state)
   }
 
@@ -150,10 +152,10 @@ export class ReferenceObject {
       args,
       problem => new CallError('InvalidInput', { message: `${this.#facade.className}.${name}: ${problem}` })
     )
-    const run = async (state: StateView): Promise<unknown> => {
+    const run = async (views: StateViews): Promise<unknown> => {
       try {
         const staged = new StagedResponseHeaders()
-        const result = await this.#run(name, valid, state, moment, staged)
+        const result = await this.#run(name, valid, views, moment, staged)
         const head = staged.toResponseHead()
         browser?.receive(head, moment.now)
         return await validateWithSchema(method.output['~standard'], result, problem =>
@@ -163,14 +165,15 @@ export class ReferenceObject {
         throw authorErrorToCallError(error, this.#facade, name)
       }
     }
-    const response = method.kind === 'query' ? await run(this.#state.view()) : await this.#state.change(run)
+    const types = compileCollections(this.#definition.collections)
+    const response = await (method.kind === 'query' ? run(this.#state.read(types)) : this.#state.change(types, run))
     return decodeValue(encodeValue(response))
   }
 
   #run(
     name: string,
     args: readonly unknown[],
-    state: StateView,
+    views: StateViews,
     moment: TestRequestContext,
     staged: StagedResponseHeaders
   ): unknown {
@@ -182,8 +185,7 @@ export class ReferenceObject {
       get config() {
         return new ConfigResolver(exampleConfig).resolve({ ...facade, config })
       },
-      state,
-      collections: {},
+      ...views,
       // Create the signal lazily. Creating it takes longer than running most methods, and few methods use it.
       get signal() {
         return new AbortController().signal

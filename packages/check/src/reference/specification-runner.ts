@@ -1,4 +1,5 @@
 import { messageOf } from '@instar/core'
+import type { CollectionTypes } from '@instar/simulator-runtime/internal'
 import { createViolationError } from '../violation.js'
 import { areEqualValues, formatValueDifference, formatValueShort } from '../plain-values.js'
 import type { Specification } from '../specification.js'
@@ -28,8 +29,11 @@ type UntypedDisallowRule = string | ((args: readonly unknown[], states: object) 
  */
 export class SpecificationRunner {
   readonly #specification: Specification
+  readonly #types: Readonly<Record<UpgradeSide, CollectionTypes>>
 
-  constructor(specification: Specification) {
+  /** @param types the collections of the two classes */
+  constructor(specification: Specification, types: Readonly<Record<UpgradeSide, CollectionTypes>>) {
+    this.#types = types
     this.#specification = specification
   }
 
@@ -37,15 +41,19 @@ export class SpecificationRunner {
     return `${this.#specification.from.name} → ${this.#specification.to.name}`
   }
 
-  read(side: UpgradeSide, state: MemoryState): Promise<unknown> {
-    return this.#runTotalFunction(`views.${side}.read`, () => this.#specification.init.views[side].read(state.view()))
+  read(side: UpgradeSide, stored: MemoryState): Promise<unknown> {
+    const { state, collections } = stored.inspect(this.#types[side])
+    return this.#runTotalFunction(`views.${side}.read`, () =>
+      this.#specification.init.views[side].read(state, collections as never)
+    )
   }
 
   /** Converts a plain value to a stored state, using the specification's `views`. Checks that reading that state returns the same value. */
   async write(side: UpgradeSide, value: unknown): Promise<MemoryState> {
-    const state = new MemoryState()
-    await this.#runTotalFunction(`views.${side}.write`, () =>
-      state.change(view => this.#specification.init.views[side].write(value, view))
+    const state = await this.#runTotalFunction(`views.${side}.write`, () =>
+      MemoryState.build(this.#types[side], views =>
+        this.#specification.init.views[side].write(value, views.state, views.collections as never)
+      )
     )
     const again = await this.read(side, state)
     if (!areEqualValues(again, value)) {

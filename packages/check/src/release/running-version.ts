@@ -1,9 +1,11 @@
 import { LazyStateEntry } from '@instar/simulator-runtime/internal'
+import { runConverter } from '../derived/lookups.js'
 import { findMethodPair } from '../derived/round-trip.js'
 import { CallChooser } from '../history/call-chooser.js'
 import { runInTimeZone } from '../history/clock.js'
 import type { HistoryGenerator } from '../history/generate.js'
 import { isLifecycleEvent, type CallStep, type TestHistory } from '../history/steps.js'
+import { findUntypedEntryReader } from '../history/stored-state.js'
 import { areSameResponses, type CheckedCall } from '../reference/calls.js'
 import { isErrorResponse, ReferenceObject, type CallResponse } from '../reference/reference-object.js'
 import { classOfRevision, type VersionsUnderTest } from '../versions.js'
@@ -49,7 +51,7 @@ export class RunningVersion {
 
   /** Whether the `readEntry` of the running class refuses an entry that this class itself writes in a history. */
   async refusesOwnEntry(history: TestHistory): Promise<boolean> {
-    const { readEntry } = classOfRevision(this.#lineage, 1)
+    const readEntry = findUntypedEntryReader(this.#lineage, 1)
     const { object } = await this.#replay(history, listCallSteps(history))
     try {
       for (const [key, value] of object.state.entries()) await readEntry?.(new LazyStateEntry(key, value))
@@ -95,18 +97,22 @@ export class RunningVersion {
 
   /** Makes a call of either version. Returns undefined if the running class has no such call. */
   async #call(object: ReferenceObject, { call, moment }: CallStep): Promise<CallResponse | undefined> {
-    const old = this.#toOldCall(call)
+    const old = await this.#toOldCall(call, object)
     const response = old && (await object.call(old.method, old.args, moment))
     return response && isErrorResponse(response) && response.code === 'InvalidInput' ? undefined : response
   }
 
-  #toOldCall(call: CheckedCall): Pick<CheckedCall, 'method' | 'args'> | undefined {
+  async #toOldCall(
+    call: CheckedCall,
+    object: ReferenceObject
+  ): Promise<Pick<CheckedCall, 'method' | 'args'> | undefined> {
     if (call.version === 1) return call
     const step = this.#lineage.derived.get(2)
     const pair = step && findMethodPair(step, 'down', call.method)
     const method = this.#findOldMethod(call.method)
     try {
-      return method === undefined ? undefined : { method, args: (pair?.args.down(call.args) ?? call.args) as unknown[] }
+      const args = step && pair ? await runConverter(step, pair.args.down, call.args, object) : call.args
+      return method === undefined ? undefined : { method, args: args as unknown[] }
     } catch {
       // The old contract cannot express these arguments.
       return undefined
