@@ -260,7 +260,7 @@ export class StateConverter {
           if (direction === 'down') return value
           const { issues } = await types[side].definition[part]['~standard'].validate(value)
           if (issues !== undefined) throw new Error(formatFirstIssue(issues))
-          return part === 'key' ? value : types[side].withDefaults(value)
+          return part === 'key' ? value : types[side].decodeValue(encodeStoredValue(value))
         }
       }
       if (direction === 'up') restored[part] = (await convertUpAndBack(type, original[part])).restored
