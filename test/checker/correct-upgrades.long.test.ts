@@ -5,6 +5,7 @@ import { createSeededRandom, seed as runSeed } from '../draw.js'
 import { examples } from '../../packages/examples/test/checked-examples.js'
 import { checkUpgrade, describeReport } from '../../packages/check/src/index.js'
 import { listCorrectedUpgrades } from '../../packages/check/test/corpus/table.js'
+import { correctReleases } from '../../packages/check/test/collections/releases.js'
 import { correctUpgrades } from '../../packages/check/test/derived/upgrades.js'
 import { releaseHistoryCount } from '../../packages/check/src/release/check-release.js'
 import type { ReleaseTerms } from '../../packages/check/src/release/release-checker.js'
@@ -14,7 +15,7 @@ import { fixtures } from './fixtures.js'
 const corpus = listCorrectedUpgrades().map(
   ({ of, corrected }) => [`the correction of ${of.split(',')[0]}`, corrected] as const
 )
-const upgrades = [...Object.entries({ ...examples, ...fixtures, ...correctUpgrades }), ...corpus]
+const upgrades = [...Object.entries({ ...examples, ...fixtures, ...correctUpgrades, ...correctReleases }), ...corpus]
 
 /**
  * The number of histories for each of the 20 seeds. The default check of all upgrades with all seeds would take half a day. So most seeds
@@ -55,10 +56,9 @@ describe(`with 20 seeds (INSTAR_SEED=${runSeed}), the check of a release lets ea
 /** Returns the terms that `instar release` chooses by default, as far as `judgeRelease` does not assume them. */
 function toTerms(released: TestVersions[number]): Partial<ReleaseTerms> {
   if (released.instar === 'class' || isStatePreservingVersion(released)) return { sharesState: true }
-  const { reverse, map, drops } = released
+  const { reverse, map } = released
   return {
     rollsBackData: (reverse ?? map) !== undefined,
-    losesInRollback: reverse !== undefined && reverse.loses !== 'nothing',
-    dropsData: drops !== undefined
+    losesInRollback: reverse !== undefined && reverse.loses !== 'nothing'
   }
 }

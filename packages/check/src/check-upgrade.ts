@@ -208,8 +208,8 @@ async function runGeneratedTests(
         const { failure } = examined
         if (failure !== undefined && (await failsAgain(examiner, unit))) failures.push({ unit, at, examiner, failure })
         else unrepeated ??= failure
-        if (unit.kind === 'rehearsal') continue
         coverage = mergeCoverage(coverage, examined.coverage)
+        if (unit.kind === 'rehearsal') continue
         counts.histories++
         counts.calls += examined.calls
         counts.events += examined.events

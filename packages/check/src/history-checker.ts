@@ -199,7 +199,8 @@ export class InProcessHistoryChecker implements HistoryChecker {
       if (unit.kind === 'rehearsal') {
         const converted = await checkConvertersInMemory(reference, history, run.pools)
         const isDone = converted.flaw !== undefined || reference.specifications.size === 0
-        return isDone ? converted : checkSpecificationInMemory({ ...run, lineage: reference })
+        if (isDone) return converted
+        return { ...(await checkSpecificationInMemory({ ...run, lineage: reference })), coverage: converted.coverage }
       }
       const result = await once()
       if (result.flaw !== undefined || unit.number % runTwicePeriod !== 0) return result

@@ -13,6 +13,12 @@ export const assumeAdvice = 'If no real caller makes such a call, exclude it wit
 export const rollbackAdvice =
   'Let the new class write only entries that the old class can read. Or write an upgrade that converts them back, with `stored` or with `transform` and `reverse`.'
 
+/** Returns the advice for data that the old class reads, and that the new class no longer keeps up to date. */
+export function adviseOnStaleData(names: readonly string[]): string {
+  const list = names.map(name => `'${name}'`).join(', ')
+  return `The new class no longer writes ${list}, so the old class reads stale data there. Keep writing that data in this release, and remove it in a later one with drops: [${list}]. Or release with --back copy.`
+}
+
 /** The advice for a number that floating-point arithmetic has changed in its last bits. */
 export const roundingAdvice = 'Round the results of the converters, for example with Math.round.'
 

@@ -14,6 +14,7 @@ export interface CheckGap {
    * - `neverFinished`: a client action in a test with several nodes always failed, or `atRest` never ran because some queued call was
    *   always stuck
    * - `declaredLoss`: the upgrade names the method in `loses`, so its results were not compared
+   * - `missesOldData`: the new query reads data that only the new class writes, so its result ignores the calls before the upgrade
    */
   readonly kind:
     | 'neverUpgraded'
@@ -28,9 +29,10 @@ export interface CheckGap {
     | 'flow'
     | 'neverFinished'
     | 'declaredLoss'
+    | 'missesOldData'
   /** The version, method, list or part of the state, for example `v2.reply`. */
   readonly subject: string
-  /** Set if `kind` is `ownFault`: one example of the skipped calls, together with its error. */
+  /** For `ownFault`, one of the skipped calls with its error. For `missesOldData`, the query with the data that it reads. */
   readonly example?: string
 }
 
@@ -72,6 +74,8 @@ const gapMessages: Readonly<Record<CheckGap['kind'], (subjects: string) => strin
     `The state only grew in these places: ${parts}. If no command removes anything there, the disk will fill up.`,
   flow: flows => `These methods need a network: ${flows}. Call them in the actions of defineNetwork.`,
   neverFinished: parts => `These parts of the network's specification never ran to completion: ${parts}.`,
+  missesOldData: queries =>
+    `These new queries miss the records from before the upgrade: ${queries}. If that data is an index, declare the index in a collection, or fill it in a transform.`,
   declaredLoss: losses =>
     `The author has declared these losses, so the results of these methods were not compared: ${losses}.`
 }

@@ -47,7 +47,7 @@ export async function assertDataCovered(
     {
       remedy:
         `Add each name to defineUpgrade. If its values have a changed type, write stored: { ${quoted[0]}: <old type> }. ` +
-        `If they keep their form, write unchanged: [${list}]. A * in a name stands for any text.`
+        `If they keep their form, write unchanged: [${list}]. To delete them, use \`drops\`. A * in a name stands for any text.`
     }
   )
 }

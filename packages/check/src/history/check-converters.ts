@@ -1,14 +1,21 @@
-import { isStatePreservingVersion } from '@instar/simulator-runtime/internal'
+import { createSeededRandom, isStatePreservingVersion } from '@instar/simulator-runtime/internal'
 import type { VersionCallPool } from '../arguments/call-pools.js'
-import { emptyTestCoverage } from '../coverage/gaps.js'
+import type { CheckGap } from '../coverage/gaps.js'
+import { findQueriesThatMissOldData } from '../derived/missed-data.js'
 import { convertArgumentsToNewVersion, findMethodPair } from '../derived/round-trip.js'
 import { StateConverter } from '../derived/state-converter.js'
 import { assertDataCovered } from '../derived/uncovered-data.js'
 import { ViolationError } from '../violation.js'
-import { formatCallAndResponse } from '../reference/calls.js'
+import { pickRandom } from '../random.js'
+import { formatCallAndResponse, type CheckedCall } from '../reference/calls.js'
 import { MemoryState, type StoredEntries } from '../reference/memory-state.js'
 import { isErrorResponse, ReferenceObject } from '../reference/reference-object.js'
-import { classOfRevision, revisionOfVersion, type VersionsUnderTest } from '../versions.js'
+import {
+  classOfRevision,
+  revisionOfVersion,
+  type DerivedUpgradeOrExtension,
+  type VersionsUnderTest
+} from '../versions.js'
 import { CallChooser } from './call-chooser.js'
 import type { HistoryResult, TranscriptLine } from './result.js'
 import { isLifecycleEvent, type CallStep, type TestHistory } from './steps.js'
@@ -25,7 +32,14 @@ export async function checkConvertersInMemory(
 ): Promise<HistoryResult> {
   const lines: TranscriptLine[] = []
   const steps: CallStep[] = []
-  const result = { lines, calls: 0, events: 0, coverage: emptyTestCoverage, ran: { ...history, steps, isFixed: true } }
+  const open: CheckGap[] = []
+  const result = {
+    lines,
+    calls: 0,
+    events: 0,
+    coverage: { open, closed: [] },
+    ran: { ...history, steps, isFixed: true }
+  }
   let object: ReferenceObject
   const chooser = new CallChooser(pools, history, () => object)
 
@@ -46,6 +60,7 @@ export async function checkConvertersInMemory(
     if (backward === undefined && forward === undefined) return undefined
     object = await ReferenceObject.create(classOfRevision(lineage, revision), revision)
     if (entries !== undefined) object.setState(MemoryState.fromEntries(entries))
+    const [initial, firstStep] = [object.state.entries(), steps.length]
     for (const step of history.steps) {
       if (isLifecycleEvent(step) || revisionOfVersion(lineage, step.call.version) !== revision) continue
       const moment = { ...step.moment, now: Math.max(step.moment.now, steps.at(-1)?.moment.now ?? 0) }
@@ -67,9 +82,22 @@ export async function checkConvertersInMemory(
       await backward?.convert(object.state.entries(), 'down')
       await forward?.convert(object.state.entries(), 'up')
     }
-    return next?.derivation.hasOwnTransform
-      ? undefined
-      : (await forward?.convert(object.state.entries(), 'up'))?.entries
+    if (next === undefined || forward === undefined || next.derivation.hasOwnTransform) return undefined
+    const { entries: before } = await forward.convert(initial, 'up')
+    const { entries: after } = await forward.convert(object.state.entries(), 'up')
+    const calls = { before, steps: steps.slice(firstStep), after }
+    open.push(...(await findQueriesThatMissOldData(lineage, next, calls, sampleNewQueries(next))))
+    return after
+  }
+
+  /** Returns calls of the queries that only the new contract of an upgrade has, with values from the earlier calls. */
+  function sampleNewQueries(step: DerivedUpgradeOrExtension): CheckedCall[] {
+    const random = createSeededRandom(steps.at(-1)?.moment.seed ?? 0)
+    const added =
+      pools[step.version - 1]?.queries.filter(each => findMethodPair(step, 'down', each.method) === undefined) ?? []
+    return added.flatMap(({ calls, accepts }) => [
+      ...chooser.generateVariants(history.withOpeningValues(pickRandom(calls, random), accepts, random), random)
+    ])
   }
 
   try {

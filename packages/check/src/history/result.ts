@@ -33,6 +33,8 @@ export interface HistoryResult {
   readonly calls: number
   readonly events: number
   readonly coverage: GeneratedTestCoverage
+  /** The names of the data that the old class would have changed during a trial, and that a rollback has left as it was before. */
+  readonly staleData?: readonly string[]
   /** The steps that actually ran, with their final arguments. Steps after a failure are omitted. */
   readonly ran: TestHistory
 }

@@ -153,7 +153,8 @@ class HistoryRunner {
     const events = this.#executedSteps.filter(isLifecycleEvent).length
     for (const [step, { matchedNames }] of this.#oracle.converters)
       this.#coverage.recordStoredMatches(step, matchedNames)
-    return { lines: this.#lines, calls: this.#real.calls, events, coverage: this.#coverage.coverage, ran }
+    const staleData = [...this.#trialWrites.staleData]
+    return { lines: this.#lines, calls: this.#real.calls, events, coverage: this.#coverage.coverage, staleData, ran }
   }
 
   async #start(): Promise<void> {
@@ -220,17 +221,20 @@ class HistoryRunner {
     // earlier responses, so discard those. Only the oracle's predictions can verify the new responses.
     if ([...lineage.derived.keys()].some(each => each > current !== each > this.#lifecycle.current))
       this.#verifier.clearResponses()
-    // The new class behaves differently, so the old class cannot predict which entries the rollback has cut or set aside.
-    if (hasMisfits) {
-      const state = MemoryState.fromEntries(await this.#real.stored.loadEntries('object'))
-      this.#reference.objectOf(revisionOfVersion(lineage, this.#lifecycle.current))?.setState(state)
-    }
+    if (step.event === 'rollBack') await this.#reviewRollback(hasMisfits)
     await this.#oracle.refresh()
     await this.#retryLastCommand()
     this.#verifier.clearUnservedResponses()
     await this.#runProbes(step, reverse)
     // If the author declared that a rollback changes some responses, end the test here: later responses cannot be predicted.
     this.#isOver = (reverse?.changes ?? []).length > 0
+  }
+
+  /** @param isUnpredictable whether the new class behaves differently, so that the old class cannot predict what the rollback has cut */
+  async #reviewRollback(isUnpredictable: boolean): Promise<void> {
+    const old = this.#reference.objectOf(revisionOfVersion(this.#run.lineage, this.#lifecycle.current))
+    if (isUnpredictable) old?.setState(MemoryState.fromEntries(await this.#real.stored.loadEntries('object')))
+    await this.#trialWrites.recordStaleData(old?.state)
   }
 
   async #assertDataCovered(): Promise<void> {

@@ -10,17 +10,18 @@ import {
   toPrefixUpperBound,
   type BinaryLevelDatabase
 } from '@instar/simulator-runtime/internal'
-import { ViolationError, type CheckViolation } from '../violation.js'
+import { isWrongResult, ViolationError, type CheckViolation } from '../violation.js'
 import { areEqualValues, formatValueShort } from '../plain-values.js'
 import {
   decodeStoredValue,
   formatEntryKey,
   formatStoredEntries,
   MemoryState,
+  toDataName,
   type StoredEntries
 } from '../reference/memory-state.js'
 import type { ReferenceModel } from '../reference/reference-model.js'
-import { rollbackAdvice } from '../remedies.js'
+import { adviseOnStaleData, rollbackAdvice } from '../remedies.js'
 import { classOfVersion, revisionOfVersion, storesOwnCompleteState, type VersionsUnderTest } from '../versions.js'
 import type { VersionLifecycle } from './steps.js'
 
@@ -113,6 +114,8 @@ interface OldClass {
  * the new class wrote during its trial, and that the old class cannot use (§8).
  */
 export class RollbackCompatibilityChecker {
+  /** The names of the data that the new class has neglected during a trial, such as a hand-made index. */
+  readonly staleData = new Set<string>()
   readonly #stored: StoredStateReader
   #before: StoredEntries = new Map()
   /** Describes the first entry written by the new class that differs from what the old class would have written. */
@@ -148,8 +151,18 @@ export class RollbackCompatibilityChecker {
     return undefined
   }
 
-  /** Adds the likely cause to a failure after a rollback: the new class wrote an entry differently from the old class. */
+  /** Finds the stale data. Call this right after a rollback, with the state that the old class would have after the same calls. */
+  async recordStaleData(expected: MemoryState | undefined): Promise<void> {
+    if (expected === undefined) return
+    const changed = listChangedNames(this.#before, await this.#stored.loadEntries('object'))
+    for (const name of listChangedNames(this.#before, expected.entries()))
+      if (!changed.has(name)) this.staleData.add(name)
+  }
+
+  /** Adds the likely cause to a failure after a rollback: the new class wrote an entry differently from the old class, or not at all. */
   addLikelyCause(violation: CheckViolation): CheckViolation {
+    if (this.staleData.size > 0 && isWrongResult(violation))
+      return { ...violation, remedy: adviseOnStaleData([...this.staleData]) }
     return this.#firstDifference === undefined
       ? violation
       : {
@@ -158,6 +171,14 @@ export class RollbackCompatibilityChecker {
           remedy: violation.remedy ?? rollbackAdvice
         }
   }
+}
+
+function listChangedNames(before: StoredEntries, after: StoredEntries): ReadonlySet<string> {
+  const changed = [...before.keys(), ...after.keys()].filter(key => {
+    const [old, next] = [before.get(key), after.get(key)]
+    return old === undefined || next === undefined || !isSameValue(old, next)
+  })
+  return new Set(changed.map(toDataName))
 }
 
 function isSameValue(a: Buffer, b: Buffer): boolean {

@@ -33,12 +33,12 @@ interface LostDataRules {
   readonly mayChangeValues: boolean
 }
 
-/** Returns the first response of a run that shows lost data. Both runs must have the same probes after each step. */
-export function findLostData(
+/** Yields the responses of a run that show lost data. Both runs must have the same probes after each step. */
+export function* listLostData(
   run: ObservedRun,
   control: ObservedRun,
   { isPredicted, mayChangeValues }: LostDataRules
-): LostData | undefined {
+): Generator<LostData> {
   const [ownResponses, controlResponses] = [run, control].map(each => Map.groupBy(each.responses, keyOf))
   const behavesAlike = isPredicted && control.responses.every(each => each.violation === undefined)
   for (const observed of run.responses.filter(each => isWrongResult(each.violation))) {
@@ -52,18 +52,20 @@ export function findLostData(
     if (mayChangeValues && !lacksPart(observed.response, fresh.response)) continue
     const lost = { observed, at: lastSwitch.event === 'upgrade' ? 'upgrade' : 'rollBack' } as const
     // If the classes differ in behaviour, a state that both have written can give any result. Then only the switch itself can be judged.
-    if (behavesAlike) return lost
+    if (behavesAlike) {
+      yield lost
+      continue
+    }
     const before = own[own.indexOf(observed) - 1]
     if (steps.at(-1) !== lastSwitch || before === undefined || isSame(before, observed)) continue
     const blanks = [own[0]?.stepCount === 0 && own[0], controlAfter(0)]
     const isBlank = (some: ObservedResponse) => blanks.some(each => each && isSame(each, some))
     const isOldResult = before.violation === undefined && (isPredicted || lost.at === 'upgrade')
     // Both classes return the same for their own data.
-    if (isOldResult && isSame(before, fresh)) return lost
+    if (isOldResult && isSame(before, fresh)) yield lost
     // The result had shown data, and is now that of an empty state.
-    if (isBlank(observed) && !isBlank(before) && !isBlank(fresh)) return lost
+    else if (isBlank(observed) && !isBlank(before) && !isBlank(fresh)) yield lost
   }
-  return undefined
 }
 
 /** Whether the new version runs after these steps. */

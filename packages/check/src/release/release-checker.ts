@@ -7,7 +7,7 @@
 
 import { join } from 'node:path'
 import type { ClassDefinition, UpgradeDefinition } from '@instar/simulator-runtime'
-import { emptyTestCoverage, mergeCoverage } from '../coverage/gaps.js'
+import { describeGaps, emptyTestCoverage, mergeCoverage } from '../coverage/gaps.js'
 import { createSampleCallSource } from '../history-checker.js'
 import { checkConvertersInMemory } from '../history/check-converters.js'
 import { runInTimeZone } from '../history/clock.js'
@@ -18,7 +18,7 @@ import { shrinkHistory } from '../history/shrink.js'
 import { isLifecycleEvent, type HistoryStep, type TestHistory } from '../history/steps.js'
 import { formatCallAndResponse, formatCheckedCall, toCheckedCallKey } from '../reference/calls.js'
 import { abbreviateDifference, differOnlyByRounding } from '../plain-values.js'
-import { adviseToDeclareLoss, roundingAdvice, withRemedy } from '../remedies.js'
+import { adviseOnStaleData, adviseToDeclareLoss, roundingAdvice, withRemedy } from '../remedies.js'
 import {
   contractOfVersion,
   prepareVersionsUnderTest,
@@ -27,7 +27,7 @@ import {
   type VersionsUnderTest
 } from '../versions.js'
 import { isWrongResult, type CheckViolation, type FlawKind } from '../violation.js'
-import { findLostData, hasUpgraded, toControlHistory, type LostData, type ObservedRun } from './lost-data.js'
+import { hasUpgraded, listLostData, toControlHistory, type LostData, type ObservedRun } from './lost-data.js'
 import { RunningVersion } from './running-version.js'
 
 /** What the descriptor says about the upgrade of a class. Peers follow it, whatever else the module contains. */
@@ -38,8 +38,8 @@ export interface ReleaseTerms {
   readonly compatible: boolean
   /** Whether a rollback gives the old class the data of the trial. */
   readonly rollsBackData: boolean
-  /** Whether the author has declared that the upgrade deletes data, with `drops`. */
-  readonly dropsData: boolean
+  /** The names of the data that the upgrade deletes on purpose. */
+  readonly drops: readonly string[]
   /** Whether the author has declared that the reverse transform loses data. */
   readonly losesInRollback: boolean
 }
@@ -62,6 +62,8 @@ export interface ReleaseVerdict {
   readonly remark?: string
   /** The methods of the new contract whose calls have all failed, for example because they need a login. Absent if there are none. */
   readonly unreached?: readonly string[] | undefined
+  /** A sentence about the new queries that miss the data from before the upgrade. */
+  readonly missed?: string | undefined
   /** Why the check could not run, or not to its end. A verdict with an obstacle has no fault. */
   readonly obstacle?: string
 }
@@ -163,7 +165,8 @@ class ReleaseChecker {
       }
       const history = this.#withSwitches(await this.#source.generateTourOrShortHistory(number))
       if (await this.#reportFault(history, each => this.#judge(each))) return
-      this.#update({ histories: number + 1, unreached: this.#listUnreachedMethods() })
+      const [missed] = describeGaps(this.#coverage.open.filter(each => each.kind === 'missesOldData'))
+      this.#update({ histories: number + 1, unreached: this.#listUnreachedMethods(), missed })
     }
   }
 
@@ -222,9 +225,10 @@ class ReleaseChecker {
   }
 
   async #judgeConverters(history: TestHistory): Promise<FoundFault | undefined> {
-    const { flaw, lines, ran } = await runInTimeZone(history.zone, () =>
+    const { flaw, lines, ran, coverage } = await runInTimeZone(history.zone, () =>
       checkConvertersInMemory(this.#reference, history, this.#source.pools)
     )
+    this.#coverage = mergeCoverage(this.#coverage, coverage)
     return flaw && !this.#isRoundingError(flaw) ? { fault: toFault(flaw, lines), history: ran } : undefined
   }
 
@@ -245,8 +249,11 @@ class ReleaseChecker {
     if (wrong.length === 0) return undefined
     // The first run has changed its probes from step to step, so it cannot be compared with the control run.
     const found = await this.#findLostData(history.isFixed ? run : await this.#run(ran))
-    if (found === undefined) await this.#noteChange(wrong, run.steps, ran)
-    return found
+    if (found !== undefined) return found
+    await this.#noteChange(wrong, run.steps, ran)
+    // After calls of the new contract, the old class cannot predict what a rollback must keep. So try the old calls alone too.
+    const steps = ran.steps.filter(step => this.#isPredicted(step))
+    return steps.length < ran.steps.length ? this.#judge({ ...ran, steps }) : undefined
   }
 
   /** Whether a violation is only a rounding error, which it then reports. Most conversions of a unit have such errors, and lose no data. */
@@ -266,41 +273,46 @@ class ReleaseChecker {
     return this.#running.crashesToo(ran, last.call, text, hasDiverged)
   }
 
+  #isPredicted(step: HistoryStep): boolean {
+    return isLifecycleEvent(step) || revisionOfVersion(this.#lineage, step.call.version) === 1
+  }
+
   async #findLostData(run: JudgedRun): Promise<FoundFault | undefined> {
-    const { dropsData, losesInRollback, compatible, sharesState } = this.#init.terms
-    if (dropsData) return undefined
-    const isPredicted = run.steps.every(
-      step => isLifecycleEvent(step) || revisionOfVersion(this.#lineage, step.call.version) === 1
-    )
+    const { drops, losesInRollback, compatible, sharesState } = this.#init.terms
+    const isPredicted = run.steps.every(step => this.#isPredicted(step))
     const control = await this.#run(toControlHistory(run.ran))
-    const lost = findLostData(run, control, { isPredicted, mayChangeValues: compatible && !sharesState })
     // The oracle knows what the rollback of a derived upgrade loses. A handwritten reverse transform declares that only in words.
     const derived = this.#lineage.derived.get(2)
     const isHandwritten = derived === undefined || derived.derivation.hasOwnTransform === true
-    if (lost === undefined || (lost.at === 'rollBack' && losesInRollback && isHandwritten)) return undefined
-    const { call, response, stepCount, lineCount, violation } = lost.observed
-    const steps = [...run.lines.slice(0, lineCount).map(each => each.what), formatCallAndResponse(call, response)]
-    return {
-      fault: { ...(violation as CheckViolation), ...this.#describeLoss(lost), kind: 'sequence', steps },
-      history: { ...run.ran, steps: run.steps.slice(0, stepCount) },
-      lost
+    for (const lost of listLostData(run, control, { isPredicted, mayChangeValues: compatible && !sharesState })) {
+      if (lost.at === 'rollBack' && losesInRollback && isHandwritten) return undefined
+      const { call, response, stepCount, lineCount, violation } = lost.observed
+      const history = { ...run.ran, steps: run.steps.slice(0, stepCount) }
+      if (drops.length > 0 && (await this.#running.dependsOnDroppedData(history, call, drops))) continue
+      const steps = [...run.lines.slice(0, lineCount).map(each => each.what), formatCallAndResponse(call, response)]
+      const description = this.#describeLoss(lost, run.staleData ?? [])
+      return { fault: { ...(violation as CheckViolation), ...description, kind: 'sequence', steps }, history, lost }
     }
+    return undefined
   }
 
-  #describeLoss({ at, observed }: LostData): Pick<ReleaseFault, 'text' | 'remedy'> {
+  #describeLoss({ at, observed }: LostData, stale: readonly string[]): Pick<ReleaseFault, 'text' | 'remedy'> {
     const { sharesState } = this.#init.terms
     if (at === 'upgrade')
       return {
         text: 'after the upgrade, data that the old code has stored is lost or reads wrong',
         remedy: sharesState
           ? 'Read the old form of the data too, or convert it with instar upgrade draft. Declare an intended loss with --drops.'
-          : `Convert that data in \`stored\` or in the transform. ${adviseToDeclareLoss(observed.call.method)}`
+          : `Convert that data in the upgrade. \`stored\` converts no keys, so declare a collection if they change. ${adviseToDeclareLoss(observed.call.method)}`
       }
     return {
       text: 'after a rollback, data that the new code has stored is lost or reads wrong',
-      remedy: sharesState
-        ? 'Write only what the old code can read, or release with --back copy.'
-        : 'Convert that data for the old version, or release with --back copy.'
+      remedy:
+        stale.length > 0
+          ? adviseOnStaleData(stale)
+          : sharesState
+            ? 'Write only what the old code can read, or release with --back copy.'
+            : 'Convert that data for the old version, or release with --back copy.'
     }
   }
 

@@ -7,8 +7,10 @@ import type { HistoryGenerator } from '../history/generate.js'
 import { isLifecycleEvent, type CallStep, type TestHistory } from '../history/steps.js'
 import { findUntypedEntryReader } from '../history/stored-state.js'
 import { areSameResponses, type CheckedCall } from '../reference/calls.js'
+import { MemoryState } from '../reference/memory-state.js'
 import { isErrorResponse, ReferenceObject, type CallResponse } from '../reference/reference-object.js'
-import { classOfRevision, type VersionsUnderTest } from '../versions.js'
+import { classOfRevision, collectionsOfVersion, type VersionsUnderTest } from '../versions.js'
+import { withoutDroppedData } from './dropped-data.js'
 
 /** The number of histories in which the check searches for the crashes of the running class. Each takes a few milliseconds. */
 const surveyedHistoryCount = 80
@@ -84,6 +86,30 @@ export class RunningVersion {
     const step = { call, moment: steps.at(-1)?.moment ?? history.first }
     const fresh = new ReferenceObject(classOfRevision(restarted, 1), 1, object.state.copy())
     return !isSameIfKnown(await this.#call(object, step), await this.#call(fresh, step))
+  }
+
+  /**
+   * Whether the data that `drops` names can explain a wrong result. It can if the running class returns another result without that data,
+   * or if that class lacks one of the calls.
+   */
+  async dependsOnDroppedData(history: TestHistory, call: CheckedCall, drops: readonly string[]): Promise<boolean> {
+    const steps = listCallSteps(history)
+    const all =
+      steps.at(-1)?.call === call ? steps : [...steps, { call, moment: steps.at(-1)?.moment ?? history.first }]
+    const upgradeAt = history.steps.findIndex(step => isLifecycleEvent(step) && step.event === 'upgrade')
+    const { length: before } = listCallSteps({ ...history, steps: history.steps.slice(0, upgradeAt) })
+    const { responses } = await this.#replay(history, all)
+    if (responses.includes(undefined)) return true
+    const { object } = await this.#replay(history, all.slice(0, before))
+    const types = collectionsOfVersion(this.#lineage, 1)
+    let last: CallResponse | undefined
+    await runInTimeZone(history.zone, async () => {
+      for (const step of all.slice(before)) {
+        object.setState(MemoryState.fromEntries(withoutDroppedData(object.state.entries(), types, drops)))
+        last = await this.#call(object, step)
+      }
+    })
+    return last === undefined || !isSameIfKnown(last, responses.at(-1))
   }
 
   async #replay({ zone }: TestHistory, steps: readonly CallStep[]) {

@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest'
 import { propertyRuns, propertyTimeout } from '../../../../test/property-budget.js'
-import { checkUpgrade, describeReport } from '../../src/index.js'
+import { checkUpgrade, defineNetwork, describeReport } from '../../src/index.js'
 import { judgeRelease } from '../release/verdict.js'
-import { correctReleases, faultyReleases, type Release } from './releases.js'
+import { correctReleases, faultyReleases, handMadeIndex, type Release } from './releases.js'
 
 const judge = ({ versions: [running, released] }: Release, histories?: number) =>
   judgeRelease(running, released!, {}, [], { ...(histories && { histories }) })
@@ -21,5 +21,36 @@ describe('with collections, the check', { timeout: propertyTimeout(120_000) }, (
     expect(`${report.failure?.text}\n${report.failure?.remedy}`, describeReport(report)).toMatch(message)
     expect(report.failure?.kind).toBe(kind)
     if (release !== undefined) expect((await judge(checked)).fault?.text).toMatch(release)
+  })
+
+  it.each(['a renamed field', 'a patch that adds a unique index'])('passes %s in a network', async name => {
+    const { versions } = correctReleases[name]!
+    const network = defineNetwork({
+      nodes: ['ada', 'ben'],
+      actions: {
+        save: ({ at, pick }) =>
+          at(versions[0].contract)['save']!(...([pick([1, 2]), { title: '', owner: 'ada', at: new Date(0) }] as never))
+      }
+    })
+    const report = await checkUpgrade({ versions, specifications: [network], seed: 1, budget: { histories: 8 } })
+    expect(report.passed, describeReport(report)).toBe(true)
+  })
+
+  it.each(['abandoned', 'abandonedInExtension'] as const)('stops a release whose hand-made index is %s', async name => {
+    const [running, released] = handMadeIndex[name].versions
+    const { fault } = await judgeRelease(running, released)
+    expect(fault?.text).toMatch(/^after a rollback/)
+    expect(fault?.remedy).toMatch(/no longer writes 'byOwner'.*Keep writing.*--back copy/)
+    expect(
+      (await judgeRelease(running, released, { rollsBackData: false }, [], { histories: 4 })).fault
+    ).toBeUndefined()
+  })
+
+  it('names a new query that reads a hand-made index which the old data lacks', async () => {
+    const message = /miss the records from before the upgrade: ofOwner reads 'byOwner'/
+    expect((await judge(handMadeIndex.added, 4)).missed).toMatch(message)
+    expect(describeReport(await checkUpgrade({ ...handMadeIndex.added, seed: 1, budget: { histories: 4 } }))).toMatch(
+      message
+    )
   })
 })

@@ -237,6 +237,18 @@ function specifyTwins(): Release {
   return { versions: [first, upgrade], specifications: [specification] }
 }
 
+/** Stores `title` under the name `name`, and keeps the contract. */
+class Translating extends Tasks {
+  override save(id: unknown, task: Fields): Promise<void> {
+    return super.save(id, toNamed(task))
+  }
+  override async get(id: unknown): Promise<Fields | null> {
+    const task = await super.get(id)
+    return task && toTitled(task)
+  }
+}
+const translating = { ...createClass({ task: Named, code: Translating }), contract: first.contract }
+
 const Strict = Task.strict()
 const unique = createClass({ collections: { tasks: table(Task, oneEach) } })
 const seeded = (definition: typeof first) => ({
@@ -244,6 +256,49 @@ const seeded = (definition: typeof first) => ({
   initialize: (_: unknown, { tasks }: Tasks['all']) =>
     tasks?.put(1, { owner: 'ada', at: new Date(0), ...(definition === first ? { title: '' } : { name: '' }) })
 })
+
+/** Keeps the tasks in an untyped sublevel, and their index by hand. */
+class Untyped extends Tasks {
+  override get tasks(): AnyCollection {
+    return this.ctx.state.sublevel('tasks') as never
+  }
+  override ofOwner(owner: string): Promise<unknown[]> {
+    return this.ctx.state
+      .sublevel('byOwner')
+      .values({ gt: `${owner}/`, lt: `${owner}0` })
+      .all()
+  }
+}
+
+const withHandMadeIndex = (base: typeof Tasks) =>
+  class extends base {
+    override async save(id: unknown, task: Fields): Promise<void> {
+      await this.remove(id)
+      await this.ctx.state.sublevel('byOwner').put(`${String(task['owner'])}/${String(id)}`, id)
+      return super.save(id, task)
+    }
+    override async remove(id: unknown): Promise<void> {
+      for (const owner of Owner.options) await this.ctx.state.sublevel('byOwner').del(`${owner}/${String(id)}`)
+      return super.remove(id)
+    }
+  }
+
+const plain = { task: Task.omit({ at: true }), id: z.enum(['a', 'b', 'c']) }
+const withoutIndex = createClass({ ...plain, collections: {}, code: Untyped })
+const { ofOwner: _ofOwner, ...withoutQuery } = withoutIndex.contract.methods
+const untyped = createClass({ ...plain, collections: {}, code: withHandMadeIndex(Untyped) })
+const transitional = createClass({ ...plain, code: withHandMadeIndex(Tasks) })
+
+/** The releases around a hand-made index, which becomes the index of a collection. */
+export const handMadeIndex = {
+  added: { versions: [{ ...withoutIndex, contract: defineContract('Tasks', withoutQuery) }, untyped] },
+  abandoned: { versions: [untyped, createClass(plain)] },
+  abandonedInExtension: {
+    versions: [untyped, createClass({ ...plain, task: plain.task.extend({ due: z.int().optional() }) })]
+  },
+  kept: { versions: [untyped, transitional] },
+  dropped: derive({ to: createClass(plain), drops: ['byOwner'] }, transitional)
+} satisfies Record<string, Release>
 
 export const correctReleases: Readonly<Record<string, Release>> = {
   'a patch with a new index': {
@@ -260,6 +315,7 @@ export const correctReleases: Readonly<Record<string, Release>> = {
   },
   'a renamed field': derive({ to: named, changes: [rename] }),
   'a renamed field in a class with an initial entry': derive({ to: seeded(named), changes: [rename] }, seeded(first)),
+  'a renamed field that callers do not see': derive({ to: translating, changes: [rename] }),
   'a changed key': derive({ to: createClass({ id: TextId }), changes: [toTextId] }),
   'a declared loss of a field': derive({ to: rounded, changes: [dropSeconds()] }),
   'a renamed collection': derive({ to: moved, collections: { tasks: { renamed: 'items' } } }),
@@ -267,6 +323,8 @@ export const correctReleases: Readonly<Record<string, Release>> = {
   'a dropped collection': derive({ to: first, drops: ['removals'] }, logging),
   'a collection with functions of its own': derive({ to: createClass(), collections: byHand(task => task) }),
   'untyped data that is declared as unchanged': renameBesideUntypedData({ unchanged: ['removed', 'saved'] }),
+  'an adopted sublevel whose hand-made index is still written': handMadeIndex.kept,
+  'the later removal of that index': handMadeIndex.dropped,
   'a converter with a lookup': addRate(),
   'a transform and its reverse': migrate(),
   twins: { versions: [first, createTwins()] },
@@ -302,6 +360,20 @@ export const faultyReleases: Readonly<
   },
   "a collection's function that empties a field, beside a declared loss": {
     ...derive({ to: rounded, changes: [dropSeconds()], collections: byHand(task => ({ ...task, title: '' })) }),
+    kind: 'sequence',
+    message: /^v\d\.get/,
+    release: /^after the upgrade/
+  },
+  'a hand-made index that a rollback leaves stale': {
+    ...handMadeIndex.abandoned,
+    kind: 'identity',
+    message: /^v\d\.ofOwner.*no longer writes 'byOwner'/s
+  },
+  'a function that empties a field, beside a dropped collection': {
+    ...derive(
+      { to: createClass(), drops: ['removals'], collections: byHand(task => ({ ...task, title: '' })) },
+      logging
+    ),
     kind: 'sequence',
     message: /^v\d\.get/,
     release: /^after the upgrade/

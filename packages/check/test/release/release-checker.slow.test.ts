@@ -143,6 +143,13 @@ describe('the check of a release', { timeout: 120_000 }, () => {
     [lostInUpgrade, 'a transform that omits an entry', notes(), migration(id => id !== 'b'), asMigration],
     [
       lostInUpgrade,
+      'a transform that omits an entry, if `drops` names other data',
+      notes(),
+      migration(id => id !== 'b'),
+      { ...asMigration, drops: ['sessions', 'notes.colour'] }
+    ],
+    [
+      lostInUpgrade,
       'a transform that omits a field',
       notes(),
       migration(
@@ -188,7 +195,16 @@ describe('the check of a release', { timeout: 120_000 }, () => {
     ['a new refusal', notes(), notes({ write: refusesB })],
     ['a changed query in a derived upgrade', notes(), rename({ read: shouts })],
     ['a migration that corrects the values', notes(), migration(() => true, shouts), asMigration],
-    ['a declared loss', notes(), migration(id => id !== 'b'), { ...asMigration, dropsData: true }],
+    ['a declared loss', notes(), migration(id => id !== 'b'), { ...asMigration, drops: ['notes'] }],
+    [
+      'a declared loss of a field',
+      notes(),
+      migration(
+        () => true,
+        ({ text }) => ({ text })
+      ),
+      { ...asMigration, drops: ['notes.tag'] }
+    ],
     [
       'a repair that lets a call reach an old crash',
       notes({ write: refusesB, read: (note, id) => (id === 'a' ? note : crashesAt(id)(note, id)) }),

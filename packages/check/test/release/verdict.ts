@@ -28,7 +28,7 @@ export async function judgeRelease(
     sharesState: next.instar === 'class',
     compatible: next.instar === 'upgrade' && next.from === next.to.contract,
     rollsBackData: true,
-    dropsData: false,
+    drops: (next.instar === 'upgrade' ? next.drops : undefined) ?? [],
     losesInRollback: false,
     ...given
   }

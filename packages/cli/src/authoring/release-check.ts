@@ -65,7 +65,7 @@ export async function checkReleaseDraft(
   const outcomes = await checkUpgrades(upgrades, out, io)
   const { releaseHistoryCount: planned } = await import('@instar/check')
   for (const [i, { upgrade, module, from }] of upgrades.entries()) {
-    const { histories, fault, change, remark, unreached, obstacle, isRecorded } = outcomes[i] as Outcome
+    const { histories, fault, change, remark, unreached, missed, obstacle, isRecorded } = outcomes[i] as Outcome
     if (fault !== undefined) throw createRefusal(fault, module.source, [from, draft.descriptor.version])
     const subject = upgrades.length === 1 ? '' : ` ${upgrade.newClass} from version ${from}`
     if (obstacle !== undefined)
@@ -74,8 +74,8 @@ export async function checkReleaseDraft(
       lines.push(`Checked${subject} before: ${histories} histories of instar upgrade check have passed.`)
     else {
       const cut = histories < planned ? ' Then the time ran out.' : ''
-      const found = upgrade.drops === undefined ? 'no lost data and no new crash' : 'no new crash'
-      lines.push(`Checked${subject}: ${found} in ${histories} of ${planned} histories.${cut}`)
+      const found = upgrade.drops === undefined ? 'no lost data' : 'no undeclared loss'
+      lines.push(`Checked${subject}: ${found} and no new crash in ${histories} of ${planned} histories.${cut}`)
     }
     if (unreached !== undefined)
       lines.push(
@@ -83,6 +83,7 @@ export async function checkReleaseDraft(
       )
     if (change !== undefined)
       warnings.push(`Results differ from version ${from}. For example, after some calls, ${toClause(change)}.`)
+    if (missed !== undefined) warnings.push(missed)
     if (remark !== undefined)
       warnings.push(`The check has found a violation that stops no release: ${toClause(remark)}.`)
   }
@@ -110,7 +111,7 @@ function toTerms(upgrade: ClassUpgrade): ReleaseUnderCheck['terms'] {
     sharesState: upgradeSharesState(upgrade),
     compatible,
     rollsBackData: back === 'exact' || back === 'transform',
-    dropsData: drops !== undefined,
+    drops: drops ?? [],
     losesInRollback: back === 'transform' && mayRollbackLoseWrites(upgrade)
   }
 }
