@@ -242,7 +242,9 @@ describe('the check of a release', { timeout: 120_000 }, () => {
     const stored = {
       items: [from.contract.methods.list.output.element, to.contract.methods.list.output.element]
     } as const
-    expect((await judgeRelease(from, defineUpgrade({ from, to, changes, stored }))).fault).toBeUndefined()
+    expect(
+      (await judgeRelease(from, defineUpgrade({ from, to, changes, stored, unchanged: ['count'] }))).fault
+    ).toBeUndefined()
   })
 
   it('names a method that has never succeeded', async () => {
