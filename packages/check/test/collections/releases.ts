@@ -289,6 +289,16 @@ const { ofOwner: _ofOwner, ...withoutQuery } = withoutIndex.contract.methods
 const untyped = createClass({ ...plain, collections: {}, code: withHandMadeIndex(Untyped) })
 const transitional = createClass({ ...plain, code: withHandMadeIndex(Tasks) })
 
+const LongId = z.string().regex(/^t[abc]$/)
+const changeUntypedKey = derive(
+  {
+    to: createClass({ ...plain, id: LongId, collections: {}, code: Untyped }),
+    changes: [change(plain.id, LongId, { up: id => `t${id}`, down: id => plain.id.parse(id.slice(1)) })],
+    stored: { tasks: plain.task }
+  },
+  withoutIndex
+)
+
 /** The releases around a hand-made index, which becomes the index of a collection. */
 export const handMadeIndex = {
   added: { versions: [{ ...withoutIndex, contract: defineContract('Tasks', withoutQuery) }, untyped] },
@@ -374,6 +384,12 @@ export const faultyReleases: Readonly<
       { to: createClass(), drops: ['removals'], collections: byHand(task => ({ ...task, title: '' })) },
       logging
     ),
+    kind: 'sequence',
+    message: /^v\d\.get/,
+    release: /^after the upgrade/
+  },
+  'a changed key of an untyped sublevel': {
+    ...changeUntypedKey,
     kind: 'sequence',
     message: /^v\d\.get/,
     release: /^after the upgrade/
