@@ -24,6 +24,7 @@ export function hashTransform({
   const byHand = Object.entries(derivation?.declared?.collections ?? {}).map(([name, each]) => [
     name,
     each.renamed,
+    // oxlint-disable-next-line typescript/unbound-method -- only its source text is used
     each.up
   ])
   const parts = isDerived

@@ -24,7 +24,7 @@ export const roundingAdvice = 'Round the results of the converters, for example 
 
 /** Says how to declare that the callers of a method lose something on purpose. */
 export function adviseToDeclareLoss(method = '<method>'): string {
-  return `If the loss is intended, declare it in defineUpgrade: loses: { ${method}: 'what its callers lose' }. An extension also needs \`changes: [], stored: {}\` there.`
+  return `If the loss is intended, declare it in defineUpgrade: loses: { ${method}: 'what its callers lose' }. An extension also needs \`changes: []\` there.`
 }
 
 /** Returns the remedy for a wrong result of a method. */

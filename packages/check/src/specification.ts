@@ -4,15 +4,18 @@ import type { ArgumentsOf } from '@instar/simulator-runtime/internal'
 import type { Contract, UpgradeDefinition, CommandNames, ReadOnlyStateView, StateView } from '@instar/simulator-runtime'
 import type { NetworkSpecification } from './network-specification.js'
 
+// oxlint-disable-next-line typescript/no-explicit-any -- each lens gives this parameter its own type
+type UntypedCollections = any
+
 /**
  * Converts between the stored state of a class and a plain value. The value must capture all data that callers can observe.
  * To use `collections`, give that parameter the type `CollectionsOf<typeof collections>`.
  */
 export interface Lens<T> {
   /** Reads a complete state as a plain value. */
-  readonly read: (state: ReadOnlyStateView, ...collections: never[]) => T | Promise<T>
+  readonly read: (state: ReadOnlyStateView, collections?: UntypedCollections) => T | Promise<T>
   /** Writes a value into an empty state. */
-  readonly write: (value: T, state: StateView, ...collections: never[]) => void | Promise<void>
+  readonly write: (value: T, state: StateView, collections?: UntypedCollections) => void | Promise<void>
 }
 
 type ArgumentsGiven<C extends Contract, M extends keyof C['methods']> = ArgumentsOf<

@@ -34,7 +34,7 @@ import {
   type DerivedUpgradeOrExtension,
   type VersionsUnderTest
 } from '../versions.js'
-import { runConverter, type LookupSource } from './lookups.js'
+import { runConverter, type LookupSource } from '../reference/lookups.js'
 import {
   convertArgumentsToNewVersion,
   convertArgumentsToOldVersion,

@@ -8,7 +8,7 @@ import { formatValueDifference, formatValueShort } from '../plain-values.js'
 import { assumeAdvice } from '../remedies.js'
 import type { UpgradeSide } from '../reference/specification-runner.js'
 import type { DerivedUpgradeOrExtension } from '../versions.js'
-import { LookupError, runConverter, type LookupSource } from './lookups.js'
+import { LookupError, runConverter, type LookupSource } from '../reference/lookups.js'
 
 /** The direction of a conversion: `up` goes from the old version to the new one, and `down` goes back. */
 export type ConverterDirection = 'up' | 'down'

@@ -36,7 +36,7 @@ import {
   type DerivedUpgradeOrExtension,
   type VersionsUnderTest
 } from '../versions.js'
-import type { LookupSource } from './lookups.js'
+import type { LookupSource } from '../reference/lookups.js'
 import {
   convertAndValidate,
   convertUpAndBack,

@@ -32,7 +32,7 @@ import { decodeStoredValue } from '../reference/memory-state.js'
 import { isErrorResponse, type ReferenceObject, type TestRequestContext } from '../reference/reference-object.js'
 import { adviseToDeclareLoss, roundingAdvice } from '../remedies.js'
 import type { DerivedUpgradeOrExtension } from '../versions.js'
-import { runConverter } from './lookups.js'
+import { runConverter } from '../reference/lookups.js'
 import { findMethodPair, type ConverterDirection } from './round-trip.js'
 
 /** A value that the running class returns, but that old clients cannot see. */

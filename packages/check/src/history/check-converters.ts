@@ -1,7 +1,7 @@
 import { createSeededRandom, isStatePreservingVersion } from '@instar/simulator-runtime/internal'
 import type { VersionCallPool } from '../arguments/call-pools.js'
 import type { CheckGap } from '../coverage/gaps.js'
-import { findQueriesThatMissOldData } from '../derived/missed-data.js'
+import { findQueriesThatMissOldData } from './missed-data.js'
 import { convertArgumentsToNewVersion, findMethodPair } from '../derived/round-trip.js'
 import { StateConverter } from '../derived/state-converter.js'
 import { assertDataCovered } from '../derived/uncovered-data.js'

@@ -1,4 +1,4 @@
-import { runConverter } from '../derived/lookups.js'
+import { runConverter } from './lookups.js'
 import { createViolationError } from '../violation.js'
 import { areEqualValues } from '../plain-values.js'
 import { classOfRevision, collectionsOfVersion, revisionOfVersion, type VersionsUnderTest } from '../versions.js'

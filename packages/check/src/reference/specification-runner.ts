@@ -44,7 +44,7 @@ export class SpecificationRunner {
   read(side: UpgradeSide, stored: MemoryState): Promise<unknown> {
     const { state, collections } = stored.inspect(this.#types[side])
     return this.#runTotalFunction(`views.${side}.read`, () =>
-      this.#specification.init.views[side].read(state, collections as never)
+      this.#specification.init.views[side].read(state, collections)
     )
   }
 
@@ -52,7 +52,7 @@ export class SpecificationRunner {
   async write(side: UpgradeSide, value: unknown): Promise<MemoryState> {
     const state = await this.#runTotalFunction(`views.${side}.write`, () =>
       MemoryState.build(this.#types[side], views =>
-        this.#specification.init.views[side].write(value, views.state, views.collections as never)
+        this.#specification.init.views[side].write(value, views.state, views.collections)
       )
     )
     const again = await this.read(side, state)

@@ -1,5 +1,5 @@
 import { LazyStateEntry } from '@instar/simulator-runtime/internal'
-import { runConverter } from '../derived/lookups.js'
+import { runConverter } from '../reference/lookups.js'
 import { findMethodPair } from '../derived/round-trip.js'
 import { CallChooser } from '../history/call-chooser.js'
 import { runInTimeZone } from '../history/clock.js'

@@ -192,7 +192,7 @@ function compileIndex(collection: string, name: string, init: IndexInit, value: 
     Object.keys(others).length > 0
   )
     refuse("must be a list of field paths, or { fields: ['email'], unique: true }")
-  const fields = paths.map(path => compilePath(path, value, refuse))
+  const fields = paths.map((path: string) => compilePath(path, value, refuse))
   if (fields.filter(path => path.some(step => step.isList)).length > 1)
     refuse('has several fields in lists: use one index for each')
   return { collection, name, isUnique: unique === true, fields }

@@ -40,7 +40,9 @@ export class UntypedStateAccess implements StateAccess {
         }
         return []
       },
-      close: async () => void (await Promise.all(sources.map(each => each.close())))
+      async close() {
+        await Promise.all(sources.map(each => each.close()))
+      }
     }
   }
 

@@ -30,6 +30,7 @@ export interface CollectionDefinition<
 export type CollectionDefinitions = Readonly<Record<string, CollectionDefinition>>
 
 /** The collections of a class that declares none. */
+// oxlint-disable-next-line typescript/no-generated-empty-object-type -- it has no keys on purpose
 export type NoCollections = Readonly<Record<never, never>>
 
 /**

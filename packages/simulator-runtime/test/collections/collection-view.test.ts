@@ -102,7 +102,7 @@ describe('an index', () => {
     const { read } = await start()
     await read(store, async ({ issues }) => {
       const byStatus = issues.index('byStatus')
-      expectTypeOf(byStatus.get).parameters.toEqualTypeOf<['open' | 'closed', Date]>()
+      expectTypeOf<typeof byStatus.get>().parameters.toEqualTypeOf<['open' | 'closed', Date]>()
       expect(await byStatus.keys().all()).toEqual(['b', 'c', 'a', 'ab'])
       expect(await byStatus.keys({ prefix: ['open'], reverse: true, limit: 2 }).all()).toEqual(['ab', 'a'])
       expect(await byStatus.keys({ prefix: ['open'], lte: ['open', new Date(10)] }).all()).toEqual(['c'])

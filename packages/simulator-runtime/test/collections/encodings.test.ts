@@ -39,7 +39,11 @@ describe('ordered keys', () => {
       fc.boolean(),
       fc.constant(null)
     )
-    fc.assert(fc.property(fc.array(part), key => void expect(decodeOrderedKey(encodeOrderedKey(key))).toEqual(key)))
+    fc.assert(
+      fc.property(fc.array(part), key => {
+        expect(decodeOrderedKey(encodeOrderedKey(key))).toEqual(key)
+      })
+    )
   })
 
   it('are readable in messages', () => {
@@ -69,7 +73,9 @@ describe('stored values', () => {
       )
     }))
     fc.assert(
-      fc.property(value, each => void expect(decodeStoredValue(encodeStoredValue(each))).toEqual(each)),
+      fc.property(value, each => {
+        expect(decodeStoredValue(encodeStoredValue(each))).toEqual(each)
+      }),
       { numRuns: 1000 }
     )
   })

@@ -256,7 +256,7 @@ describe('a derived upgrade', () => {
     ['`down` for the new one', { collections: { notes: { up: () => undefined } } }],
     ['pass the old class as `from`', { from: from.contract }]
   ])('is refused: %s', (message, options) => {
-    expect(() => defineUpgrade({ from, to, changes: [id, note], ...options } as never)).toThrow(message)
+    expect(() => defineUpgrade({ from, to, changes: [id, note], ...(options as object) })).toThrow(message)
   })
 
   it('renames a collection, and drops a declared one', async () => {
@@ -437,8 +437,8 @@ describe('hand-written code', () => {
       from: old.definition,
       to: next.definition,
       twin: {
-        future: next.Users as never,
-        past: old.Users as never,
+        future: next.Users,
+        past: old.Users,
         async map(entry, { oldCollections, newCollections }) {
           const [key, user] = oldCollections.users.decode(entry) ?? []
           if (key !== undefined) await newCollections.users.put(key, { mail: user?.['email'] ?? '' })

@@ -35,8 +35,8 @@ function toPaths(issue: StandardSchemaV1.Issue & { readonly keys?: unknown }): P
 function listRepairs(value: unknown, [key, ...below]: Path): unknown[] {
   if (key === undefined || typeof key === 'symbol') return []
   if (Array.isArray(value)) {
-    const at = Number(key)
-    return [...listRepairs(value[at], below).map(item => value.with(at, item)), value.toSpliced(at, 1)]
+    const [items, at] = [value as unknown[], Number(key)]
+    return [...listRepairs(items[at], below).map(item => items.with(at, item)), items.toSpliced(at, 1)]
   }
   if (!isObjectWithFields(value)) return []
   const { [key]: field, ...others } = value

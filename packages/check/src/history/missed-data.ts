@@ -2,12 +2,12 @@
 // That is a gap and no violation, because some data rightly starts with the upgrade, as a new log does.
 
 import type { CheckGap } from '../coverage/gaps.js'
-import type { CallStep } from '../history/steps.js'
+import type { CallStep } from './steps.js'
 import { areSameResponses, type CheckedCall } from '../reference/calls.js'
 import { MemoryState, toDataName, type StoredEntries } from '../reference/memory-state.js'
 import { ReferenceObject } from '../reference/reference-object.js'
 import { classOfRevision, type DerivedUpgradeOrExtension, type VersionsUnderTest } from '../versions.js'
-import { convertArgumentsToNewVersion, findMethodPair } from './round-trip.js'
+import { convertArgumentsToNewVersion, findMethodPair } from '../derived/round-trip.js'
 
 /** Some successful calls of an old class, and its states before and after them. Both states are converted to the new version. */
 interface OldCalls {

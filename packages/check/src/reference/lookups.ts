@@ -1,6 +1,6 @@
 // Runs the converters of a derived upgrade, and answers their lookups (`convert.lookup`) from a reference object.
 
-import { isErrorResponse, type ReferenceObject } from '../reference/reference-object.js'
+import { isErrorResponse, type ReferenceObject } from './reference-object.js'
 import type { DerivedUpgradeOrExtension } from '../versions.js'
 
 /** The object whose queries answer lookups. Both versions have those queries, so it may run either class. */
