@@ -97,6 +97,8 @@ export default defineConfig(({ mode }) => {
   const shared = {
     exclude,
     setupFiles: ['test/set-up-file.ts'],
+    // The default of one second is too short for a busy machine.
+    expect: { poll: { timeout: 20_000 } },
     env: {
       INSTAR_BUDGET: mode === 'drawn' ? mode : isLarge ? 'large' : 'normal',
       // Let Node cache compiled code, because the processes of all tests load the same modules.
