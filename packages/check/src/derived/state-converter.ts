@@ -295,7 +295,10 @@ export class StateConverter {
       }
     }
     try {
-      if (direction === 'down') return void (await convertAndValidate(type, 'down', value))
+      if (direction === 'down') {
+        await convertAndValidate(type, 'down', value)
+        return undefined
+      }
       const { restored } = await convertUpAndBack(type, value)
       if (areEqualValues(value, restored)) return undefined
       this.hasAlteredEntry = true

@@ -29,7 +29,7 @@ describe('with collections, the check', { timeout: propertyTimeout(120_000) }, (
       nodes: ['ada', 'ben'],
       actions: {
         save: ({ at, pick }) =>
-          at(versions[0].contract)['save']!(...([pick([1, 2]), { title: '', owner: 'ada', at: new Date(0) }] as never))
+          at(versions[0].contract)['save']!(pick([1, 2]), { title: '', owner: 'ada', at: new Date(0) })
       }
     })
     const report = await checkUpgrade({ versions, specifications: [network], seed: 1, budget: { histories: 8 } })

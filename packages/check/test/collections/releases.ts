@@ -30,7 +30,7 @@ type AnyCollection = Collection<unknown, Fields, Record<string, [unknown]>>
 class Tasks {
   constructor(readonly ctx: ObjectContext) {}
   get all(): Record<string, AnyCollection> {
-    return this.ctx.collections as Record<string, AnyCollection>
+    return this.ctx.collections
   }
   /** The first collection, whatever its name is. */
   get tasks(): AnyCollection {
@@ -158,7 +158,7 @@ function addRate(): Release {
     createClass({ task, methods, code: Rating, collections: { tasks: table(task), rates } })
   const from = version(Task)
   const up = change(Task, Rated, {
-    up: ({ owner }, convert) => ({ rate: convert.lookup(from.contract)['rate']?.(...([owner] as never)) as number }),
+    up: ({ owner }, convert) => ({ rate: convert.lookup(defineContract('Rates', methods)).rate(owner) }),
     down: () => ({})
   })
   return derive({ to: version(Rated), changes: [up] }, from)
@@ -232,7 +232,7 @@ function specifyTwins(): Release {
     views: { old: view, new: view },
     invariant: (old, next) => old.size === next.size || 'other tasks',
     map: old => convertAll(toNamed, old),
-    shadows: { old: follow(toNamed), new: follow(toTitled) } as never
+    shadows: { old: follow(toNamed), new: follow(toTitled) }
   })
   return { versions: [first, upgrade], specifications: [specification] }
 }
