@@ -186,7 +186,10 @@ export class FieldErasureChecker {
     )
     const [known] = knownBefore
     if (known === undefined) return []
+    // Old clients can see a field that `up` shortens on purpose, and a peer refuses their call if it would lose a part of that field.
+    const declared = steps.flatMap(listFieldsThatUpShortens)
     return listLostParts(response.value, known)
+      .filter(({ path }) => !path.some(key => declared.includes(String(key))))
       .slice(0, hiddenValuesPerQueryMax)
       .map(part => {
         const step = steps.findLast(
@@ -219,6 +222,13 @@ export class FieldErasureChecker {
     }
     return translated
   }
+}
+
+/** Returns the new names of the fields that the changes of an upgrade name in `loses`. */
+function listFieldsThatUpShortens({ derivation }: DerivedUpgradeOrExtension): string[] {
+  return (derivation.declared?.changes ?? []).flatMap(({ loses = {}, renamed = {} }) =>
+    typeof loses === 'string' ? [] : Object.keys(loses).map(field => renamed[field] ?? field)
+  )
 }
 
 function listLostParts(value: unknown, known: unknown, path: NestedValue['path'] = []): readonly NestedValue[] {

@@ -23,6 +23,11 @@ describe('with collections, the check', { timeout: propertyTimeout(120_000) }, (
     if (release !== undefined) expect((await judge(checked)).fault?.text).toMatch(release)
   })
 
+  it('reports no erasure for a field that `up` shortens on purpose', async () => {
+    const report = await checkUpgrade({ ...correctReleases['a declared loss of a field']!, seed: 77, path: '7' })
+    expect(report.passed, describeReport(report)).toBe(true)
+  })
+
   it.each(['a renamed field', 'a patch that adds a unique index'])('passes %s in a network', async name => {
     const { versions } = correctReleases[name]!
     const network = defineNetwork({
