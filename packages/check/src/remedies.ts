@@ -13,6 +13,12 @@ export const assumeAdvice = 'If no real caller makes such a call, exclude it wit
 export const rollbackAdvice =
   'Let the new class write only entries that the old class can read. Or write an upgrade that converts them back, with `stored` or with `transform` and `reverse`.'
 
+/** Returns the advice for data that the old class reads, and that the new class no longer keeps up to date. */
+export function adviseOnStaleData(names: readonly string[]): string {
+  const list = names.map(name => `'${name}'`).join(', ')
+  return `The new class no longer writes ${list}, so the old class reads stale data there. Keep writing that data in this release, and remove it in a later one with drops: [${list}]. Or release with --back copy.`
+}
+
 /** The advice for a number that floating-point arithmetic has changed in its last bits. */
 export const roundingAdvice = 'Round the results of the converters, for example with Math.round.'
 
@@ -38,6 +44,7 @@ const remedies: Readonly<Record<FlawKind, string>> = {
   transform: `Let the transform accept every stored entry, and compute its output only from the states that it gets. ${assumeAdvice}`,
   converter: `Let \`up\` and \`down\` return a valid value for each valid input. ${assumeAdvice}`,
   erasure: `Merge the given record with the stored one. ${adviseToDeclareLoss()}`,
+  leftover: 'Name that data in `unchanged` of defineUpgrade.',
   retry:
     'Let the `past` and `future` methods return the result of the command itself, in the type of the called version.',
   interleaving: 'Keep all data in ctx.state, and none in variables that several calls share. Await each write.',

@@ -1,12 +1,16 @@
 import { LazyStateEntry } from '@instar/simulator-runtime/internal'
+import { runConverter } from '../derived/lookups.js'
 import { findMethodPair } from '../derived/round-trip.js'
 import { CallChooser } from '../history/call-chooser.js'
 import { runInTimeZone } from '../history/clock.js'
 import type { HistoryGenerator } from '../history/generate.js'
 import { isLifecycleEvent, type CallStep, type TestHistory } from '../history/steps.js'
+import { findUntypedEntryReader } from '../history/stored-state.js'
 import { areSameResponses, type CheckedCall } from '../reference/calls.js'
+import { MemoryState } from '../reference/memory-state.js'
 import { isErrorResponse, ReferenceObject, type CallResponse } from '../reference/reference-object.js'
-import { classOfRevision, type VersionsUnderTest } from '../versions.js'
+import { classOfRevision, collectionsOfVersion, type VersionsUnderTest } from '../versions.js'
+import { withoutDroppedData } from './dropped-data.js'
 
 /** The number of histories in which the check searches for the crashes of the running class. Each takes a few milliseconds. */
 const surveyedHistoryCount = 80
@@ -49,7 +53,7 @@ export class RunningVersion {
 
   /** Whether the `readEntry` of the running class refuses an entry that this class itself writes in a history. */
   async refusesOwnEntry(history: TestHistory): Promise<boolean> {
-    const { readEntry } = classOfRevision(this.#lineage, 1)
+    const readEntry = findUntypedEntryReader(this.#lineage, 1)
     const { object } = await this.#replay(history, listCallSteps(history))
     try {
       for (const [key, value] of object.state.entries()) await readEntry?.(new LazyStateEntry(key, value))
@@ -84,6 +88,30 @@ export class RunningVersion {
     return !isSameIfKnown(await this.#call(object, step), await this.#call(fresh, step))
   }
 
+  /**
+   * Whether the data that `drops` names can explain a wrong result. It can if the running class returns another result without that data,
+   * or if that class lacks one of the calls.
+   */
+  async dependsOnDroppedData(history: TestHistory, call: CheckedCall, drops: readonly string[]): Promise<boolean> {
+    const steps = listCallSteps(history)
+    const all =
+      steps.at(-1)?.call === call ? steps : [...steps, { call, moment: steps.at(-1)?.moment ?? history.first }]
+    const upgradeAt = history.steps.findIndex(step => isLifecycleEvent(step) && step.event === 'upgrade')
+    const { length: before } = listCallSteps({ ...history, steps: history.steps.slice(0, upgradeAt) })
+    const { responses } = await this.#replay(history, all)
+    if (responses.includes(undefined)) return true
+    const { object } = await this.#replay(history, all.slice(0, before))
+    const types = collectionsOfVersion(this.#lineage, 1)
+    let last: CallResponse | undefined
+    await runInTimeZone(history.zone, async () => {
+      for (const step of all.slice(before)) {
+        object.setState(MemoryState.fromEntries(withoutDroppedData(object.state.entries(), types, drops)))
+        last = await this.#call(object, step)
+      }
+    })
+    return last === undefined || !isSameIfKnown(last, responses.at(-1))
+  }
+
   async #replay({ zone }: TestHistory, steps: readonly CallStep[]) {
     const object = await ReferenceObject.create(classOfRevision(this.#lineage, 1), 1)
     const responses: Array<CallResponse | undefined> = []
@@ -95,18 +123,22 @@ export class RunningVersion {
 
   /** Makes a call of either version. Returns undefined if the running class has no such call. */
   async #call(object: ReferenceObject, { call, moment }: CallStep): Promise<CallResponse | undefined> {
-    const old = this.#toOldCall(call)
+    const old = await this.#toOldCall(call, object)
     const response = old && (await object.call(old.method, old.args, moment))
     return response && isErrorResponse(response) && response.code === 'InvalidInput' ? undefined : response
   }
 
-  #toOldCall(call: CheckedCall): Pick<CheckedCall, 'method' | 'args'> | undefined {
+  async #toOldCall(
+    call: CheckedCall,
+    object: ReferenceObject
+  ): Promise<Pick<CheckedCall, 'method' | 'args'> | undefined> {
     if (call.version === 1) return call
     const step = this.#lineage.derived.get(2)
     const pair = step && findMethodPair(step, 'down', call.method)
     const method = this.#findOldMethod(call.method)
     try {
-      return method === undefined ? undefined : { method, args: (pair?.args.down(call.args) ?? call.args) as unknown[] }
+      const args = step && pair ? await runConverter(step, pair.args.down, call.args, object) : call.args
+      return method === undefined ? undefined : { method, args: args as unknown[] }
     } catch {
       // The old contract cannot express these arguments.
       return undefined
