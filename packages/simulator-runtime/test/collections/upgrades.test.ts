@@ -1,4 +1,5 @@
 import { cp } from 'node:fs/promises'
+import * as v from 'valibot'
 import { describe, expect, it } from 'vitest'
 import * as z from 'zod'
 import {
@@ -104,6 +105,29 @@ describe('the rollback of a patch', () => {
     expect(await read(old, ({ notes }) => notes.values().all())).toEqual([written.a, { title: 'b', tags: ['x'] }])
     expect(await read(old, ({ notes }) => notes.index('byTag').keys().all())).toEqual(['b'])
     expect(await readAside()).toEqual({ '!notes!b': written.b, '!notes!c': written.c })
+  })
+
+  it.each([
+    [
+      'valibot reports only the first unknown field',
+      v.strictObject({ title: v.string() }),
+      { title: 'a', due: 'Friday', owner: 'ada' },
+      { title: 'a' }
+    ],
+    [
+      'each item of a long list has an unknown field',
+      z.array(z.strictObject({ title: text })),
+      new Array(250).fill({ title: 'a', isDone: false }),
+      new Array(250).fill({ title: 'a' })
+    ]
+  ])('keeps the valid part of an entry if %s', async (_, type, written, kept) => {
+    const old = defineStore({ notes: collection(text, type) })
+    const next = defineStore({ notes: collection(text, z.unknown()) })
+    const { object, write, read } = await startStore([old, next])
+    await object.upgrade()
+    await write(next, ({ notes }) => notes.put('a', written))
+    await object.rollBack(1)
+    expect(await read(old, ({ notes }) => notes.get('a'))).toEqual(kept)
   })
 
   it('loses nothing if the host is killed after any of its writes', async () => {

@@ -5,7 +5,7 @@ import { isObjectWithFields, validateNow, type PlainObject } from './values.js'
 
 type Path = readonly PropertyKey[]
 
-/** A value with more invalid parts than this is given up, so that one entry cannot delay a rollback for long. */
+/** A value that needs more single repairs than this is given up, so that one entry cannot delay a rollback for long. */
 const repairsMax = 200
 
 /**
@@ -17,8 +17,13 @@ export function fitValue(validator: StandardSchemaV1, value: unknown): unknown {
   let [fitted, faults] = [value, listFaults(value)]
   for (let count = 0; faults[0] !== undefined; count++) {
     if (count === repairsMax) return undefined
-    const before = faults.length
-    const repaired = listRepairs(fitted, faults[0]).find(each => listFaults(each).length < before)
+    const [before, first] = [faults, faults[0]]
+    // valibot reports only the first unknown field of an object. So a good repair can reveal another fault.
+    const isBetter = (after: Path[]): boolean =>
+      after.length < before.length || !after.some(each => startsWith(first, each))
+    const withoutFields = removeFields(fitted, faults)
+    if (listFaults(withoutFields).length === 0) return withoutFields
+    const repaired = listRepairs(fitted, first).find(each => isBetter(listFaults(each)))
     if (repaired === undefined) return undefined
     ;[fitted, faults] = [repaired, listFaults(repaired)]
   }
@@ -29,6 +34,17 @@ export function fitValue(validator: StandardSchemaV1, value: unknown): unknown {
 function toPaths(issue: StandardSchemaV1.Issue & { readonly keys?: unknown }): Path[] {
   const path = Array.from(issue.path ?? [], part => (typeof part === 'object' ? part.key : part))
   return Array.isArray(issue.keys) ? issue.keys.map((key: string) => [...path, key]) : [path]
+}
+
+function startsWith(path: Path, beginning: Path): boolean {
+  return beginning.every((key, i) => key === path[i])
+}
+
+/** Removes the invalid fields of all objects in one step, because each item of a long list can have one. */
+function removeFields(value: unknown, faults: readonly Path[]): unknown {
+  return faults
+    .filter(path => typeof path.at(-1) === 'string')
+    .reduce((rest, path) => listRepairs(rest, path)[0] ?? rest, value)
 }
 
 /** Lists copies of a value without the part at `path`, from the smallest loss to the largest. */
