@@ -1,6 +1,6 @@
 // Interprets the collections that a class declares: checks the declaration, and encodes and validates entries.
 
-import { messageOf, omitUndefined, sha256Hex } from '@instar/core'
+import { messageOf, sha256Hex } from '@instar/core'
 import type { StandardSchemaV1 } from '@standard-schema/spec'
 import type { CollectionDefinition, CollectionDefinitions, IndexInit } from '../definition/collection.js'
 import type { ReadEntry } from '../definition/define-class.js'
@@ -16,10 +16,16 @@ import {
   listUnionOptions,
   type ValidatorShape
 } from '../definition/derive/shapes/shape.js'
-import { formatFirstIssue, isObjectWithFields, keepUndeclaredFields, validateNow } from '../definition/derive/values.js'
+import {
+  formatFirstIssue,
+  isObjectWithFields,
+  keepUndeclaredFields,
+  listDiscriminatorFields,
+  validateNow
+} from '../definition/derive/values.js'
 import type { MappedEntry } from '../definition/twin.js'
 import type { ByteKey } from '../state/write-layer.js'
-import type { IndexDefinition, PathStep } from './indexes.js'
+import type { FieldDefault, IndexDefinition, PathStep } from './indexes.js'
 import { decodeOrderedKey, decodeText, encodeOrderedKey, encodeText } from './ordered-key.js'
 import { decodeStoredValue, encodeStoredValue } from './stored-value.js'
 
@@ -27,6 +33,8 @@ import { decodeStoredValue, encodeStoredValue } from './stored-value.js'
 export type CollectionTypes = ReadonlyMap<string, CollectionType>
 
 const noCollections: CollectionTypes = new Map()
+/** Matches a time in the years 2020 to 2099, as ISO text, or as a number of seconds or milliseconds. */
+const presentTime = /20[2-9]\d-\d\d-\d\d|(?<!\d)[1-4]\d{9}(\d{3})?(?!\d)/
 const compiled = new WeakMap<CollectionDefinitions, CollectionTypes>()
 
 /** Interprets the option `collections` of a class. @throws TypeError that names the first invalid collection */
@@ -214,7 +222,8 @@ function compilePath(path: string, value: ValidatorShape, refuse: (problem: stri
       )
     if (isList) shapes = shapes.flatMap(each => (isUnknown(each) ? each : listItemShapes(each)))
     if (shapes.length === 0) refuse(`names ${path}, but ${key} is no list: remove the []`)
-    return { key, ...(isList && { isList }), ...omitUndefined({ fallback: findConstantDefault(objects, key) }) }
+    const defaults = listFieldDefaults(objects, key)
+    return { key, ...(isList && { isList }), ...(defaults.length > 0 && { defaults }) }
   })
   const unsortable = shapes.find(each => !isSortableShape(each))
   if (unsortable !== undefined)
@@ -226,17 +235,26 @@ function compilePath(path: string, value: ValidatorShape, refuse: (problem: stri
   return steps
 }
 
+/** Lists the default of a field in each option of a union, because an entry of another option must not get it. */
+function listFieldDefaults(options: readonly ValidatorShape[], key: string): FieldDefault[] {
+  return options.flatMap(option => {
+    const json = findConstantDefault(option, key)
+    const tags = options.length === 1 ? [] : listDiscriminatorFields(option).filter(([name]) => name !== key)
+    return json === undefined ? [] : { tags: tags.map(([name, tag]) => [name, tag.name] as const), json }
+  })
+}
+
 /**
- * Returns the default of a field as stored JSON. A time or a random value is left out, because it is another one at each start, and the
- * index would be built again.
+ * Returns the default of a field as stored JSON. The current time or a random value is left out, because it is another one at each start,
+ * and the index would be built again.
  */
-function findConstantDefault(objects: readonly ValidatorShape[], key: string): string | undefined {
-  const read = (): string | undefined => {
-    const value = objects.map(each => findDefault(each, key)).find(each => each !== undefined)
-    return value === undefined ? undefined : encodeStoredValue(value).toString()
-  }
-  const text = read()
-  return text === read() && !/\d{4}-\d\d-\d\d|\d{10}/.test(text ?? '') ? text : undefined
+function findConstantDefault(object: ValidatorShape, key: string): string | undefined {
+  const [first, second] = [findDefault(object, key), findDefault(object, key)]
+  if (first === undefined || second === undefined) return undefined
+  const json = encodeStoredValue(first).toString()
+  // A function would have created two dates.
+  if (first instanceof Date && first === second) return json
+  return json === encodeStoredValue(second).toString() && !presentTime.test(json) ? json : undefined
 }
 
 function listItemShapes(shape: ValidatorShape): ValidatorShape[] {

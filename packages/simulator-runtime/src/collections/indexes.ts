@@ -6,7 +6,8 @@
 // An index is plain data. So the running host can build the indexes of the next version without loading that version's code.
 
 import { sha256Hex } from '@instar/core'
-import { isObjectWithFields } from '../definition/derive/values.js'
+import { formatLiteral } from '../definition/derive/shapes/shape.js'
+import { isObjectWithFields, type PlainObject } from '../definition/derive/values.js'
 import type { ByteKey } from '../state/write-layer.js'
 import { encodeParts, isSortable } from './ordered-key.js'
 import { decodeStoredValue } from './stored-value.js'
@@ -24,8 +25,16 @@ export interface PathStep {
   readonly key: string
   /** Set if the field is a list, and the path continues in each item. */
   readonly isList?: true
-  /** The field's default as stored JSON. It applies to entries that were written before the field existed. */
-  readonly fallback?: string
+  /** The field's defaults, for entries that were written before the field existed. The first one that matches applies. */
+  readonly defaults?: readonly FieldDefault[]
+}
+
+/** The default of a field in one option of a union, or in the only object that has the field. */
+export interface FieldDefault {
+  /** The literal fields that identify the option, each with the text of its value. */
+  readonly tags: ReadonlyArray<readonly [key: string, literal: string]>
+  /** The default as stored JSON. */
+  readonly json: string
 }
 
 /** An index, and the key prefix of its rows. */
@@ -104,11 +113,15 @@ function readPath(value: unknown, path: readonly PathStep[], depth: number, foun
     found.push(isSortable(value) ? value : undefined)
     return found
   }
-  const { key, isList, fallback } = step
+  const { key, isList } = step
   let field: unknown
-  if (isObjectWithFields(value))
-    field = Object.hasOwn(value, key) ? value[key] : fallback && decodeStoredValue(Buffer.from(fallback))
+  if (isObjectWithFields(value)) field = Object.hasOwn(value, key) ? value[key] : readDefault(value, step)
   if (isList === undefined) return readPath(field, path, depth + 1, found)
   for (const item of Array.isArray(field) ? field : []) readPath(item, path, depth + 1, found)
   return found
+}
+
+function readDefault(object: PlainObject, { defaults }: PathStep): unknown {
+  const found = defaults?.find(({ tags }) => tags.every(([key, literal]) => formatLiteral(object[key]) === literal))
+  return found && decodeStoredValue(Buffer.from(found.json))
 }

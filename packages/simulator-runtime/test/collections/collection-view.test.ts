@@ -205,7 +205,7 @@ describe('the declaration of a collection', () => {
   ])('has the defaults of %s, in values and in indexes', (_, value) => {
     const notes = compile(collection(z.string(), value, { indexes: { byDone: ['done'] } }))().get('notes')
     expect(notes?.decodeValue(Buffer.from('{"old":1}'))).toEqual({ done: false, old: 1 })
-    expect(notes?.indexes[0]?.fields).toEqual([[{ key: 'done', fallback: 'false' }]])
+    expect(notes?.indexes[0]?.fields).toEqual([[{ key: 'done', defaults: [{ tags: [], json: 'false' }] }]])
   })
 
   it('fills in the defaults of nested parts', () => {

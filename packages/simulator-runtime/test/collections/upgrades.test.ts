@@ -45,6 +45,44 @@ describe('a patch', () => {
     expect(object.progress.filter(each => each.stage === 'transforming')).toEqual([])
   })
 
+  it('indexes an old entry with the default of its own option of a union', async () => {
+    const [Task, Bug, Note] = [
+      z.object({ kind: z.literal('task') }),
+      z.object({ kind: z.literal('bug') }),
+      z.object({ kind: z.literal('note') })
+    ]
+    const old = defineStore({ cards: collection(text, z.discriminatedUnion('kind', [Task, Bug, Note])) })
+    const Card = z.discriminatedUnion('kind', [
+      Task.extend({ status: text.default('open') }),
+      Bug.extend({ status: text.default('new') }),
+      Note
+    ])
+    const next = defineStore({ cards: collection(text, Card, { indexes: { byStatus: ['status'] } }) })
+    const { object, write, read } = await startStore([old, next])
+    for (const kind of ['task', 'bug', 'note'] as const) await write(old, ({ cards }) => cards.put(kind, { kind }))
+    await object.upgrade()
+    const find = (status: string | undefined) =>
+      read(next, ({ cards }) =>
+        cards
+          .index('byStatus')
+          .keys({ prefix: [status] })
+          .all()
+      )
+    expect([await find('open'), await find('new'), await find(undefined)]).toEqual([['task'], ['bug'], ['note']])
+  })
+
+  it.each([
+    [z.date().default(new Date('2026-01-01')), new Date('2026-01-01')],
+    [z.iso.date().default('9999-12-31'), '9999-12-31'],
+    [z.int().default(Number.MAX_SAFE_INTEGER), Number.MAX_SAFE_INTEGER]
+  ])('indexes an old entry with a constant default that looks like a time (%#)', async (due, value) => {
+    const next = defineStore({ users: collection(text, User.extend({ due }), { indexes: { byDue: ['due'] } }) })
+    const { object, write, read } = await startStore([plain, next])
+    await write(plain, ({ users }) => users.put('a', { email: 'a' }))
+    await object.upgrade()
+    expect(await read(next, ({ users }) => users.index('byDue').getKey(value))).toBe('a')
+  })
+
   it('forgets an index that was built for a cancelled upgrade', async () => {
     const { object, write, read } = await startStore([plain, unique])
     await object.prepare(2)
