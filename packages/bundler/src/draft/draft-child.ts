@@ -65,7 +65,7 @@ async function draft(request: DraftChildRequest): Promise<DraftChildReply> {
       ? await sampleStoredData(classes, calls?.instar === 'calls' ? (calls as CallsSpecification) : undefined)
       : []
   const [ofOld = new Map<string, unknown[]>(), ofNext, ofRunning] = samples.map(each =>
-    groupStoredValues(each, request.oldText)
+    groupStoredValues(each, request.oldText, Object.keys(old.definition.collections ?? {}))
   )
   const mismatch = ofRunning && describeStoredDifference(ofRunning, ofOld)
   if (mismatch !== undefined) return { mismatch }

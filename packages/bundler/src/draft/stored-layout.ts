@@ -7,11 +7,15 @@ import type { StoredSamples } from '@instar/check'
 export type StoredValuesByName = ReadonlyMap<string, readonly unknown[]>
 
 /**
- * Groups stored values by their sublevel, or else by the start of their key. A name counts only if it occurs in the sources, because other
- * names come from the arguments of a call. Those values get the name `*`.
+ * Groups stored values by their sublevel, or else by the start of their key. A name counts only if it is a collection or a string in the
+ * sources, because other names come from the arguments of a call. Those values get the name `*`.
  */
-export function groupStoredValues({ entries }: StoredSamples, sourceText: string): StoredValuesByName {
-  const literals = new Set(sourceText.match(/(?<=['"`])[\w.-]+/g))
+export function groupStoredValues(
+  { entries }: StoredSamples,
+  sourceText: string,
+  collections: readonly string[]
+): StoredValuesByName {
+  const literals = new Set([...collections, ...(sourceText.match(/(?<=['"`])[\w.-]+/g) ?? [])])
   const groups = Map.groupBy(entries, ({ sublevel, key }) => {
     const [, start = '', separator] = /^([^/:]*)(.)?/s.exec(key) ?? []
     if (!literals.has(sublevel ?? start)) return '*'
