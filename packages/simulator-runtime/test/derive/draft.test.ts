@@ -199,6 +199,19 @@ it.each([
   expect(run().derivation?.collections).toMatchObject([{ key: { change: { name: 'change 1' } } }])
 })
 
+it('drafts one change for an id that is also an argument, a result and a field', () => {
+  const version = (Id: z.ZodType<string | number>): Version => {
+    const Note = z.object({ id: Id })
+    const methods = { get: query(z.tuple([Id]), Note), list: query(z.tuple([]), z.array(Id)) }
+    return { methods, collections: { notes: collection(Id, Note) }, exports: { Id, Note } }
+  }
+  const { text, run } = draft(version(z.int()), version(z.string()))
+  expect(text).toBe(
+    'from: v1, to: v2, changes: [ change(V1.Id, V2.Id, { up: value => FILL_IN /* string */, down: value => FILL_IN /* number */ }) ]'
+  )
+  expect(run().derivation?.collections).toHaveLength(1)
+})
+
 it('guesses a renamed collection, and leaves one that is gone to the author', () => {
   const [tasks, counts] = [collection(z.string(), Task), collection(z.string(), z.int())]
   const { text, isNeeded, run } = draft(keeping({ tasks, counts }), keeping({ todos: tasks }))

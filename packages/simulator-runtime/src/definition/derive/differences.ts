@@ -99,7 +99,12 @@ export function compareTopLevelTypes(
 /** Lists the types that need a `change(…)`, if the upgrade has none yet. */
 export function listUnexplainedTypes(roots: readonly TopLevelTypePair[]): UnexplainedType[] {
   const findings = roots.flatMap(root => collectFindings(root, [])).filter(needsChange)
-  return [...Map.groupBy(findings, each => each.owner.link).values()].map(toUnexplainedType)
+  // A collection's key gets a change of its own, which also converts that id in arguments, results and fields.
+  const isOwn = ({ note, owner, root }: Finding): boolean =>
+    root.role === 'stored' && owner.link === root.link && owner.field === undefined && root.link.notes.includes(note)
+  const owners = new Map(findings.filter(isOwn).map(each => [each.note, each.owner.link]))
+  const remaining = findings.filter(({ note, owner }) => (owners.get(note) ?? owner.link) === owner.link)
+  return [...Map.groupBy(remaining, each => each.owner.link).values()].map(toUnexplainedType)
 }
 
 function needsChange({ note, root }: Finding): boolean {
