@@ -68,6 +68,7 @@ describe('a release that keeps the state', () => {
 
   it.each([
     ['a class without collections', classWith(undefined), 'collections.tasks is gone'],
+    ['a subclass that forgets the option', classWith(undefined), 'pass the option `collections` to its defineClass'],
     ['a class that undoes an addition', classWith(plain), 'collections.tasks.due is gone'],
     [
       'an upgrade without a transform',

@@ -58,7 +58,7 @@ async function findRefusal(
     const mayUndo = version !== context.place.mainBase || context.reads?.includes(version) === true
     return mayUndo && onlyUndoesAdditions(collections, expected)
       ? undefined
-      : refuseUnconvertedEntries(source, version, compareCollections(collections, expected).unexplained, facts.kind)
+      : refuseUnconvertedEntries(source, version, compareCollections(collections, expected).unexplained, facts)
   }
   const mismatch = findCollectionMismatch(collections, expected)
   if (mismatch === undefined) return undefined
@@ -75,13 +75,16 @@ function refuseUnconvertedEntries(
   source: string,
   version: number,
   unexplained: readonly string[],
-  kind: 'class' | 'upgrade'
+  { kind, collections }: BuiltClassUpgrade['module']['facts']
 ): InstarError | undefined {
   if (unexplained.length === 0) return undefined
   const lines = [
     `${source} converts no data, but its collections differ from version ${version}.`,
     ...unexplained,
     '',
+    ...(collections === undefined
+      ? ['The new class declares no collections. To keep them, pass the option `collections` to its defineClass.']
+      : []),
     `To write the upgrade that converts them, run instar upgrade draft ${kind === 'class' ? source : '<module of the class>'}.`
   ]
   return new InstarError('BadInput', lines.join('\n'), { detail: { isListing: true } })
