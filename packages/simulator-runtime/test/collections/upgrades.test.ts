@@ -1,4 +1,5 @@
 import { cp } from 'node:fs/promises'
+import * as v from 'valibot'
 import { describe, expect, it } from 'vitest'
 import * as z from 'zod'
 import {
@@ -42,6 +43,44 @@ describe('a patch', () => {
       )
     ).toEqual(['c', 'b', 'd'])
     expect(object.progress.filter(each => each.stage === 'transforming')).toEqual([])
+  })
+
+  it('indexes an old entry with the default of its own option of a union', async () => {
+    const [Task, Bug, Note] = [
+      z.object({ kind: z.literal('task') }),
+      z.object({ kind: z.literal('bug') }),
+      z.object({ kind: z.literal('note') })
+    ]
+    const old = defineStore({ cards: collection(text, z.discriminatedUnion('kind', [Task, Bug, Note])) })
+    const Card = z.discriminatedUnion('kind', [
+      Task.extend({ status: text.default('open') }),
+      Bug.extend({ status: text.default('new') }),
+      Note
+    ])
+    const next = defineStore({ cards: collection(text, Card, { indexes: { byStatus: ['status'] } }) })
+    const { object, write, read } = await startStore([old, next])
+    for (const kind of ['task', 'bug', 'note'] as const) await write(old, ({ cards }) => cards.put(kind, { kind }))
+    await object.upgrade()
+    const find = (status: string | undefined) =>
+      read(next, ({ cards }) =>
+        cards
+          .index('byStatus')
+          .keys({ prefix: [status] })
+          .all()
+      )
+    expect([await find('open'), await find('new'), await find(undefined)]).toEqual([['task'], ['bug'], ['note']])
+  })
+
+  it.each([
+    [z.date().default(new Date('2026-01-01')), new Date('2026-01-01')],
+    [z.iso.date().default('9999-12-31'), '9999-12-31'],
+    [z.int().default(Number.MAX_SAFE_INTEGER), Number.MAX_SAFE_INTEGER]
+  ])('indexes an old entry with a constant default that looks like a time (%#)', async (due, value) => {
+    const next = defineStore({ users: collection(text, User.extend({ due }), { indexes: { byDue: ['due'] } }) })
+    const { object, write, read } = await startStore([plain, next])
+    await write(plain, ({ users }) => users.put('a', { email: 'a' }))
+    await object.upgrade()
+    expect(await read(next, ({ users }) => users.index('byDue').getKey(value))).toBe('a')
   })
 
   it('forgets an index that was built for a cancelled upgrade', async () => {
@@ -104,6 +143,29 @@ describe('the rollback of a patch', () => {
     expect(await read(old, ({ notes }) => notes.values().all())).toEqual([written.a, { title: 'b', tags: ['x'] }])
     expect(await read(old, ({ notes }) => notes.index('byTag').keys().all())).toEqual(['b'])
     expect(await readAside()).toEqual({ '!notes!b': written.b, '!notes!c': written.c })
+  })
+
+  it.each([
+    [
+      'valibot reports only the first unknown field',
+      v.strictObject({ title: v.string() }),
+      { title: 'a', due: 'Friday', owner: 'ada' },
+      { title: 'a' }
+    ],
+    [
+      'each item of a long list has an unknown field',
+      z.array(z.strictObject({ title: text })),
+      new Array(250).fill({ title: 'a', isDone: false }),
+      new Array(250).fill({ title: 'a' })
+    ]
+  ])('keeps the valid part of an entry if %s', async (_, type, written, kept) => {
+    const old = defineStore({ notes: collection(text, type) })
+    const next = defineStore({ notes: collection(text, z.unknown()) })
+    const { object, write, read } = await startStore([old, next])
+    await object.upgrade()
+    await write(next, ({ notes }) => notes.put('a', written))
+    await object.rollBack(1)
+    expect(await read(old, ({ notes }) => notes.get('a'))).toEqual(kept)
   })
 
   it('loses nothing if the host is killed after any of its writes', async () => {
