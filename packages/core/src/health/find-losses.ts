@@ -77,7 +77,8 @@ export function compareInventories(
 function listTables({ databases }: DataInventory, gaps: readonly InventoryGap[]): Table[] {
   return databases
     .flatMap(({ name, tables }) => tables.map(table => ({ ...table, database: name })))
-    .filter(table => !nameSuggestsTemporaryData(table.name) && !isInGap(toPath(table), gaps))
+    .filter(table => table.isPermanent === true || !nameSuggestsTemporaryData(table.name))
+    .filter(table => !isInGap(toPath(table), gaps))
 }
 
 function listFolders({ folders }: DataInventory, gaps: readonly InventoryGap[]): Folders {

@@ -43,6 +43,8 @@ export interface TableInventory {
   readonly rows: number
   /** The number of rows that each of the authors' declarations of rows matches. It lacks a declaration whose column does not exist. */
   readonly declared?: ReadonlyArray<{ readonly name: string; readonly rows: number }> | undefined
+  /** Set if the table counts even if its name suggests temporary data, as a declared collection does. */
+  readonly isPermanent?: boolean
   /** The tables to which this table's foreign keys refer. */
   readonly parents: readonly string[]
   readonly columns: readonly ColumnInventory[]

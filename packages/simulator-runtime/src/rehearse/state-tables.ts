@@ -77,13 +77,13 @@ export async function* scanState({ db, space, signal }: CountedState): AsyncGene
 
 /**
  * Returns a function that names the table of an entry: its outermost sublevel, or else its key up to the first colon or slash. Outside
- * collections, all data that one name in `declared` covers is one table. Temporary data has no table.
+ * collections, all data that one name in `declared` covers is one table, and temporary data has no table.
  */
 export function createTableNamer({ collections, declared }: CountedState): (entry: StoredEntry) => string | undefined {
   const nameGroup = (bytes: ByteKey, isPrefix: boolean): string | undefined => {
     const name = toOneLine(byteKeyToBuffer(bytes).toString()).slice(0, nameCharactersMax)
-    if (nameSuggestsTemporaryData(name)) return undefined
     if (isPrefix && collections.has(bytes)) return bytes
+    if (nameSuggestsTemporaryData(name)) return undefined
     return declared.find(each => isDeclaredLoss([each], name)) ?? (isPrefix && name !== '' ? name : sharedTable)
   }
   // The keys of one table follow each other, so remember the last name.
@@ -138,7 +138,7 @@ class TableCounter {
 
   toInventory(): TableInventory {
     const columns = this.#columns.map(({ name, filled, varies }) => ({ name, filled, varies }))
-    return { name: this.#name, rows: this.#rows, parents: [], columns }
+    return { name: this.#name, rows: this.#rows, isPermanent: true, parents: [], columns }
   }
 }
 

@@ -355,7 +355,7 @@ describe('the count of collections', () => {
     expect(await convert(next, shortening(0))).toEqual(['issues.title 200 → 0'])
   })
 
-  it('skips a collection with the name of temporary data', async () => {
+  it('protects a collection even if its name suggests temporary data', async () => {
     const collections = { jobs: collection(text, z.object({ n: z.number() })) }
     const first = defineClass(from, Idle, { collections })
     const upgrade = defineUpgrade({
@@ -364,6 +364,6 @@ describe('the count of collections', () => {
       changes: [],
       transform: () => undefined
     })
-    expect(summarise(await count(numbered('!jobs!', 20), upgrade, [], collections))).toEqual([])
+    expect(summarise(await count(numbered('!jobs!', 20), upgrade, [], collections))).toEqual(['jobs 20 → 0'])
   })
 })
