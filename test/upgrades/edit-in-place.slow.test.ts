@@ -63,6 +63,12 @@ beforeAll(async () => {
 })
 afterAll(() => network.stop())
 
+test('a new optional field of the starter needs no upgrade code', async () => {
+  await edit('src/app.ts', 'done:', 'note: z.string().optional(), done:')
+  expect(await instar('release src/app.ts --dry-run')).toContain('Checked: no lost data')
+  git('checkout', 'src/app.ts')
+})
+
 test('release refuses a renamed field, and names the command that drafts the upgrade', async () => {
   await edit('src/app.ts', 'title', 'summary')
   expect(await instar('release src/app.ts', 2)).toContain('run instar upgrade draft src/app.ts')
@@ -158,7 +164,7 @@ test('the draft refuses sources with another contract, other collections or othe
   expect(await instar(`upgrade draft src/app.ts --from ${first}`, 2)).toContain('their contract differs')
   await mkdir(join(home, 'copy'))
   const source = git('show', `${third}:src/app.ts`)
-  await writeFile(join(home, 'copy/app.ts'), source.replace('put(id, task)', 'put(id, { ...task, id })'))
+  await writeFile(join(home, 'copy/app.ts'), source.replace('...task }', '...task, id }'))
   expect(await instar('upgrade draft src/app.ts --from ../copy', 2)).toContain('they store tasks.id as a number')
   await writeFile(join(home, 'copy/app.ts'), source.replace('collection(z.int()', 'collection(z.number()'))
   expect(await instar('upgrade draft src/app.ts --from ../copy', 2)).toContain('their collections differ')

@@ -27,8 +27,10 @@ class Tasks {
     this.#ctx = ctx
   }
 
-  save(id: number, task: Task): Promise<void> {
-    return this.#ctx.collections.tasks.put(id, task)
+  /** Merges the task with the stored one. So a caller of an older version does not erase the fields that it does not know. */
+  async save(id: number, task: Task): Promise<void> {
+    const { tasks } = this.#ctx.collections
+    await tasks.put(id, { ...(await tasks.get(id)), ...task })
   }
 
   list(): Promise<Task[]> {
