@@ -1,4 +1,5 @@
 const opens = 'opens a file or folder of this peer; the fuzzer tests the decoder of its content'
+const ownEntry = 'what this host wrote into its own state; the tests of collections have random and invalid entries'
 const ownLog = "LevelDB's own log and manifest, in this peer's state: the tests of `disk` truncate and change them"
 
 /** Functions that are named like decoders but are not fuzzed, each with the reason for the exemption. */
@@ -45,6 +46,10 @@ export const fuzzExemptions: Readonly<Record<string, string>> = {
   'simulator-runtime:readMetaRecord': "the host's own record, in its own database",
   'simulator-runtime:readValidatedMetaRecord': "the host's own record, in its own database",
   'simulator-runtime:readStateMeta': opens,
+  'simulator-runtime:decodeText': ownEntry,
+  'simulator-runtime:decodeOrderedKey': ownEntry,
+  'simulator-runtime:decodeStoredValue': ownEntry,
+  'simulator-runtime:readSameKey': 'returns a stored value without interpreting it',
   'simulator-runtime:verifyEntriesAreReadable': 'passes stored entries to the class; patch.test.ts has unreadable ones',
   'disk:parseWriteBatch': ownLog,
   'disk:readLevelLogRecords': ownLog,

@@ -138,7 +138,7 @@ test('a required field needs an upgrade, which is a migration, and runs only onc
     import from, * as Old from './old.ts'
     import to, * as New from './app.ts'
     const changes = [change(Old.collections.tasks.value, New.collections.tasks.value, { added: { rank: 1 } })]
-    export default defineUpgrade({ from, to, changes })`
+    export default defineUpgrade({ from, to, changes, loses: { list: 'it also shows the rank' } })`
   )
   const line = 'release rank.ts --probation 0s --stable 1s --yes --no-check'
   expect(await instar(line)).toMatch(/In the stored tasks:\n +\+ field rank, which is 1 in old values/)

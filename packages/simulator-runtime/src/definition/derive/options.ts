@@ -67,8 +67,8 @@ export function assertValidCollectionChanges(
     'collection of `from`'
   )
   assertKnownNames('`collections`', [...namesWith('down'), ...newNames], known.new, 'collection of `to`')
-  for (const [name, each] of Object.entries(collections)) {
-    const { renamed, up, down }: Partial<Record<keyof typeof each, unknown>> = each
+  // oxlint-disable-next-line typescript/unbound-method -- the functions are not called here
+  for (const [name, { renamed, up, down }] of Object.entries(collections)) {
     const needs =
       renamed === undefined ? { up: name in known.old, down: name in known.new } : { up: false, down: false }
     const isComplete = (typeof up === 'function') === needs.up && (typeof down === 'function') === needs.down
