@@ -58,7 +58,7 @@ export function createEntryValidator(types: CollectionTypes, readEntry: ReadEntr
     const type = types.get(entry.sublevel[0] ?? '')
     const stored = type?.toStoredEntry(entry)
     if (stored === undefined) return readEntry?.(entry)
-    const problem = type?.findProblem(...stored)
+    const problem = type?.findProblem(...stored) ?? type?.describeMissingComputedDefault(stored[1])
     if (problem !== undefined) throw new TypeError(problem)
   }
 }
@@ -74,6 +74,8 @@ export class CollectionType {
   readonly hasHiddenRules: boolean
   /** Whether a stored value may lack a default. Only then does a read run the validator. */
   readonly #lacksDefault: (stored: unknown) => boolean
+  /** The names of the fields whose default is a time or a random value. */
+  readonly #computedFields: readonly string[]
 
   constructor(name: string, definition: CollectionDefinition) {
     assertValidDefinition(name, definition)
@@ -90,6 +92,9 @@ export class CollectionType {
     this.hasTextKeys = listUnionOptions(key).every(isText)
     this.hasHiddenRules = parts.some(each => isForeign(each) || each.rules?.includes(customConditionDescription))
     this.#lacksDefault = createMissingDefaultCheck(value)
+    this.#computedFields = parts.flatMap(shape =>
+      listFieldsWithDefault(shape).filter(key => findConstantDefault(shape, key) === undefined)
+    )
   }
 
   /** Returns a hash of the two types. It may also change with the release of Instar or of the validator's library. */
@@ -138,6 +143,16 @@ export class CollectionType {
     } catch (error) {
       return error instanceof SyntaxError ? 'the value is not JSON' : messageOf(error)
     }
+  }
+
+  /** Describes a field that a valid entry lacks, and that each read would fill with another value. Returns `undefined` if there is none. */
+  describeMissingComputedDefault(bytes: Buffer): string | undefined {
+    if (this.#computedFields.length === 0) return undefined
+    const filled = listFilledFields(this.decodeValue(bytes), decodeStoredValue(bytes))
+    const field = filled.find(each => this.#computedFields.includes(each))
+    return (
+      field && `${field} is missing, and its default is a time or a random value: store it with \`added\` in a change`
+    )
   }
 
   /** Returns the stored key and value of an entry that a transform has received, or `undefined` if it belongs to other data. */
@@ -274,11 +289,22 @@ function isForeign({ kind, source }: ValidatorShape): boolean {
   return kind === 'opaque' && source?.validator['~standard'].vendor !== 'instar'
 }
 
+function listFieldsWithDefault(shape: ValidatorShape): string[] {
+  return shape.kind === 'object' ? Object.keys(shape.fields).filter(key => findDefault(shape, key) !== undefined) : []
+}
+
+/** Lists the names of the fields, at any depth, that a read has added to a stored value. */
+function listFilledFields(read: unknown, stored: unknown): string[] {
+  if (Array.isArray(read) && Array.isArray(stored)) return read.flatMap((item, i) => listFilledFields(item, stored[i]))
+  if (!isObjectWithFields(read) || !isObjectWithFields(stored)) return []
+  return Object.entries(read).flatMap(([key, field]) =>
+    stored[key] === undefined && field !== undefined ? key : listFilledFields(field, stored[key])
+  )
+}
+
 /** Returns a function that finds out whether a value lacks a field with a default. It visits only the parts of the type that have defaults. */
 function createMissingDefaultCheck(root: ValidatorShape): (value: unknown) => boolean {
-  const listDefaults = (shape: ValidatorShape): string[] =>
-    shape.kind === 'object' ? Object.keys(shape.fields).filter(key => findDefault(shape, key) !== undefined) : []
-  const defaults = new Map(listShapesRecursively(root).map(shape => [shape, listDefaults(shape)]))
+  const defaults = new Map(listShapesRecursively(root).map(shape => [shape, listFieldsWithDefault(shape)]))
   const isAffected = (shape: ValidatorShape): boolean =>
     listShapesRecursively(shape).some(part => isForeign(part) || defaults.get(part)?.length)
   const affected = new Set([...defaults.keys()].filter(isAffected))

@@ -101,6 +101,29 @@ describe('a patch', () => {
     expect(await read(plain, ({ users }) => users.keys().all())).toEqual(['a', 'b'])
   })
 
+  describe('with a computed default', () => {
+    const Joined = User.extend({ id: text.default(() => crypto.randomUUID()), rank: z.int().default(1) })
+    const next = defineStore({ users: collection(text, Joined) })
+
+    it('is stopped by an entry that lacks the field', async () => {
+      const { object, write } = await startStore([plain, next])
+      await write(plain, ({ users }) => users.put('a', { email: 'a' }))
+      const { replayed } = await (await object.rehearse(2)).rehearsal.run()
+      expect(replayed?.refused?.error).toContain('id is missing, and its default is a time or a random value')
+    })
+
+    it.each([
+      ['a change', [change(User, Joined, { added: { id: 'unknown' } })]],
+      ['no change', []]
+    ])('needs an upgrade, which stores the field with %s', async (_, changes) => {
+      const { object, write, read } = await startStore([plain, defineUpgrade({ from: plain, to: next, changes })])
+      await write(plain, ({ users }) => users.put('a', { email: 'a' }))
+      await object.upgrade()
+      const readUser = () => read(next, ({ users }) => users.get('a'))
+      expect(await readUser()).toEqual(await readUser())
+    })
+  })
+
   it('adopts a sublevel in place, and its rehearsal names the entries that do not have the type', async () => {
     const raw = defineStore()
     const { object, write, read } = await startStore([raw, unique])
