@@ -1,4 +1,5 @@
-// Tells the local operator how the authors could declare lost rows. A hint quotes stored values, so it must not leave the peer (R23).
+// Builds the hint of a finding about lost rows: the `--drops` option that would match those rows. Only the local operator sees it.
+// A hint quotes stored values, so it must not leave the peer (R23).
 
 import { profileLimits } from './column-profile.js'
 import { formatDeclaredRows, listDeclaredRows } from './declared-rows.js'

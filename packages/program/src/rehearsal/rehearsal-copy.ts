@@ -20,7 +20,7 @@ import { createVersionJob } from '../switch/switch-steps.js'
 import { copyDatabases, findDatabaseCopyBlocker, type RehearsalData } from './database-copies.js'
 import { findIsolationBlocker, listPathsSharedWithLiveProcesses } from './live-paths.js'
 import type { OutputSuppressingLauncher } from './muting-launcher.js'
-import { createRehearsalEnvironment, rehearsalHomeOf } from './rehearsal-environment.js'
+import { createRehearsalEnvironment, toRehearsalHomePath } from './rehearsal-environment.js'
 import { copyFilesForRehearsal } from './rehearsal-files.js'
 import type { RunWithIsolatedHost } from './replay-target.js'
 
@@ -80,7 +80,7 @@ async function copyFolders(init: RehearsalContext) {
 /** Replaces the rehearsal's copy with a fresh one. Returns the reason if no program may run on the new copy. */
 export async function recreateRehearsalCopy(init: RehearsalContext): Promise<string | undefined> {
   await symlinkSafeFs.remove(init.stateDirectory)
-  await symlinkSafeFs.remove(rehearsalHomeOf(init.stateDirectory))
+  await symlinkSafeFs.remove(toRehearsalHomePath(init.stateDirectory))
   const { obstacle } = await copyDataForRehearsal(init)
   init.launcher.unmute()
   return obstacle
@@ -93,7 +93,7 @@ export async function recreateRehearsalCopy(init: RehearsalContext): Promise<str
 export async function resetCopyToOldRelease(init: RehearsalContext): Promise<void> {
   const { plan, serving, overlays, databaseCopies, stateDirectory, signal } = init
   const space = serving.meta.spaces.object
-  await symlinkSafeFs.remove(rehearsalHomeOf(stateDirectory))
+  await symlinkSafeFs.remove(toRehearsalHomePath(stateDirectory))
   const isCovered =
     !overlays?.size && databaseCopies.length === 0 && plan.steps.every(each => each.program?.replicated !== true)
   if (isCovered && (await findStateFolder(stateDirectory, space)) !== undefined)

@@ -33,7 +33,7 @@ export function createRehearsalEnvironment(live: ProgramEnvironment, copy: CopyF
     stateDirectory,
     overlays,
     databaseCopies,
-    launcher: isolateLauncher(live.launcher, rehearsalHomeOf(stateDirectory)),
+    launcher: isolateLauncher(live.launcher, toRehearsalHomePath(stateDirectory)),
     volumes: live.volumes && new VolumeCopies(live.volumes.paths, live.volumes.config),
     shownDirectory: live.stateDirectory,
     outsideAccess: 'read',
@@ -84,7 +84,7 @@ class VolumeCopies extends FolderVolumes {
 }
 
 /** Returns the home folder of all commands on a copy. It outlives each command, because a release may need its files at the next start. */
-export function rehearsalHomeOf(stateDirectory: string): string {
+export function toRehearsalHomePath(stateDirectory: string): string {
   return join(dirname(stateDirectory), 'rehearsal-home')
 }
 

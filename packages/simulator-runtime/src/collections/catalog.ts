@@ -20,6 +20,7 @@ export interface MountedCollection {
   readonly indexes: readonly MountedIndex[]
 }
 
+/** Returns the key spaces of the indexes that have been built for the state in `space`. */
 export function indexSpacesOf(meta: StateMeta, space: string): IndexSpaces {
   return meta.collections?.[space]?.indexes ?? {}
 }
