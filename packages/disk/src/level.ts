@@ -1,5 +1,5 @@
 // This entry point opens a LevelDB database only after checking its files, because LevelDB itself skips damaged data without an error.
-export { copyDatabase } from './level/copy-database.js'
+export { copyDatabase, shareDatabase } from './level/copy-database.js'
 export { keepDatabaseFilesOpen } from './level/keep-files-open.js'
 export { readLevelManifest } from './level/manifest.js'
 export {

@@ -1,9 +1,10 @@
-import { mkdtemp, rm } from 'node:fs/promises'
+import { lstat, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { useAndClose } from '@instar/core'
+import { Level } from 'level'
 import { expect, it, onTestFinished } from 'vitest'
-import { copyDatabase, TableVerifier } from '../../src/level.js'
+import { copyDatabase, shareDatabase, TableVerifier } from '../../src/level.js'
 import { openDatabase } from './database.js'
 
 it('a copy of a busy database has all earlier writes, and no later write without those before it', async () => {
@@ -22,4 +23,26 @@ it('a copy of a busy database has all earlier writes, and no later write without
       expect(keys.map(key => key[0])).toEqual([...keys.keys()])
     }
   })
+})
+
+it('a shared copy reaches the tables only through symbolic links, and never touches a table that is being written', async () => {
+  const folder = await mkdtemp(join(tmpdir(), 'instar-level-copy-'))
+  onTestFinished(() => rm(folder, { recursive: true }))
+  const [live, copy, tables] = [join(folder, 'live'), join(folder, 'copy'), join(folder, 'tables')]
+  // LevelDB turns its log into a table whenever it opens the database.
+  for (const key of [1, 2]) await useAndClose(await openDatabase(live), db => db.put(Buffer.of(key), Buffer.of(key)))
+  const listTables = async (path: string) => (await readdir(path)).filter(name => name.endsWith('.ldb'))
+  const finished = await listTables(live)
+  const last = Math.max(...(await readdir(live)).map(name => parseInt(name) || 0))
+  const unfinished = [1, 2, 3, 4].map(i => join(live, `${String(last + i).padStart(6, '0')}.ldb`))
+  for (const path of unfinished) await writeFile(path, 'half a table')
+
+  await shareDatabase(live, copy, tables)
+  expect(await listTables(copy)).toEqual(finished)
+  for (const name of finished) {
+    expect((await lstat(join(copy, name))).isSymbolicLink()).toBe(true)
+    expect((await lstat(join(tables, name))).ino).toBe((await lstat(join(live, name))).ino)
+  }
+  expect(await useAndClose(new Level(copy), db => db.keys().all())).toHaveLength(2)
+  for (const path of unfinished) expect(await readFile(path, 'utf8')).toBe('half a table')
 })
