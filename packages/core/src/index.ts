@@ -270,7 +270,9 @@ export { listApplicableGates, type NamedGate } from './report/applicable-gates.j
 export { listLocalProblems } from './report/local-problems.js'
 export {
   type CalledContract,
+  type ConversionLayout,
   type HostPlan,
+  listActiveConversions,
   listPlanModules,
   listPlanPrograms,
   type ObjectPlan,
@@ -286,6 +288,7 @@ export {
   type SwitchStage,
   switchStages,
   type TransformKind,
+  type UnfinishedConversion,
   type UpgradeStep
 } from './host-plan/host-plan.js'
 export {

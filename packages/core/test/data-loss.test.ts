@@ -52,7 +52,7 @@ describe('a rollback', () => {
 it('a removed field and declared drops are losses of the upgrade itself', () => {
   const loses = 'tags in tasks (the original entries are set aside); colour in tasks (already lost in the upgrade)'
   expect(describeUpgradeLosses({ loses, drops: ['drafts'] })).toEqual([
-    'The upgrade deletes the field colour of the stored tasks, and a rollback does not restore it.',
+    'The upgrade deletes the field colour of the stored tasks, and a rollback may not restore it.',
     'The upgrade deletes data in drafts: peers accept any loss there.'
   ])
   expect(describeUpgradeLosses({ loses: 'the colours' })).toEqual([])

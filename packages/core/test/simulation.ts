@@ -97,7 +97,7 @@ interface ScheduledEvent {
 
 export interface SimulationOptions {
   /** Called when a switch succeeds. Returns a value if the newly started program may still be migrating its data. */
-  readonly onServe?: (plan: HostPlan) => { isMigrating: true; writesOutside?: true } | undefined
+  readonly onServe?: (plan: HostPlan) => Partial<Extract<EffectOutcome, { of: 'switchHost'; ok: true }>> | undefined
   /** Returns whether the migration steps of a switch can write data outside the snapshot. */
   readonly writesOutside?: () => boolean
   readonly peers: number

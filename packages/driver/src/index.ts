@@ -38,7 +38,7 @@ export {
   type StateRehearsalRequest,
   type StateRehearsalResult
 } from './state-rehearsal.js'
-export { loadStateVersion, StateTableChecker } from './state-tables.js'
+export { listConversionModules, loadStateVersion, StateTableChecker } from './state-tables.js'
 export {
   isKilledProcessError,
   type SwitchOptions,

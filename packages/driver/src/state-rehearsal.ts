@@ -50,14 +50,12 @@ interface RehearsalStorage {
   readonly scratch: () => ScratchFolderManager
   /** Returns other folders to which the rehearsal writes. Their free space is monitored too. */
   readonly others?: () => readonly string[]
-  /** Returns the size of the state in bytes. If this function is absent, `run` must check the free space itself. */
-  readonly measure?: () => Promise<number>
   readonly log: Pick<Logger, 'warn'>
 }
 
-/** Calls `run` with a temporary folder that has space for a copy of the state, and aborts `run` before the disk fills up. Never rejects. */
+/** Calls `run` with a temporary folder for a copy of the state, and aborts `run` before the disk fills up. Never rejects. */
 export async function rehearseInScratchFolder(
-  { scratch: findScratch, others, measure, log }: RehearsalStorage,
+  { scratch: findScratch, others, log }: RehearsalStorage,
   rehearsal: StateRehearsalRequest,
   run: (folder: string, signal: AbortSignal) => Promise<Omit<StateRehearsalReport, 'elapsedMs'>>
 ): Promise<StateRehearsalResult> {
@@ -72,7 +70,6 @@ export async function rehearseInScratchFolder(
     const onShort = (error: unknown): void => lowDiskSpace.abort(error)
     for (const each of [folder, ...(others?.() ?? [])])
       watches.push(new FreeSpaceMonitor({ folder: each, leaveFreeBytes: await computeDiskReserveBytes(each), onShort }))
-    if (measure) await watches[0]?.assertFreeSpace(await measure(), 'a rehearsal on a copy of the state')
     const report = await run(folder, AbortSignal.any([rehearsal.signal, lowDiskSpace.signal]))
     return { ok: true, report: { ...report, elapsedMs: performance.now() - begunMs } }
   } catch (thrown) {

@@ -1,5 +1,12 @@
 import { setTimeout as wait } from 'node:timers/promises'
-import { InstarError, omitUndefined, type StoredStateVersion } from '@instar/core'
+import {
+  InstarError,
+  listActiveConversions,
+  omitUndefined,
+  type CodeRef,
+  type StateMeta,
+  type StoredStateVersion
+} from '@instar/core'
 import { BackgroundThrottle, createDamagedStateFileError, readStateMeta } from '@instar/simulator-runtime/host'
 import type { Logger } from 'pino'
 import { TableVerifier } from '@instar/disk/level'
@@ -49,6 +56,13 @@ export class StateTableChecker {
   }
 }
 
+/** Returns the modules of a state's unfinished conversions, or undefined if it has none. */
+export function listConversionModules(meta: StateMeta): CodeRef[] | undefined {
+  // The service's code can forge the record, and the id of a bundle becomes part of a path.
+  const modules = listActiveConversions(meta).filter(each => /^[0-9a-f]{64}$/.test(each.bundle))
+  return modules.length === 0 ? undefined : modules.map(({ bundle, entry }) => ({ bundle, entry }))
+}
+
 const attemptsMax = 100
 const retryDelayMs = 100
 
@@ -67,7 +81,11 @@ export async function loadStateVersion(
       const meta = await readStateMeta(directory, tables)
       if (meta === undefined) return undefined
       const { current: version, chainId, walked, steps } = meta
-      return { version, chainId, ...omitUndefined({ walkedTo: walked?.meta.current, steps }) }
+      return {
+        version,
+        chainId,
+        ...omitUndefined({ walkedTo: walked?.meta.current, steps, conversions: listConversionModules(meta) })
+      }
     } catch (thrown) {
       const held = thrown instanceof InstarError && thrown.code === 'DataDirectoryInUse'
       if (!held || attempt === attemptsMax) throw thrown

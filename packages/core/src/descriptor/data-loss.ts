@@ -61,7 +61,7 @@ function nameFields(items: readonly string[]): string {
 export function describeUpgradeLosses({ loses, drops }: Pick<ClassUpgrade, 'loses' | 'drops'>): string[] {
   const { inUpgrade } = splitDeclaredLosses(loses)
   return [
-    ...(inUpgrade === undefined ? [] : [`The upgrade deletes ${inUpgrade}, and a rollback does not restore it.`]),
+    ...(inUpgrade === undefined ? [] : [`The upgrade deletes ${inUpgrade}, and a rollback may not restore it.`]),
     ...(drops === undefined ? [] : [`The upgrade deletes data in ${drops.join(', ')}: peers accept any loss there.`])
   ]
 }

@@ -43,6 +43,8 @@ export interface HostPlan {
    * been applied to the stored state.
    */
   readonly reverse?: readonly ReverseTransformStep[]
+  /** The modules whose converters the stored state needs; see `StateMeta.conversions`. */
+  readonly conversions?: readonly CodeRef[]
   /** How the object can still roll back from the last upgrade (§8). Absent if it cannot roll back. */
   readonly rollback?: Rollback
   /** How many times the operator has changed the service's configuration since the peer started. Default: 0. */
@@ -228,7 +230,8 @@ export type TransformKind = (typeof transformKinds)[number]
 export type StateKind = (typeof stateKinds)[number]
 
 /** Returns all modules that a host with this plan loads. */
-export function listPlanModules({ object, past, future, steps, reverse = [], rollback }: HostPlan): readonly CodeRef[] {
+export function listPlanModules(plan: HostPlan): readonly CodeRef[] {
+  const { object, past, future, steps, reverse = [], conversions = [], rollback } = plan
   const run = steps.filter(step => step.isSkipped !== true)
   return [
     object,
@@ -237,6 +240,7 @@ export function listPlanModules({ object, past, future, steps, reverse = [], rol
     ...run,
     ...run.flatMap(step => step.included ?? []),
     ...reverse,
+    ...conversions,
     ...(rollback?.by === 'exact' && rollback.isLost !== true ? [rollback.object] : [])
   ]
 }
@@ -291,6 +295,8 @@ export interface StateMeta {
   readonly spaces: StateKeyPrefixes
   /** The catalog of each state that has collections, by the state's key prefix. */
   readonly collections?: Readonly<Record<string, CollectionCatalog>>
+  /** The conversions that have left entries in their old form, oldest first. */
+  readonly conversions?: readonly UnfinishedConversion[]
   /**
    * The bundle of each future simulation object. The key is the version that introduced the simulation object's contract. That version
    * alone does not identify the code that has written a state, because a repair has a separate module for each version from which it can be
@@ -307,9 +313,14 @@ export interface StateMeta {
   }
   /**
    * The key prefixes of a new state that was built entry by entry before the switch. `chainId` identifies the version for which it was
-   * built. This state becomes stale as soon as a host serves another call (§8).
+   * built. This state becomes stale as soon as a host serves another call (§8). `failure` is set if one of the last writes cannot be converted.
    */
-  readonly prepared?: { readonly chainId: string; readonly object: string; readonly past: string }
+  readonly prepared?: {
+    readonly chainId: string
+    readonly object: string
+    readonly past: string
+    readonly failure?: string
+  }
   /**
    * A checkpoint of a multi-version upgrade, written after each completed step (§14). Until the whole upgrade is done, the other fields of
    * this record still describe the state from before the upgrade. The checkpoint becomes stale as soon as a host serves another call.
@@ -346,6 +357,48 @@ export interface CollectionCatalog {
   readonly former?: Readonly<Record<string, string>>
   /** The version that was rolled back. Set until the entries have been fitted to the old version's collections. */
   readonly rolledBackFrom?: number
+  /** The collections that are known to fit after that rollback. */
+  readonly fitting?: readonly string[]
+}
+
+/**
+ * A derived upgrade that has switched without rewriting its collections (§8). The module of the upgrade converts their entries at each read
+ * and write, until a sweep has stored them in the new form.
+ */
+export interface UnfinishedConversion extends CodeRef {
+  /** The version whose upgrade this is. */
+  readonly version: number
+  /** The key prefix of the converted state. */
+  readonly state: string
+  /** The key prefix of the rebuilt entries. It identifies the conversion, and begins the names of its other key prefixes. */
+  readonly space: string
+  readonly layout: ConversionLayout
+  /** The key prefix of each index that only the old version has, by the index's id. */
+  readonly oldIndexes: Readonly<Record<string, string>>
+  /** The key prefix of each index that has the same rows in both versions, by its id in the old version. */
+  readonly sharedIndexes: Readonly<Record<string, string>>
+}
+
+/** What a derived upgrade does with each collection of its two classes. */
+export interface ConversionLayout {
+  /** These collections do not change. */
+  readonly kept: readonly string[]
+  /** The entries of these collections are converted at each read and write. */
+  readonly converted: readonly string[]
+  /** These collections are built before the switch, or are added or dropped. */
+  readonly rebuilt: readonly string[]
+  /** Whether the data outside collections is built before the switch too. Otherwise it does not change. */
+  readonly rebuildsUntyped: boolean
+}
+
+/** Lists the conversions whose code a host needs: those of the served states, and of the copy that a rollback restores. */
+export function listActiveConversions({ conversions = [], spaces, before }: StateMeta): UnfinishedConversion[] {
+  const used = [spaces, before?.spaces ?? spaces].flatMap(({ object, past, future }) => [
+    object,
+    ...Object.values(past),
+    ...Object.values(future)
+  ])
+  return conversions.filter(each => used.includes(each.state))
 }
 
 /** The stored state of one version. */
@@ -357,6 +410,11 @@ export interface RestorableState extends VersionState {
   readonly generation: number
   /** The wall clock time at which the object stopped using this state. The backup lacks all later changes. */
   readonly sinceMs: number
+  /**
+   * Set if the state is in a checkpoint: a copy of the database that shares its table files. The live database has gone on to change the
+   * key prefixes in `spaces`. `bundles` are those of the checkpoint's unfinished conversions.
+   */
+  readonly checkpoint?: { readonly bytes: number; readonly bundles: readonly string[] }
 }
 
 /** The key prefixes under which the state database stores the state of the object, and of each simulation object that has a state. */

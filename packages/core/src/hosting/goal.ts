@@ -51,7 +51,7 @@ import {
 } from './programs.js'
 import { listBaselineMigrationSteps } from '../descriptor/migration-steps.js'
 import { migrationStepsAtVersion } from '../version-log/migration-steps.js'
-import { mayBeMigratingData, type PeerState } from '../state/state.js'
+import { mayBeMigratingData, type PeerState, type VersionProgress } from '../state/state.js'
 import { omitUndefined } from '../primitives/defined.js'
 import { listProgramBundles } from '../descriptor/program.js'
 import { listIncludedMigrations } from '../version-log/channels.js'
@@ -121,7 +121,20 @@ function desiredObjectVersion(state: PeerState): number {
   const left = switching.find(({ phase }) => phase === 'rollingBack')
   // If a failed rollback left the host process down, first restart it with the current version, and only then retry the rollback (P2).
   if (left === undefined || (left.attempt > 0 && state.host.status === 'down')) return state.running
-  return hasAbandonedRollback(state) ? state.running : rollbackTargetOf(state, left.version)
+  if (hasAbandonedRollback(state) || startsBeforeRevert(state, left)) return state.running
+  return rollbackTargetOf(state, left.version)
+}
+
+/**
+ * Whether a peer that was stopped during a revert first starts the reverted version. That host converts the collections back while it
+ * serves calls (§8). The same holds for a host that cannot write. The peer tries this only once, because the version may not start at
+ * all. A start on a full disk does not count.
+ */
+function startsBeforeRevert({ host, log, lineage }: PeerState, { version, cause }: VersionProgress): boolean {
+  const upgrade = lineage && findClassUpgrade(log, lineage, version)
+  const convertsCollections = upgrade?.back === 'transform' && upgrade.collections !== undefined
+  const mayStart = host.failures === 0 || host.lastError?.code === 'diskFull'
+  return convertsCollections && cause?.code === 'replaced' && (host.status === 'down' ? mayStart : host.isSpent)
 }
 
 const programRollbacksMax = 3
@@ -193,7 +206,7 @@ export function buildHostPlan(state: PeerState, goal: DesiredHostVersions, plan:
     steps: buildUpgradeSteps(state, lineage, goal.object),
     ...(goal.rollBack ? planRollbackFields(state, lineage, object) : { rollBack: undefined }),
     ...(skipsEarlierVersion(state, Math.max(goal.object, state.running)) && { skips: true }),
-    ...omitUndefined({ rollback, configChanges }),
+    ...omitUndefined({ rollback, configChanges, conversions: state.host.conversions }),
     durability: object.upgrade.durability,
     limits: {
       loadMs: state.config.timing.loadMs,

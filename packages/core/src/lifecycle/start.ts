@@ -94,6 +94,7 @@ export function restoreStateAtStart(context: StepContext, boot: Extract<CoreEven
   restoreUpdates(context, boot.entries, boot.launch)
   state.host.stateVersion = boot.found?.version
   state.host.steps = boot.found?.steps
+  state.host.conversions = boot.found?.conversions
   refreshPeerLineage(state)
   if (state.lineage === undefined) {
     if (boot.found !== undefined)

@@ -1,4 +1,5 @@
 import type { CrashCounts } from '../health/crashes.js'
+import type { CodeRef } from '../descriptor/fields.js'
 import type { HostPlan, SwitchStage } from '../host-plan/host-plan.js'
 import type { Reason } from '../reason.js'
 
@@ -33,6 +34,8 @@ export interface HostState extends CrashCounts {
   stateVersion: number | undefined
   /** The names of the migration steps that have run on the stored state; see `StateMeta.steps`. */
   steps?: readonly string[] | undefined
+  /** The modules that the stored state may need for its unfinished conversions; see `StateMeta.conversions`. */
+  conversions?: readonly CodeRef[] | undefined
   /**
    * Whether the host can no longer write its state, for example after a full disk. A new process with the same host plan must then replace
    * the host.
@@ -164,4 +167,6 @@ export interface OldStateBackup {
    * moves this backup to a separate folder instead of deleting it.
    */
   readonly isUnique?: true
+  /** The bundles of the state's unfinished conversions. A restored state cannot be read without them. */
+  readonly bundles?: readonly string[]
 }

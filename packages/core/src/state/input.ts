@@ -1,5 +1,6 @@
 import type { Announcement, VersionRef } from '../announcement/announcement.js'
 import type { Descriptor } from '../descriptor/descriptor.js'
+import type { CodeRef } from '../descriptor/fields.js'
 import type { ScheduleDecision } from './schedule-inputs.js'
 import type { StateMeta, SwitchStage } from '../host-plan/host-plan.js'
 import type { JournalEntry, OperatorCommand } from './journal-entries.js'
@@ -18,7 +19,10 @@ import type { Reason } from '../reason.js'
  * The version of the stored state, from its `meta` record (§10). `walkedTo` is set if an upgrade through several versions was interrupted.
  * It is the last version to which the state was fully converted (§14).
  */
-export type StoredStateVersion = VersionRef & { readonly walkedTo?: number } & Pick<StateMeta, 'steps'>
+export type StoredStateVersion = VersionRef & {
+  readonly walkedTo?: number
+  readonly conversions?: readonly CodeRef[]
+} & Pick<StateMeta, 'steps'>
 
 /** An event that is fed into the core. The calling code must already have verified any data from other peers. */
 export type CoreEvent =
@@ -271,6 +275,8 @@ export type SwitchOutcome =
       readonly ok: true
       readonly stateVersion: number
       readonly steps?: StateMeta['steps']
+      /** The modules of the state's unfinished conversions. */
+      readonly conversions?: readonly CodeRef[] | undefined
       readonly building: readonly number[]
       /** The program may still be migrating its data. The event `firstStartEnded` follows when the migration has ended. */
       readonly isMigrating?: true

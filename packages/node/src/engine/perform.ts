@@ -20,7 +20,13 @@ import {
   type ScheduleDecision,
   type ScheduleInputs
 } from '@instar/core'
-import { isKilledProcessError, toDriverError, type Driver, type SwitchStageDetail } from '@instar/driver'
+import {
+  isKilledProcessError,
+  listConversionModules,
+  toDriverError,
+  type Driver,
+  type SwitchStageDetail
+} from '@instar/driver'
 import type { AnnouncementService, BundleExchange, BundleFetchProgress } from '@instar/network'
 import type { BundleStore } from '@instar/network/store'
 import type { Logger } from 'pino'
@@ -248,6 +254,7 @@ export class EffectRunner {
         ok: true,
         stateVersion: result.meta.current,
         steps: result.meta.steps,
+        conversions: listConversionModules(result.meta),
         ...(result.isMigrating && { isMigrating: true }),
         ...(result.writesOutside && { writesOutside: true }),
         building

@@ -285,7 +285,7 @@ async function draftPreviousCode(
           ...(loss === undefined ? [] : [`Peers that have committed version ${version} roll back. ${loss}`]),
           ...(inUpgrade === undefined
             ? []
-            : [`Version ${version} has deleted ${inUpgrade}, and the revert does not restore it.`])
+            : [`Version ${version} has deleted ${inUpgrade}, and the revert may not restore it.`])
         ]
       })
   )

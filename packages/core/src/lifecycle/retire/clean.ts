@@ -115,6 +115,9 @@ function computeNeededBundles(state: Readonly<PeerState>, now: Now): NeededBundl
   for (const upgrade of [...own.flatMap(each => each.descriptor.classes), ...listUpgradesNeededByChannels(state)])
     for (const bundle of listUpgradeBundles(upgrade)) needed.add(bundle)
   for (const bundle of listExtendedBundles(log, lowest.version, needed)) needed.add(bundle)
+  // A state cannot be read without the code of its unfinished conversions, however old their versions are.
+  for (const { bundle } of host.conversions ?? []) needed.add(bundle)
+  for (const { bundles = [] } of retainedStates(state, now.wallMs)) for (const bundle of bundles) needed.add(bundle)
   for (const plan of [host.plan, host.switching?.plan])
     if (plan !== undefined) for (const bundle of listPlanBundles(plan)) needed.add(bundle)
   return { bundles: needed, because: `everything from version ${from} on stays: ${lowest.because}` }

@@ -216,7 +216,7 @@ function canIncludeVersion(context: StepContext, progress: VersionProgress): boo
   if ([upgrade, state.host.plan?.object].some(each => serviceTraitsOf(each).hasSettledCheck)) return false
   // The schedule option `beforeLast` makes the last member of a group wait before it installs this version. So the version needs a separate upgrade.
   if (upgrade?.schedule.beforeLast !== undefined) return false
-  if (changesCollectionsInPlace(state, version)) return false
+  if (needsPassOverEntries(state, version)) return false
   const gate = findCodeGateWait(state, version, now) ?? findOperatorPolicyWait(state, progress, upgrade?.schedule, now)
   if (gate !== undefined || !isCommittedByMajority(state, version, now)) return false
   if (upgrade === undefined) return true
@@ -230,9 +230,14 @@ function canIncludeVersion(context: StepContext, progress: VersionProgress): boo
   )
 }
 
-/** Whether a version gives the stored entries other collections. A multi-version upgrade is rehearsed on an empty state, and would miss a bad entry. */
-function changesCollectionsInPlace({ log, lineage, running }: PeerState, version: number): boolean {
-  if (lineage === undefined || findClassUpgrade(log, lineage, version)?.collections === undefined) return false
+/**
+ * Whether a version derives the conversion of the stored entries, or gives them other collections. The peer reads them all before that
+ * switch, while calls continue. In a multi-version upgrade, calls would wait for it.
+ */
+function needsPassOverEntries({ log, lineage, running }: PeerState, version: number): boolean {
+  const upgrade = lineage && findClassUpgrade(log, lineage, version)
+  if (lineage === undefined || upgrade === undefined) return false
+  if (upgrade.transform === 'entries' && upgrade.uses?.includes('derivation') === true) return true
   const from = Math.max(running, previousVersionOnUpgradePath(log, lineage, version))
   return classifyCollectionChange(log, lineage, from, version) !== undefined
 }

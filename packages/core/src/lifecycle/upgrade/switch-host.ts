@@ -229,6 +229,7 @@ export function handleSwitchOutcome(context: StepContext, outcome: SwitchOutcome
     host.stateVersion = outcome.stateVersion
     host.steps = outcome.steps
   }
+  host.conversions = outcome.ok ? outcome.conversions : listConversionsAfterFailure(host, switching.plan)
   if (outcome.ok) {
     host.status = 'up'
     host.goal = switching.goal
@@ -268,6 +269,21 @@ export function handleSwitchOutcome(context: StepContext, outcome: SwitchOutcome
   restartPendingIntroductions(context)
   // The operator changed the service's configuration during the switch, so retry without a delay.
   if (switching.plan.configChanges !== host.configChanges) host.retryMonoMs = 0
+}
+
+/**
+ * Lists the modules that the state may need after a failed switch. A revert may have begun to convert entries back, and an upgrade may have
+ * been stored. Other code of the plan must stay out, because loading it may be what has failed (P2).
+ */
+function listConversionsAfterFailure(host: HostState, { steps, reverse = [] }: HostPlan): HostState['conversions'] {
+  const { conversions, stateVersion = 0 } = host
+  const begun = [
+    ...steps.filter(each => each.transform === 'entries' && each.to === stateVersion),
+    ...reverse.filter(each => each.from === stateVersion)
+  ].filter(each => each.program === undefined && conversions?.some(({ bundle }) => bundle === each.bundle) !== true)
+  return begun.length === 0
+    ? conversions
+    : [...(conversions ?? []), ...begun.map(({ bundle, entry }) => ({ bundle, entry }))]
 }
 
 type SwitchFailure = Extract<SwitchOutcome, { ok: false }>
