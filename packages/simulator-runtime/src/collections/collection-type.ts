@@ -14,6 +14,7 @@ import {
   isNullishShape,
   listShapesRecursively,
   listUnionOptions,
+  normalisationDescription,
   type ValidatorShape
 } from '../definition/derive/shapes/shape.js'
 import {
@@ -51,6 +52,11 @@ export function listIndexDefinitions(types: CollectionTypes): IndexDefinition[] 
   return [...types.values()].flatMap(each => each.indexes)
 }
 
+/** Returns the fingerprint of each collection, by its name. */
+export function computeFingerprints(types: CollectionTypes): Record<string, string> {
+  return Object.fromEntries(Array.from(types, ([name, type]) => [name, type.computeFingerprint()]))
+}
+
 /** Returns the function that validates a stored entry: by its collection's types, or else by the author's `readEntry`. */
 export function createEntryValidator(types: CollectionTypes, readEntry: ReadEntry | undefined): ReadEntry | undefined {
   if (types.size === 0) return readEntry
@@ -72,10 +78,12 @@ export class CollectionType {
   readonly hasTextKeys: boolean
   /** Whether the types have rules that the fingerprint does not cover, such as `refine`. */
   readonly hasHiddenRules: boolean
+  /** Whether validation can change a value, other than by filling in a default. */
+  readonly mayNormalise: boolean
   /** Whether a stored value may lack a default. Only then does a read run the validator. */
   readonly #lacksDefault: (stored: unknown) => boolean
   /** The names of the fields whose default is a time or a random value. */
-  readonly #computedFields: readonly string[]
+  readonly computedFields: readonly string[]
 
   constructor(name: string, definition: CollectionDefinition) {
     assertValidDefinition(name, definition)
@@ -91,8 +99,9 @@ export class CollectionType {
     this.indexes = Object.entries(definition.indexes).map(([index, init]) => compileIndex(name, index, init, value))
     this.hasTextKeys = listUnionOptions(key).every(isText)
     this.hasHiddenRules = parts.some(each => isForeign(each) || each.rules?.includes(customConditionDescription))
+    this.mayNormalise = parts.some(each => isForeign(each) || each.rules?.includes(normalisationDescription))
     this.#lacksDefault = createMissingDefaultCheck(value)
-    this.#computedFields = parts.flatMap(shape =>
+    this.computedFields = parts.flatMap(shape =>
       listFieldsWithDefault(shape).filter(key => findConstantDefault(shape, key) === undefined)
     )
   }
@@ -120,10 +129,15 @@ export class CollectionType {
   /** Validates an entry, and encodes its value with the defaults filled in. @throws TypeError with the path of the invalid part */
   encodeValue(key: unknown, value: unknown): Buffer {
     try {
-      return encodeStoredValue(keepUndeclaredFields(this.#validate(key, value), value))
+      return encodeStoredValue(this.parseValue(key, value))
     } catch (cause) {
       throw new TypeError(`the collection ${this.name} refuses an entry: ${messageOf(cause)}`, { cause })
     }
+  }
+
+  /** Validates an entry, and returns its value as a read would. @throws TypeError */
+  parseValue(key: unknown, value: unknown): unknown {
+    return keepUndeclaredFields(this.#validate(key, value), value)
   }
 
   /** Decodes a value, and fills in the defaults that it lacks. An invalid value stays as it is, because a read must not fail. */
@@ -147,9 +161,9 @@ export class CollectionType {
 
   /** Describes a field that a valid entry lacks, and that each read would fill with another value. Returns `undefined` if there is none. */
   describeMissingComputedDefault(bytes: Buffer): string | undefined {
-    if (this.#computedFields.length === 0) return undefined
+    if (this.computedFields.length === 0) return undefined
     const filled = listFilledFields(this.decodeValue(bytes), decodeStoredValue(bytes))
-    const field = filled.find(each => this.#computedFields.includes(each))
+    const field = filled.find(each => this.computedFields.includes(each))
     return (
       field && `${field} is missing, and its default is a time or a random value: store it with \`added\` in a change`
     )

@@ -199,7 +199,11 @@ class CollectionView extends RangeReader implements Collection<unknown, unknown,
 }
 
 /** Encodes the largest part of an invalid value that is valid. Returns `undefined` if there is none, or if the key is invalid. */
-export function encodeFittingPart({ type }: MountedCollection, key: unknown, value: unknown): Buffer | undefined {
+export function encodeFittingPart(
+  { type }: Pick<MountedCollection, 'type'>,
+  key: unknown,
+  value: unknown
+): Buffer | undefined {
   try {
     return type.encodeValue(key, fitValue(type.definition.value, value))
   } catch {

@@ -1,5 +1,5 @@
 import type { EntryChunkIterator, StateAccess } from '../state/access.js'
-import { toPrefixUpperBound } from '../state/view.js'
+import { subtractPrefixes } from '../state/view.js'
 import type { ByteKey, ByteKeyRange } from '../state/write-layer.js'
 import type { MountedCollection } from './catalog.js'
 
@@ -28,7 +28,10 @@ export class UntypedStateAccess implements StateAccess {
 
   entries(range: ByteKeyRange, reverse: boolean, limit: number): EntryChunkIterator {
     this.#assertUntyped(range.lower)
-    const ranges = this.#subtractCollections(range)
+    const ranges = subtractPrefixes(
+      range,
+      this.#collections.map(each => each.prefix)
+    )
     // Open all iterators now, so that none sees later writes.
     const sources = (reverse ? ranges.reverse() : ranges).map(each => this.#access.entries(each, reverse, limit))
     let at = 0
@@ -52,17 +55,6 @@ export class UntypedStateAccess implements StateAccess {
 
   end(): void {
     this.#access.end()
-  }
-
-  #subtractCollections(range: ByteKeyRange): ByteKeyRange[] {
-    const ranges: ByteKeyRange[] = []
-    let rest = range
-    for (const prefix of this.#collections.map(each => each.prefix).sort()) {
-      if (prefix < rest.lower || prefix > rest.upper) continue
-      ranges.push({ ...rest, upper: prefix, upperInside: false })
-      rest = { ...rest, lower: toPrefixUpperBound(prefix), lowerInside: true }
-    }
-    return rest.lower > rest.upper ? ranges : [...ranges, rest]
   }
 
   #assertUntyped(key: ByteKey): void {

@@ -2,11 +2,38 @@ import { errorCodeOf, InstarError, messageOf, type ErrorCode } from '@instar/cor
 import { Level } from 'level'
 import {
   type BinaryLevelDatabase,
+  type LevelSnapshot,
   type LockTimeout,
   openVerifiedDatabase,
   type TableVerifier
 } from '@instar/disk/level'
 import { byteKeyToBuffer, type ByteKey } from './write-layer.js'
+
+/** The methods of Level that a host uses. `ConvertingDatabase` has them too, and shows each entry in its newest form. */
+export interface StateDatabase extends Pick<BinaryLevelDatabase, 'snapshot' | 'close'> {
+  /** The directory. A database in memory has none. */
+  readonly location?: string
+  getSync(key: Buffer, options?: { readonly snapshot?: LevelSnapshot }): Buffer | undefined
+  iterator(options: LevelRange): { nextv(count: number): Promise<Array<[Buffer, Buffer]>>; close(): Promise<void> }
+  batch(operations: LevelOperation[], options: { readonly sync?: boolean }): Promise<void>
+  /** This method and `clear` never convert. Use them only for whole key spaces. */
+  keys(options: LevelRange): { all(): Promise<Buffer[]> }
+  clear(options: LevelRange): Promise<void>
+}
+
+/** The options of Level's iterators. */
+export interface LevelRange {
+  readonly gt?: Buffer
+  readonly gte?: Buffer
+  readonly lt?: Buffer
+  readonly lte?: Buffer
+  readonly reverse?: boolean
+  readonly limit?: number
+  readonly snapshot?: LevelSnapshot
+  readonly highWaterMarkBytes?: number
+}
+
+export type LevelOperation = { type: 'put'; key: Buffer; value: Buffer } | { type: 'del'; key: Buffer }
 
 /**
  * Opens the state database of a peer and verifies that no stored batch is missing.
@@ -31,6 +58,16 @@ export async function openStateDatabase(
   }
 }
 
+/**
+ * Opens a copy that `shareDatabase` has made for a rehearsal. It checks no file, because the tables are links to files that the peer checks.
+ * @throws InstarError StateDamaged, DiskFull
+ */
+export async function openStateCopy(directory: string): Promise<BinaryLevelDatabase> {
+  const db = new Level<Buffer, Buffer>(directory, { keyEncoding: 'buffer', valueEncoding: 'buffer' })
+  await db.open().catch((error: unknown) => Promise.reject(toStateDatabaseError(error, directory)))
+  return db
+}
+
 /** Returns the error for a state file whose contents have changed since they were written. */
 export function createDamagedStateFileError(path: string, what: string): InstarError {
   return new InstarError(
@@ -41,19 +78,24 @@ export function createDamagedStateFileError(path: string, what: string): InstarE
 }
 
 /** Node-only methods of `level`. Its type declarations omit them because they do not exist in browsers. */
-interface NodeLevelMethods {
+export interface NodeLevelMethods {
   compactRange(start: Buffer, end: Buffer): Promise<void>
   approximateSize(start: Buffer, end: Buffer): Promise<number>
   /** Reads a LevelDB statistic. An in-memory database lacks this method. */
-  getProperty?(name: string): string
+  getProperty?(name: string): string | undefined
 }
 
 /** A key that is greater than every stored key. */
 const afterAllKeys = Buffer.from([0xff])
 
 /** Moves all entries from LevelDB's log into its tables. LevelDB does this whenever it is asked to compact, even for an empty range. */
-export async function flushLogToTables(db: BinaryLevelDatabase): Promise<void> {
-  await (db as BinaryLevelDatabase & NodeLevelMethods).compactRange(afterAllKeys, afterAllKeys)
+export async function flushLogToTables(db: StateDatabase): Promise<void> {
+  await (db as StateDatabase & NodeLevelMethods).compactRange(afterAllKeys, afterAllKeys)
+}
+
+/** Frees the disk space of the overwritten and deleted entries in a range. Reads and writes continue meanwhile. */
+export async function compactRange(db: StateDatabase, from: ByteKey, to: ByteKey): Promise<void> {
+  await (db as StateDatabase & NodeLevelMethods).compactRange(byteKeyToBuffer(from), byteKeyToBuffer(to))
 }
 
 /**
@@ -64,15 +106,13 @@ export async function flushLogToTables(db: BinaryLevelDatabase): Promise<void> {
 const newTablesMax = 10
 
 /** Returns whether LevelDB merges its tables more slowly than new ones arrive. Background work should then write less. */
-export function isCompactionLagging(db: BinaryLevelDatabase): boolean {
-  return (
-    Number((db as BinaryLevelDatabase & NodeLevelMethods).getProperty?.('leveldb.num-files-at-level0')) >= newTablesMax
-  )
+export function isCompactionLagging(db: StateDatabase): boolean {
+  return Number((db as StateDatabase & NodeLevelMethods).getProperty?.('leveldb.num-files-at-level0')) >= newTablesMax
 }
 
 /** Estimates how many bytes a range of entries uses in LevelDB's tables. Entries that are only in the log are not counted. */
-export async function estimateRangeBytesOnDisk(db: BinaryLevelDatabase, from: ByteKey, to: ByteKey): Promise<number> {
-  return (db as BinaryLevelDatabase & NodeLevelMethods).approximateSize(byteKeyToBuffer(from), byteKeyToBuffer(to))
+export async function estimateRangeBytesOnDisk(db: StateDatabase, from: ByteKey, to: ByteKey): Promise<number> {
+  return (db as StateDatabase & NodeLevelMethods).approximateSize(byteKeyToBuffer(from), byteKeyToBuffer(to))
 }
 
 /**
@@ -132,7 +172,7 @@ function causeOf(error: unknown): unknown {
 
 /** A state database and its directory. */
 export interface DatabaseWithDirectory {
-  readonly db: BinaryLevelDatabase
+  readonly db: StateDatabase
   readonly directory: string
 }
 

@@ -1,5 +1,5 @@
-import type { StateKeyPrefixes, StateMeta } from '@instar/core'
-import type { BinaryLevelDatabase } from '@instar/disk/level'
+import type { StateKeyPrefixes, StateMeta, UnfinishedConversion } from '@instar/core'
+import type { StateDatabase } from './database.js'
 import { byteKeyToBuffer, type ByteKey } from './write-layer.js'
 import { toPrefixKeyRange, toPrefixUpperBound } from './view.js'
 
@@ -29,11 +29,21 @@ export function toConversionRecordsPrefix(space: string): ByteKey {
 
 /**
  * Returns the name of the key space for entries that a reverse transform cannot convert without losing data. The transform saves these
- * entries there for the operator.
+ * entries there for the operator. A conversion uses it as its extra key space.
  * @param space the key space of the state that the reverse transform builds
  */
 export function toLossyEntriesKeySpace(space: string): string {
   return `${space}.lossy`
+}
+
+/** Returns the key of a conversion's cursor. */
+export function toCursorKey({ space }: UnfinishedConversion): ByteKey {
+  return toKeySpacePrefix(`${space}.cursor`)
+}
+
+/** Lists the key spaces with the entries and the cursor of a conversion, given its field `space`. */
+export function listConversionKeySpaces(space: string): string[] {
+  return [space, toLossyEntriesKeySpace(space), `${space}.cursor`]
 }
 
 /**
@@ -59,7 +69,7 @@ export function toUndoKeySpace({ spaces }: StateMeta): string {
 
 /** Returns all key spaces to which the `meta` record refers. Any other key space may be deleted. */
 export function collectReferencedKeySpaces(meta: StateMeta): ReadonlySet<string> {
-  const { before, prepared, walked, kept = [], unique = {}, collections = {} } = meta
+  const { before, prepared, walked, unique = {}, collections = {} } = meta
   return new Set([
     ...listKeySpaces(meta.spaces),
     ...(before === undefined ? [] : [...listKeySpaces(before.spaces), toUndoKeySpace(meta)]),
@@ -67,10 +77,25 @@ export function collectReferencedKeySpaces(meta: StateMeta): ReadonlySet<string>
     ...Object.values(collections).flatMap(({ indexes, former = {} }) =>
       [indexes, former].flatMap(Object.values<string>)
     ),
-    ...kept.flatMap(each => listKeySpaces(each.spaces)),
+    ...listRetainedKeySpaces(meta),
+    ...listNeededConversions(meta).flatMap(({ space, oldIndexes, sharedIndexes }) => [
+      ...listConversionKeySpaces(space),
+      ...[oldIndexes, sharedIndexes].flatMap(Object.values<string>)
+    ]),
     ...(prepared === undefined ? [] : [prepared.object, prepared.past]),
     ...(walked === undefined ? [] : collectReferencedKeySpaces(walked.meta))
   ])
+}
+
+/** Lists the conversions of the states that are served or retained. */
+export function listNeededConversions(meta: StateMeta): UnfinishedConversion[] {
+  const { spaces, before, conversions = [] } = meta
+  const states = [...[spaces, before?.spaces ?? spaces].flatMap(listKeySpaces), ...listRetainedKeySpaces(meta)]
+  return conversions.filter(each => states.includes(each.state))
+}
+
+function listRetainedKeySpaces({ kept = [] }: StateMeta): string[] {
+  return kept.flatMap(each => (each.checkpoint === undefined ? listKeySpaces(each.spaces) : []))
 }
 
 /**
@@ -80,7 +105,7 @@ export function collectReferencedKeySpaces(meta: StateMeta): ReadonlySet<string>
  * @param isNamed returns whether a state must be kept. It is called immediately before that state would be deleted.
  */
 export async function deleteUnusedKeySpaces(
-  db: BinaryLevelDatabase,
+  db: StateDatabase,
   isNamed: (space: string) => boolean,
   options: {
     readonly signal: AbortSignal
@@ -112,7 +137,7 @@ export async function deleteUnusedKeySpaces(
   }
 }
 
-async function findNextKeySpace(db: BinaryLevelDatabase, from: ByteKey): Promise<string | undefined> {
+async function findNextKeySpace(db: StateDatabase, from: ByteKey): Promise<string | undefined> {
   const [key] = await db
     .keys({ gte: byteKeyToBuffer(from), lt: byteKeyToBuffer(toPrefixUpperBound(dataPrefix)), limit: 1 })
     .all()

@@ -1,9 +1,11 @@
 import { omitUndefined } from '@instar/core'
-import type { BinaryLevelDatabase, LevelSnapshot } from '@instar/disk/level'
+import type { LevelSnapshot } from '@instar/disk/level'
+import type { StateDatabase } from './database.js'
 import type { EntryChunkIterator } from './access.js'
+import { subtractPrefixes } from './view.js'
 import { type ByteKey, type ByteKeyRange, byteKeyToBuffer, mergeLayerEntries, type WriteLayer } from './write-layer.js'
 
-interface ReadOptions {
+export interface ReadOptions {
   readonly reverse: boolean
   readonly limit: number
   readonly snapshot?: LevelSnapshot | undefined
@@ -12,10 +14,10 @@ interface ReadOptions {
 }
 
 /** The options for reading a whole range in large chunks. With small chunks, most of the time would be spent waiting for LevelDB's worker thread. */
-const bulkReadOptions: ReadOptions = { reverse: false, limit: -1, highWaterMarkBytes: 256 * 1024 }
+export const bulkReadOptions: ReadOptions = { reverse: false, limit: -1, highWaterMarkBytes: 256 * 1024 }
 
 export function iterateStoredEntries(
-  db: BinaryLevelDatabase,
+  db: StateDatabase,
   range: ByteKeyRange,
   options = bulkReadOptions
 ): EntryChunkIterator {
@@ -37,7 +39,7 @@ export function iterateStoredEntries(
 
 /** Merges stored entries with the writes of `layers`, which are not stored yet. A write replaces the stored entry with the same key. */
 export function iterateMergedEntries(
-  db: BinaryLevelDatabase,
+  db: StateDatabase,
   layers: readonly WriteLayer[],
   range: ByteKeyRange,
   how: ReadOptions
@@ -73,6 +75,36 @@ export function iterateMergedEntries(
   }
 
   return { next, close: () => stored.close() }
+}
+
+/** Joins iterators into one. Each is opened when the previous one has ended. */
+export function chainEntryIterators(openers: ReadonlyArray<() => EntryChunkIterator>): EntryChunkIterator {
+  let at = 0
+  let source: EntryChunkIterator | undefined
+  return {
+    async next(count) {
+      while ((source ??= openers[at++]?.()) !== undefined) {
+        const entries = await source.next(count)
+        if (entries.length > 0) return entries
+        await source.close()
+        source = undefined
+      }
+      return []
+    },
+    async close() {
+      at = openers.length
+      await source?.close()
+    }
+  }
+}
+
+/** Returns the stored entries of a range, without those under the `skipped` prefixes. */
+export function iterateEntriesExcept(
+  db: StateDatabase,
+  range: ByteKeyRange,
+  skipped: readonly ByteKey[] = []
+): EntryChunkIterator {
+  return chainEntryIterators(subtractPrefixes(range, skipped).map(each => () => iterateStoredEntries(db, each)))
 }
 
 /** Yields all entries of `source` in chunks. Closes the source afterwards, even if the consumer stops early. */

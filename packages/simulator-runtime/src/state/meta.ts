@@ -2,8 +2,9 @@ import { lstat, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { ignoreMissingFile, InstarError, sha256Hex, useAndClose, type StateMeta } from '@instar/core'
 import { writeFileSynced } from '@instar/disk'
-import { type BinaryLevelDatabase, type LevelSnapshot, TableVerifier } from '@instar/disk/level'
-import { openStateDatabase } from './database.js'
+import { type LevelSnapshot, TableVerifier } from '@instar/disk/level'
+import { openStateDatabase, type StateDatabase } from './database.js'
+import { listNeededConversions } from './key-spaces.js'
 import { byteKeyToBuffer, type ByteKey, type WriteLayer } from './write-layer.js'
 
 const metaKey: ByteKey = 'meta'
@@ -26,7 +27,7 @@ export interface StoredMetaRecord {
  * @throws InstarError StateDamaged
  */
 export async function readMetaRecord(
-  db: BinaryLevelDatabase,
+  db: StateDatabase,
   directory: string,
   snapshot?: LevelSnapshot
 ): Promise<StoredMetaRecord | undefined> {
@@ -38,7 +39,11 @@ export async function readMetaRecord(
 }
 
 export function putMetaRecord(layer: WriteLayer, { className, meta }: StoredMetaRecord): void {
-  const text = JSON.stringify({ format: 1, className, meta })
+  const { conversions: _listed, ...rest } = meta
+  const conversions = listNeededConversions(meta)
+  // Instar 0.5.0 refuses format 2. It would take the old form of an entry for the new one, and a checkpoint for the live state.
+  const format = conversions.length > 0 || meta.kept?.some(each => each.checkpoint !== undefined) === true ? 2 : 1
+  const text = JSON.stringify({ format, className, meta: conversions.length === 0 ? rest : { ...rest, conversions } })
   layer.entries.set(metaKey, Buffer.from(`${sha256Hex(text)} ${text}`))
 }
 
@@ -63,7 +68,7 @@ function parseMeta(bytes: Buffer, directory: string): StoredMetaRecord {
     throw createDamagedMetaError(directory, 'the record of its version has a wrong checksum')
   }
   const { format, className, meta } = JSON.parse(text) as StoredMetaRecord & { readonly format: number }
-  if (format !== 1)
+  if (format !== 1 && format !== 2)
     throw createDamagedMetaError(directory, `its record has format ${format}, which this release cannot read`)
   return { className, meta }
 }

@@ -1,4 +1,5 @@
-import { type BinaryLevelDatabase, type LevelSnapshot, syncOlderLevelLogs } from '@instar/disk/level'
+import { type LevelSnapshot, syncOlderLevelLogs } from '@instar/disk/level'
+import type { LevelOperation, StateDatabase } from './database.js'
 import { type ByteKey, byteKeyToBuffer, WriteLayer } from './write-layer.js'
 
 /**
@@ -28,7 +29,7 @@ interface Waiter {
  * Commands also see writes that are not stored yet. A command is acknowledged once its batch has the durability that the class requires.
  */
 export class StateStore {
-  readonly db: BinaryLevelDatabase
+  readonly db: StateDatabase
   readonly #options: StateStoreOptions
   #pending = new WriteLayer()
   #pendingWaiters: Waiter[] = []
@@ -48,7 +49,7 @@ export class StateStore {
   #hasBackgroundWrite = false
   commits = 0
 
-  constructor(db: BinaryLevelDatabase, options: StateStoreOptions) {
+  constructor(db: StateDatabase, options: StateStoreOptions) {
     this.db = db
     this.#options = options
   }
@@ -223,10 +224,8 @@ export class StateStore {
   }
 }
 
-type Operation = { type: 'put'; key: Buffer; value: Buffer } | { type: 'del'; key: Buffer }
-
-function toOperations(layer: WriteLayer): Operation[] {
-  const operations: Operation[] = []
+export function toOperations(layer: WriteLayer): LevelOperation[] {
+  const operations: LevelOperation[] = []
   for (const [key, value] of layer.entries) {
     operations.push(
       value === null ? { type: 'del', key: byteKeyToBuffer(key) } : { type: 'put', key: byteKeyToBuffer(key), value }
@@ -249,12 +248,12 @@ function closeSnapshot(epoch: SharedReadSnapshot): void {
  * Writes the buffered changes in one batch, bypassing the queue of a {@link StateStore}. A power cut can undo this write until a later write is
  * synced.
  */
-export async function writeBatchUnsynced(db: BinaryLevelDatabase, layer: WriteLayer): Promise<void> {
-  await db.batch(toOperations(layer))
+export async function writeBatchUnsynced(db: StateDatabase, layer: WriteLayer): Promise<void> {
+  await db.batch(toOperations(layer), {})
 }
 
 /** Writes the buffered changes in one synced batch, bypassing the queue of a {@link StateStore}. */
-export async function writeBatchSynced(db: BinaryLevelDatabase, layer: WriteLayer): Promise<void> {
+export async function writeBatchSynced(db: StateDatabase, layer: WriteLayer): Promise<void> {
   await db.batch(toOperations(layer), { sync: true })
   await syncOlderLevelLogs(db)
 }

@@ -3,6 +3,7 @@ import type { HostLog } from '../host-types.js'
 import { WriteLayer } from './write-layer.js'
 import { BackgroundThrottle } from './background-throttle.js'
 import type { StateStore } from './store.js'
+import { deleteUnlistedCheckpoints } from './checkpoints.js'
 import { collectReferencedKeySpaces, deleteUnusedKeySpaces } from './key-spaces.js'
 import { exportStateForOperator, listStatesToSetAside } from './set-aside.js'
 
@@ -81,13 +82,15 @@ export class UnusedStateCleaner {
   }
 
   async #clean(): Promise<void> {
-    const { store, meta, isBuilding, calls } = this.#init
+    const { store, directory, isBuilding, calls } = this.#init
+    const meta = this.#init.meta()
     const { signal } = this.#stopping
     const before = this.#protectedSpaces
-    this.#protectedSpaces = new Set(collectReferencedKeySpaces(meta()))
+    this.#protectedSpaces = new Set(collectReferencedKeySpaces(meta))
     // This empty commit waits until the current `meta` record is stored. If it fails, the record on disk may still refer to the previously
     // protected states, so keep protecting those states from deletion.
     if (!(await store.tryCommit(new WriteLayer()))) for (const space of before) this.#protectedSpaces.add(space)
+    else if (!signal.aborted) await deleteUnlistedCheckpoints(directory, meta)
     const isNamed = (space: string): boolean => this.#protectedSpaces.has(space) || isBuilding(space)
     const pace = new BackgroundThrottle({ calls, signal })
     await deleteUnusedKeySpaces(store.db, isNamed, {

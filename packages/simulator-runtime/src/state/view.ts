@@ -195,6 +195,19 @@ export function toPrefixKeyRange(prefix: ByteKey): ByteKeyRange {
   return { lower: prefix, lowerInside: true, upper: toPrefixUpperBound(prefix), upperInside: false }
 }
 
+/** Returns the parts of a range that lie outside these prefixes, in order. Each prefix must end with `!`. */
+export function subtractPrefixes(range: ByteKeyRange, prefixes: readonly ByteKey[]): ByteKeyRange[] {
+  const ranges: ByteKeyRange[] = []
+  let rest = range
+  for (const prefix of prefixes.toSorted()) {
+    const end = toPrefixUpperBound(prefix)
+    if (end <= rest.lower || prefix > rest.upper) continue
+    if (prefix > rest.lower) ranges.push({ ...rest, upper: prefix, upperInside: false })
+    rest = { ...rest, lower: end, lowerInside: true }
+  }
+  return rest.lower > rest.upper ? ranges : [...ranges, rest]
+}
+
 /**
  * Checks the name of a sublevel as abstract-level does. Removes `!` at both ends. Allows only characters that keep the entries of different
  * sublevels apart.

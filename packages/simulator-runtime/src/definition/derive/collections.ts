@@ -179,16 +179,9 @@ export class CollectionConverter {
   }
 
   #upAndVerify(pair: CollectionPair, original: Entry): Entry {
-    const converted = this.#convertAndParse(pair, 'up', original)
-    const restored = this.#convertAndParse(pair, 'down', converted)
-    for (const [i, part] of entryParts.entries()) {
-      const lost = findUndeclaredLoss(pair[part], original[i], restored[i])
-      if (lost !== undefined)
-        throw new TypeError(
-          `\`down\` does not restore ${part}${lost} (correct the change, or declare this with \`loses\`)`
-        )
-    }
-    return converted
+    return entryParts.map((part, i) =>
+      convertAndVerify({ part, link: pair[part], ...this.compile(pair[part]) }, original[i])
+    ) as Entry
   }
 
   #convert(pair: CollectionPair, direction: ConversionDirection, [key, value]: Entry): Entry {
@@ -198,18 +191,41 @@ export class CollectionConverter {
 
   /** Returns the converted entry as the other version would read it. */
   #convertAndParse(pair: CollectionPair, direction: ConversionDirection, entry: Entry): Entry {
-    const side = direction === 'up' ? 'new' : 'old'
-    return this.#convert(pair, direction, entry).map((converted, i) => {
-      const part = entryParts[i] ?? 'value'
-      const result = validateNow(validatorOf(pair[part][side]), converted)
-      if (result.issues === undefined) return part === 'key' ? converted : keepUndeclaredFields(result.value, converted)
-      throw new TypeError(`\`${direction}\` gives an invalid ${part} (${formatFirstIssue(result.issues)})`)
-    }) as Entry
+    return entryParts.map((part, i) =>
+      convertAndParse({ part, link: pair[part], ...this.compile(pair[part]) }, direction, entry[i])
+    ) as Entry
   }
 
   #toStates({ oldCollections, newCollections }: ConvertedCollections): CollectionChangeStates<never, never> {
     return { oldCollections, newCollections, convert: this.#converters.convert } as CollectionChangeStates<never, never>
   }
+}
+
+/** The converters of the key or the value of a collection. */
+export interface EntryPartConverters extends ConverterPair {
+  readonly part: 'key' | 'value'
+  readonly link: ShapeLink
+}
+
+/**
+ * Converts an old key or value, and returns it as the new version would read it.
+ * @throws TypeError if a result is invalid, or if `down` does not restore the original
+ */
+export function convertAndVerify(converters: EntryPartConverters, original: unknown): unknown {
+  const converted = convertAndParse(converters, 'up', original)
+  const lost = findUndeclaredLoss(converters.link, original, convertAndParse(converters, 'down', converted))
+  if (lost === undefined) return converted
+  throw new TypeError(
+    `\`down\` does not restore ${converters.part}${lost} (correct the change, or declare this with \`loses\`)`
+  )
+}
+
+function convertAndParse(converters: EntryPartConverters, direction: ConversionDirection, given: unknown): unknown {
+  const { part, link } = converters
+  const converted = converters[direction](given)
+  const result = validateNow(validatorOf(direction === 'up' ? link.new : link.old), converted)
+  if (result.issues === undefined) return part === 'key' ? converted : keepUndeclaredFields(result.value, converted)
+  throw new TypeError(`\`${direction}\` gives an invalid ${part} (${formatFirstIssue(result.issues)})`)
 }
 
 type Entry = [key: unknown, value: unknown]

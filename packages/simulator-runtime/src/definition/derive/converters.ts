@@ -139,12 +139,15 @@ export class ConverterCompiler {
     if (source.rest === undefined && !this.#keepsUndeclared) return () => ({})
     const convertKey = this.#converter(linkOf(link, 'keys'), direction)
     const convertValue = this.#converter(linkOf(link, 'rest'), direction)
-    return value =>
-      Object.fromEntries(
-        Object.keys(value)
-          .filter(key => !Object.hasOwn(source.fields, key))
-          .map(key => [convertKey(key) as string, convertValue(value[key])])
+    const isUndeclared = (key: string): boolean => !Object.hasOwn(source.fields, key)
+    return value => {
+      const keys = Object.keys(value)
+      // This runs for each read of an unconverted entry, and most entries have no such field.
+      if (!keys.some(isUndeclared)) return {}
+      return Object.fromEntries(
+        keys.filter(isUndeclared).map(key => [convertKey(key) as string, convertValue(value[key])])
       )
+    }
   }
 
   #createForList(link: ShapeLink, direction: ConversionDirection): ValueConverter {

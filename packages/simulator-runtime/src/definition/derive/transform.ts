@@ -90,7 +90,7 @@ function isInCollection({ sublevel: [name] }: MappedEntry, { collections = {} }:
   return name !== undefined && Object.hasOwn(collections, name)
 }
 
-function createUncoveredDataError(entry: MappedEntry, name: string): TypeError {
+export function createUncoveredDataError(entry: MappedEntry, name: string): TypeError {
   return new TypeError(
     `the upgrade does not know the type of the entry ${JSON.stringify(toEntryPath(entry))}: ` +
       `add stored: { '${name}': <old type> }, or unchanged: ['${name}'] if that data keeps its form, or drops: ['${name}'] to delete it`

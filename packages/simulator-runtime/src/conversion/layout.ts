@@ -1,0 +1,157 @@
+// Decides what a derived upgrade does with each collection (§8). The decision uses only the upgrade's code, so the author's plan, the
+// rehearsal and every peer agree on it.
+
+import { isSameJson, type ConversionLayout } from '@instar/core'
+import { compileCollections, type CollectionType, type CollectionTypes } from '../collections/collection-type.js'
+import { computeIndexId, type IndexDefinition, type PathStep } from '../collections/indexes.js'
+import type { UpgradeDefinition } from '../definition/define-upgrade.js'
+import type { CollectionPair } from '../definition/derive/collections.js'
+import type { ConverterPair } from '../definition/derive/converters.js'
+import type { DerivedUpgradeMetadata } from '../definition/derive/derive.js'
+import {
+  findObjectShapesConvertedByField,
+  isSameValidator,
+  listLinksRecursively,
+  type OldAndNew,
+  type ShapeLink
+} from '../definition/derive/link.js'
+import { isNullishShape, normalisationDescription } from '../definition/derive/shapes/shape.js'
+import type { MappedEntry } from '../definition/twin.js'
+import { CollectionConversion } from './collection-conversion.js'
+import { mayBeImpure } from './purity.js'
+
+/** The code of a derived upgrade that leaves some collections where they are. */
+export interface InPlaceCode {
+  readonly layout: ConversionLayout
+  readonly types: OldAndNew<CollectionTypes>
+  /** The conversion of each collection in `layout.converted`. */
+  readonly conversions: ReadonlyMap<string, CollectionConversion>
+  /** For each new index whose rows an old index already has, the id of that old index. */
+  readonly sharedIndexIds: ReadonlyMap<string, string>
+  /** The new collections that a rollback must convert back while calls wait. */
+  readonly reversed: readonly string[]
+  readonly derivation: DerivedUpgradeMetadata
+}
+
+/** Returns `undefined` unless the upgrade's transform is derived, and leaves at least one collection where it is. */
+export function compileInPlaceCode(upgrade: Partial<UpgradeDefinition>): InPlaceCode | undefined {
+  const { derivation, oldCollections, to } = upgrade
+  const { collections: pairs = [], compileStored, declared } = derivation ?? {}
+  if (derivation === undefined || compileStored === undefined) return undefined
+  const types = { old: compileCollections(oldCollections), new: compileCollections(to?.collections) }
+  const byHand = declared?.collections ?? {}
+  const handWritten = Object.values(byHand).flatMap(({ renamed: _, ...functions }) =>
+    Object.values(functions).map(String)
+  )
+  const [kept, conversions, sharedIndexIds] = [
+    new Array<string>(),
+    new Map<string, CollectionConversion>(),
+    new Map<string, string>()
+  ]
+  for (const pair of pairs) {
+    const both = { old: types.old.get(pair.old), new: types.new.get(pair.new) } as OldAndNew<CollectionType>
+    // A hand-written function may add entries to any collection that it names.
+    const isNamedByHand = handWritten.some(code => new RegExp(`\\b${pair.new}\\b`).test(code))
+    if (isNamedByHand || !canConvertInPlace(pair, both, compileStored(pair.key))) continue
+    const converters = compileStored(pair.value)
+    if (isIdentity(converters) && areSameCollections(pair, both)) kept.push(pair.new)
+    else conversions.set(pair.new, new CollectionConversion(both, pair.value, converters))
+    for (const index of both.new.indexes) {
+      const old = findIndexWithSameRows(index, both.old, isIdentity(converters) ? undefined : pair.value)
+      if (old !== undefined) sharedIndexIds.set(computeIndexId(index), computeIndexId(old))
+    }
+  }
+  if (kept.length + conversions.size === 0) return undefined
+  const rebuilt = [...new Set([...types.old.keys(), ...types.new.keys()])].filter(
+    name => !kept.includes(name) && !conversions.has(name)
+  )
+  const rebuildsUntyped = changesUntypedData(derivation, types)
+  const reversed = rebuilt.filter(
+    name => types.new.has(name) && (pairs.some(each => each.new === name) || byHand[name]?.down !== undefined)
+  )
+  const layout = { kept, converted: [...conversions.keys()], rebuilt, rebuildsUntyped }
+  return { layout, types, conversions, sharedIndexIds, reversed, derivation }
+}
+
+/** Whether each entry keeps its key, and its new form depends on nothing but its old form. */
+function canConvertInPlace(pair: CollectionPair, types: OldAndNew<CollectionType>, keys: ConverterPair): boolean {
+  const hasSameKeys = pair.old === pair.new && isIdentity(keys) && types.old.hasTextKeys === types.new.hasTextKeys
+  const hasNewComputedDefault = types.new.computedFields.some(each => !types.old.computedFields.includes(each))
+  return (
+    hasSameKeys && !hasNewComputedDefault && !listLinksRecursively(pair.value).some(each => mayBeImpure(each.change))
+  )
+}
+
+/** Whether both versions accept the same entries, and have the same indexes. Rules in code are equal only in the same validator. */
+function areSameCollections({ key, value }: CollectionPair, { old, new: next }: OldAndNew<CollectionType>): boolean {
+  const listIds = ({ indexes }: CollectionType): string[] => indexes.map(computeIndexId).sort()
+  const hasSameTypes = old.hasHiddenRules
+    ? [key, value].every(each => isSameValidator(each.old, each.new))
+    : old.computeFingerprint() === next.computeFingerprint()
+  return hasSameTypes && isSameJson(listIds(old), listIds(next))
+}
+
+/** Whether the upgrade converts or drops data outside collections, or lets a new collection adopt such data. */
+function changesUntypedData(derivation: DerivedUpgradeMetadata, types: OldAndNew<CollectionTypes>): boolean {
+  const { stored, findStored, findUncoveredName, declared } = derivation
+  const isConverted = (name: string): boolean => !isIdentity(findStored({ sublevel: [], key: name }) as ConverterPair)
+  const isAdopted = (name: string): boolean =>
+    !types.old.has(name) && findUncoveredName?.({ sublevel: [name], key: '' } as unknown as MappedEntry) === undefined
+  return (
+    stored.some(isConverted) ||
+    (declared?.drops ?? []).some(name => !types.old.has(name)) ||
+    [...types.new.keys()].some(isAdopted)
+  )
+}
+
+/** Each bundle has its own copy of the converter that changes nothing. No other converter serves both directions. */
+function isIdentity({ up, down }: ConverterPair): boolean {
+  return up === down
+}
+
+/**
+ * Finds the old index that certainly has the rows of a new index, for example because its field is only renamed.
+ * @param link the types of the values. Undefined if their conversion changes nothing
+ */
+function findIndexWithSameRows(
+  index: IndexDefinition,
+  old: CollectionType,
+  link: ShapeLink | undefined
+): IndexDefinition | undefined {
+  const fields = index.fields.map(path => (link === undefined ? path : (traceToOldPath(link, path) ?? [])))
+  return old.indexes.find(each => each.isUnique === index.isUnique && isSameJson(each.fields, fields))
+}
+
+/** Returns the old path whose values the conversion moves to this new path as they are. Returns `undefined` if it may change them. */
+function traceToOldPath(link: ShapeLink | undefined, path: readonly PathStep[]): readonly PathStep[] | undefined {
+  if (link === undefined) return undefined
+  if (keepsValues(link)) return path
+  const [[step, ...rest], object] = [path, skipOptional(link)]
+  if (step === undefined || object === undefined || findObjectShapesConvertedByField(object) === undefined)
+    return undefined
+  const part = object.parts.find(each => each.field?.new === step.key)
+  if (part?.field === undefined || mayComputeValues(object)) return undefined
+  const isItem = step.isList === true && !keepsValues(part.link)
+  const inner = isItem ? skipOptional(part.link)?.parts.find(each => each.role === 'rest')?.link : part.link
+  const traced = traceToOldPath(inner, rest)
+  return traced && [{ ...step, key: part.field.old }, ...traced]
+}
+
+function keepsValues(link: ShapeLink): boolean {
+  return listLinksRecursively(link).every(
+    each => each.change === undefined && !mayComputeValues(each) && each.notes.every(({ kind }) => kind === 'wider')
+  )
+}
+
+/** Two normalisations, such as `trim` and `toLowerCase`, look the same. */
+function mayComputeValues({ change, old, new: next }: ShapeLink): boolean {
+  const isNormalised = next.rules?.includes(normalisationDescription) === true && !isSameValidator(old, next)
+  return isNormalised || (change?.up ?? change?.down) !== undefined
+}
+
+/** Returns the link of the only option of a type that is not `null` or `undefined`. */
+function skipOptional(link: ShapeLink): ShapeLink | undefined {
+  if (link.change !== undefined || link.parts.every(each => each.role !== 'option')) return link
+  const [only, ...others] = link.parts.filter(each => !isNullishShape(each.link.new))
+  return others.length === 0 && link.notes.length === 0 ? only?.link : undefined
+}
